@@ -142,7 +142,7 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using fleet = await fleetOn(1, cluster.addresses, { timeoutMs: 20_000 });
     const [gateway] = fleet.gateways;
-    const marksKey = redisKeys(PREFIX).marks(0);
+    const marksKey = redisKeys(PREFIX).fleetMarks;
     const owner = await cluster.primaryOf(marksKey);
     const successor = cluster.nodes.find((node) => node !== owner);
     assert.ok(gateway && successor);

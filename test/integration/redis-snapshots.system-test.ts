@@ -82,7 +82,7 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     b.strategy.settle(reserved, decision, 5);
     await untilUsed(a, 6);
     const marks = (): Promise<string> =>
-      redis.cli('ZRANGE', 'team:recovery:marks:0', '0', '0', 'WITHSCORES');
+      redis.cli('ZRANGE', 'team:{fleet}:marks', '0', '0', 'WITHSCORES');
     // A new Redis counts as one that has lost all data until its first recovery has ended. A crash
     // before that would restore all counters.
     const recoveredAt = Date.now() + RECOVERY_MS;

@@ -3,8 +3,9 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
-import type { QuestionCarrier, ScriptCall } from '../../sharing/redis/heartbeat.ts';
+import type { QuestionCarrier } from '../../sharing/redis/heartbeat.ts';
 import type { Fleet } from '../../sharing/redis/ioredis-client.ts';
+import type { ScriptCall } from '../../sharing/redis/lua-script.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
 import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 

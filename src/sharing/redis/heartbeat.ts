@@ -2,7 +2,7 @@
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import { heartbeatWaitMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
-import type { ScriptRunner } from './lua-script.ts';
+import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
 
@@ -40,13 +40,6 @@ export interface Question {
   readonly onValues: (values: readonly number[] | undefined) => void;
   /** A call of `lua/usage_watch.lua`. Only one question of a heartbeat can have such a call. */
   readonly usageWatch?: ScriptCall;
-}
-
-/** The KEYS and ARGV for a script, and the receiver of its reply. */
-export interface ScriptCall {
-  readonly keys: readonly string[];
-  readonly args: readonly (string | number)[];
-  readonly onReply: (reply: unknown) => void;
 }
 
 /** What the components that ask questions need of a {@link Heartbeat}. */

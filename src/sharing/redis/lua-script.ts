@@ -102,8 +102,8 @@ export interface ScriptRunner {
    * resharding change it.
    */
   nodeOf(slot: number): string | undefined;
-  /** Returns whether a node may be a proxy for several servers. Without this method, none is. */
-  mayHaveShards?(): boolean;
+  /** Returns whether a node is a proxy for several servers. Without this method, none is. */
+  hasShards?(): boolean;
   /**
    * Runs `script` with at least one key; resolves with the raw reply.
    * @param onSent is called with each node of a cluster to which the call is sent or redirected.
@@ -120,4 +120,32 @@ export interface ScriptRunner {
   onReconnect(listener: (node: string) => void): void;
   /** Calls `send` and combines all commands that it issues into one write per connection. */
   together(send: () => void): void;
+}
+
+/** The KEYS and ARGV for a script, and the receivers of its outcome. */
+export interface ScriptCall {
+  readonly keys: readonly string[];
+  readonly args: readonly (string | number)[];
+  /** Only a cluster names the node that has replied, after any redirection. */
+  readonly onReply: (reply: unknown, replyingNode?: string) => void;
+  readonly onError?: (error: unknown) => void;
+}
+
+/**
+ * Runs a call, and passes on its reply before the replies to later calls are handled.
+ * @throws StoreError if the call fails
+ */
+export function runCall(runner: ScriptRunner, script: LuaScript, call: ScriptCall): Promise<void> {
+  let replyingNode: string | undefined;
+  const onSent = (node: string): void => {
+    replyingNode = node;
+  };
+
+  return runner.run(script, call.keys, call.args, onSent).then(
+    (reply) => call.onReply(reply, replyingNode),
+    (error: unknown) => {
+      call.onError?.(error);
+      throw error;
+    },
+  );
 }

@@ -99,8 +99,8 @@ export class RedisEndpoint implements ScriptRunner {
     return this.#connection.nodeOf(slot);
   }
 
-  mayHaveShards(): boolean {
-    return this.#layout !== 'one-server';
+  hasShards(): boolean {
+    return this.#lastKnownLayout === 'shards';
   }
 
   onReconnect(listener: (node: string) => void): void {
@@ -119,7 +119,7 @@ export class RedisEndpoint implements ScriptRunner {
     if (this.#layout === 'shards-without-tags') return Promise.reject(IGNORES_HASH_TAGS);
 
     // The caller may have grouped the keys before the layout changed.
-    const maySpanShards = this.mayHaveShards() && new Set(keys.map(hashedPartOf)).size > 1;
+    const maySpanShards = this.#layout !== 'one-server' && new Set(keys.map(hashedPartOf)).size > 1;
     if (maySpanShards) return Promise.reject(SPANS_SHARDS);
     return this.#connection.run(script, keys, args);
   }

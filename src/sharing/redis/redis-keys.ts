@@ -56,6 +56,8 @@ export function redisKeys(prefix: string) {
     recoveryDuration: (n: number) => `${prefix}:recovery:duration:{${prefix}:recovery:${n}}`,
     /** Sorted set of processes by their last mark on a node. The number selects the slot. */
     marks: (n: number) => `${prefix}:recovery:marks:${n}`,
+    /** The marks on the node that has the other keys of the fleet. */
+    fleetMarks: `${prefix}:{fleet}:marks`,
   };
 }
 

@@ -17,9 +17,10 @@ import type { CounterView } from '../strategy.ts';
 import { encodeBatch } from './check-batch.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
+import type { MarksOptions } from './marks.ts';
+import { Marks } from './marks.ts';
 import { PolicyTable } from './policy-table.ts';
 import type { RedisKeys } from './redis-keys.ts';
-import { RedisMarks } from './redis-marks.ts';
 import { ScriptReply } from './script-reply.ts';
 
 // The operations of `lua/settle.lua`, which uses the same constants.
@@ -37,17 +38,22 @@ export type CounterScripts = Readonly<ReturnType<typeof loadScripts>>;
  */
 export class RedisStore implements CounterStore {
   readonly section = 'redis';
-  readonly marks: RedisMarks;
   readonly #runner: ScriptRunner;
   readonly #keys: RedisKeys;
   readonly #scripts: CounterScripts;
+  #marks: Marks | undefined;
 
   /** @param scripts replacements for the scripts that ship with Sluice, for tests */
   constructor(runner: ScriptRunner, keys: RedisKeys, scripts?: Partial<CounterScripts>) {
     this.#runner = runner;
     this.#keys = keys;
-    this.marks = new RedisMarks(runner, keys);
     this.#scripts = { ...loadScripts(), ...scripts };
+  }
+
+  /** Returns the detector of lost data, to which the store announces its writes from now on. */
+  watch(options: Omit<MarksOptions, 'runner' | 'keys'>): Marks {
+    this.#marks ??= new Marks({ ...options, runner: this.#runner, keys: this.#keys });
+    return this.#marks;
   }
 
   slotOf(counter: string): number {
@@ -72,7 +78,7 @@ export class RedisStore implements CounterStore {
 
   check(groups: readonly CheckGroup[]): Promise<readonly GroupReply[]> {
     const { script, keys, args, decode } = encodeBatch(groups, this.#keys.counters);
-    this.marks.announceWrite(keys);
+    this.#marks?.announceWrite(keys);
     return this.#runner.run(this.#scripts[script], keys, args).then(decode);
   }
 
@@ -100,7 +106,7 @@ export class RedisStore implements CounterStore {
     for (const settlement of settlements) args.push(...encodeSettlement(settlement, policies));
 
     const keys = settlements.map(({ counter }) => this.#keyOf(counter));
-    this.marks.announceWrite(keys);
+    this.#marks?.announceWrite(keys);
     await this.#runner.run(this.#scripts.settle, keys, policies.arguments.concat(args));
   }
 
@@ -112,7 +118,7 @@ export class RedisStore implements CounterStore {
     });
     const keys = requests.map(({ counter }) => this.#keyOf(counter));
     const args = policies.arguments.concat(operands);
-    this.marks.announceWrite(keys);
+    this.#marks?.announceWrite(keys);
     const values = await this.#runner.run(this.#scripts.restore, keys, args);
 
     const reply = new ScriptReply('restore', values);

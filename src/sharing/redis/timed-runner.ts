@@ -74,10 +74,6 @@ export class TimedRunner implements ScriptRunner {
     return this.#connection.nodeOf(slot);
   }
 
-  mayHaveShards(): boolean {
-    return this.#connection.mayHaveShards?.() === true;
-  }
-
   onReconnect(listener: (node: string) => void): void {
     this.#connection.onReconnect(listener);
   }

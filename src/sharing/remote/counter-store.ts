@@ -20,7 +20,7 @@ export interface CounterStore {
   readonly section: StoreSection;
 
   /** Exists if a node can return with an older state of its counters. */
-  readonly marks?: MarkStore;
+  watch?(options: object): LossDetector;
 
   /** Returns the slot of a counter, which never changes. */
   slotOf(counter: string): number;
@@ -74,43 +74,18 @@ export interface CounterStore {
   announceReset(counter: string): Promise<void>;
 }
 
-/** Keeps a mark for each process on each node. `rollback-watch.ts` explains their purpose. */
-export interface MarkStore {
-  /** Returns where the marks of a node are kept, or undefined if it serves no slot. */
-  placeOn(node: string): number | undefined;
-
-  /** Returns the name of the node that serves the place now, or undefined if none is known. */
-  nodeOf(place: number): string | undefined;
-
-  /** Calls `listener` just before this process changes counters on a node. */
-  beforeWrite(listener: (node: string) => void): void;
-
-  /** Renews a mark, unless the node has an older mark or another run than it has confirmed. */
-  renew(request: MarkRequest): Promise<MarkReply>;
+/** Notices that a node has lost data. */
+export interface LossDetector {
+  start(): void;
+  stop(): void;
+  check(node: string): Promise<boolean>;
+  onVerdict(listener: (node: string, verdict: LossVerdict) => void): void;
 }
 
-/** A point in the history of a node. */
-export interface Mark {
-  /** The time by the clock of the node, in Unix milliseconds. It is 0 if there is no mark. */
-  readonly at: number;
-  /** Changes with each start of a server. It is empty if the server does not tell. */
-  readonly run: string;
-}
-
-/** Names the mark of a process, and says what the node has last confirmed. */
-export interface MarkRequest {
-  readonly place: number;
-  readonly process: string;
-  readonly confirmed: Mark;
-}
-
-/** The time of the mark that a node had, and the mark that it has now. */
-export interface MarkReply {
-  readonly foundAt: number;
-  readonly mark: Mark;
-  /** The node that has replied, after any redirection. Only a cluster names it. */
-  readonly replyingNode: string | undefined;
-}
+/** Whether a node may lack the writes since a time of its clock. */
+export type LossVerdict =
+  | { readonly kind: 'unchanged' }
+  | { readonly kind: 'lost' | 'unknown'; readonly since: number };
 
 /** The section of the configuration that has the settings of a store. */
 export type StoreSection = 'redis' | 'peers';

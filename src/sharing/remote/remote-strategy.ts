@@ -10,13 +10,17 @@ import type { CounterMemory } from '../counter-map.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters, NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
 import { Accounts } from './accounts.ts';
-import type { CheckGroup, GroupReply, LeaseRequest } from './counter-store.ts';
+import type {
+  CheckGroup,
+  GroupReply,
+  LeaseRequest,
+  LossDetector,
+  LossVerdict,
+} from './counter-store.ts';
 import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import { Permits } from './permits.ts';
 import { isLargeFleet, reconnectedWithinMs, retryPauseMs } from './recovery-timing.ts';
 import { Repair } from './repair.ts';
-import type { Rollback } from './rollback-watch.ts';
-import { RollbackWatch } from './rollback-watch.ts';
 import { SettleQueue } from './settle-queue.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, replyInTime } from './store-errors.ts';
@@ -78,7 +82,7 @@ export class RemoteStrategy implements Strategy {
   readonly #accounts: Accounts;
   readonly #permits: Permits;
   readonly #repair: Repair;
-  readonly #watch: RollbackWatch;
+  readonly marks: LossDetector | undefined;
   /** Monotonic time of the last reconnect, by node. */
   readonly #reconnectedAt = new Map<string, number>();
   /** How far the wall clock is ahead of the monotonic clock. */
@@ -151,19 +155,12 @@ export class RemoteStrategy implements Strategy {
         return node !== undefined && node.repliedAt >= time;
       },
       timeIn,
-      checkRollback: (node) => this.#watch.check(node),
+      checkRollback: async (node) => void (await this.marks?.check(node)),
       sendCorrections: () => this.#queue.flush(),
       onLoss: (node) => this.#queue.forgetAll(node),
     });
-    this.#watch = new RollbackWatch({
-      clock,
-      store,
-      timeoutMs,
-      process,
-      liveInstances,
-      nodes: () => this.#nodes.keys(),
-      onRollback: (rollback) => this.#onRollback(rollback),
-    });
+    this.marks = store.watch?.({ ...options, process });
+    this.marks?.onVerdict((node, verdict) => this.#onVerdict(node, verdict));
 
     store.onReconnect((node) => {
       this.#reconnectedAt.set(node, clock.monotonic());
@@ -182,7 +179,7 @@ export class RemoteStrategy implements Strategy {
     await Promise.all(Array.from(this.#nodes, ([name, node]) => this.#startNode(name, node)));
     this.#reportState();
     this.#sweeper = clock.every(SWEEP_MS, () => this.#accounts.sweep());
-    this.#watch.start();
+    this.marks?.start();
   }
 
   async #startNode(name: string, node: StoreNode): Promise<void> {
@@ -195,14 +192,14 @@ export class RemoteStrategy implements Strategy {
       node.assumeDown();
       return;
     }
-    await Promise.all([this.#repair.introduce(name), this.#watch.check(name)]);
+    await Promise.all([this.#repair.introduce(name), this.marks?.check(name)]);
   }
 
   /** Waits for pending checks, and returns leased units. Each step takes at most one timeout. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#sweeper?.cancel();
-    this.#watch.stop();
+    this.marks?.stop();
     const waitFor = (work: readonly Promise<void>[]): Promise<unknown> =>
       replyInTime(this.#options, Promise.all(work)).catch(() => {});
 
@@ -476,14 +473,14 @@ export class RemoteStrategy implements Strategy {
   }
 
   async #recoverIfEmpty(node: string): Promise<void> {
-    await this.#watch.check(node);
+    await this.marks?.check(node);
     if (await this.#repair.startRecoveryIfEmpty(node)) this.#recover(node);
   }
 
   /** Asks all nodes whether they have gone back in time, and restores their counters if so. */
   checkForRollbacks(): void {
     if (this.#isClosed) return;
-    for (const node of this.#nodes.keys()) void this.#watch.check(node);
+    for (const node of this.#nodes.keys()) void this.marks?.check(node);
   }
 
   /**
@@ -495,20 +492,12 @@ export class RemoteStrategy implements Strategy {
     void this.#repair.send();
   }
 
-  #onRollback(rollback: Rollback): void {
-    const { node, since, isCertain } = rollback;
-    const { logger, telemetry, store } = this.#options;
-    const event = isCertain ? 'has lost data' : 'has restarted or failed over, and may lack data';
-    logger.warn(
-      { node, since: since > 0 ? new Date(since).toISOString() : undefined },
-      `${store.section}: node ${event}; restoring the counters that this instance knows`,
-    );
-    telemetry.storeRollback();
-    if (this.#isClosed) return;
+  #onVerdict(node: string, verdict: LossVerdict): void {
+    if (verdict.kind === 'unchanged' || this.#isClosed) return;
 
-    if (isCertain) this.#options.reportRollback?.();
+    if (verdict.kind === 'lost') this.#options.reportRollback?.();
     this.#permits.renewAll();
-    this.#repair.restoreSince(node, since);
+    this.#repair.restoreSince(node, verdict.since);
   }
 
   #recover(...nodes: readonly string[]): void {
@@ -560,7 +549,7 @@ export class RemoteStrategy implements Strategy {
     const hasStarted = this.#sweeper !== undefined;
     if (hasStarted) this.#removeNodesWithoutSlots();
     this.#nodes.set(name, node);
-    if (hasStarted) void this.#watch.check(name);
+    if (hasStarted) void this.marks?.check(name);
     this.#reportState();
     return node;
   }

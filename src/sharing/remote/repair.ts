@@ -98,7 +98,7 @@ interface Batch {
  * of the others again. A large fleet has a longer recovery, in which each instance restores and
  * charges at random moments. Only the units of the last second are sent by all at the same time.
  *
- * A missing counter reveals an eviction or a loss of data, and `RollbackWatch` reveals a node whose
+ * A missing counter reveals an eviction or a loss of data, and a mark reveals a node whose
  * counters are merely too old.
  */
 export class Repair {

@@ -66,7 +66,7 @@ class Scene implements ScriptRunner {
     onSent?.(this.firstServer);
     const reply = this.firstSlot.run(script, keys, args);
     // The simulated Redis has no INFO, so the name of the server stands in for its run ID.
-    return script.name === 'mark' && Array.isArray(reply) ? reply.with(2, this.firstServer) : reply;
+    return script.name === 'mark' && Array.isArray(reply) ? reply.with(3, this.firstServer) : reply;
   };
 
   async start(): Promise<RemoteStrategy> {

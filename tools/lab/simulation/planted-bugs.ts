@@ -125,9 +125,9 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: 'rollback-ignored',
     effect: 'counters stay too low after Redis has restarted from a snapshot',
-    file: 'src/sharing/remote/rollback-watch.ts',
-    original: 'this.#options.onRollback(',
-    replacement: 'void (',
+    file: 'src/sharing/redis/marks.ts',
+    original: 'listener(node, verdict);',
+    replacement: 'void listener;',
   },
   {
     name: 'usage-twice',

@@ -1,0 +1,68 @@
+/** Concludes from the mark of a process whether a node of Redis has lost data. */
+import { DAY_MS } from '../../core/units.ts';
+
+/**
+ * Whether a node has all that this process has written or read there. `since` is a time of the
+ * node's clock in Unix milliseconds, before which nothing is missing. It is 0 if all may be.
+ */
+export type Verdict =
+  | { readonly kind: 'unchanged' }
+  | { readonly kind: 'lost'; readonly since: number }
+  | { readonly kind: 'unknown'; readonly since: number };
+
+/** One run of a server, from its start to its end. */
+export interface ServerRun {
+  /** The `run_id` of Redis. It is empty if the server does not permit `INFO`. */
+  readonly id: string;
+  readonly hasAof: boolean;
+}
+
+/** A point in the history of a node. */
+export interface Mark {
+  /** The time by the clock of the node, in Unix milliseconds. It is 0 if there is no mark. */
+  readonly at: number;
+  readonly run: ServerRun;
+}
+
+/** What a process knows when a node has replied with its mark. */
+export interface Evidence {
+  /** The last mark that a node has confirmed to the process. */
+  readonly confirmed: Mark;
+  /** The mark that the node has now. */
+  readonly found: Mark;
+  /** The time of the node, in Unix milliseconds. */
+  readonly now: number;
+  /** Whether the server is a primary that has not been a replica since its start. */
+  readonly isOriginalPrimary: boolean;
+  /** Whether another node has replied, and the previous node has answered every call until now. */
+  readonly isHandover: boolean;
+  /** Whether the process has used counters on the node after the confirmed mark. */
+  readonly hasLaterWrites: boolean;
+}
+
+/** Other processes remove a mark that was not renewed for this long. */
+export const MARK_LIFETIME_MS = 7 * DAY_MS;
+
+/**
+ * Returns the verdict on a node. A snapshot or a replica has all writes up to some moment, so an
+ * older mark proves a loss. An intact mark proves nothing about the writes that have followed it.
+ */
+export function verdictOf(evidence: Evidence): Verdict {
+  const { confirmed, found, now, hasLaterWrites } = evidence;
+  if (found.at < confirmed.at) {
+    const mayHaveExpired = found.at === 0 && now - confirmed.at >= MARK_LIFETIME_MS;
+    return { kind: mayHaveExpired ? 'unknown' : 'lost', since: found.at };
+  }
+
+  if (hasLaterWrites && isReplaced(evidence)) return { kind: 'unknown', since: found.at };
+  return { kind: 'unchanged' };
+}
+
+/** Returns whether another server has taken over, and may not have got the latest writes. */
+export function isReplaced({ confirmed, found, isOriginalPrimary, isHandover }: Evidence): boolean {
+  const areRunsKnown = confirmed.run.id !== '' && found.run.id !== '';
+  if (!areRunsKnown || found.run.id === confirmed.run.id) return false;
+
+  const continuesAof = confirmed.run.hasAof && found.run.hasAof && isOriginalPrimary;
+  return !continuesAof && !isHandover;
+}
