@@ -15,8 +15,12 @@ permissions:
 
 jobs:
   long:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [random, redis, leader, random-leaders, fleets, partitions, modules, soak]
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 90
     # The tests install Debian packages as root, and need privileges for network namespaces and
     # firewall rules.
     container:
@@ -30,11 +34,12 @@ jobs:
       - name: Run the long tests
         env:
           SEED: ${{ inputs.seed }}
+          PART: ${{ matrix.part }}
         run: |
           export SLUICE_SEED="${SEED:-$(shuf -i 1-1000000000 -n 1)}"
-          echo "Repeat this run with: SLUICE_SEED=$SLUICE_SEED npm run test:long" |
+          echo "Repeat this run with: SLUICE_SEED=$SLUICE_SEED npm run test:long:$PART" |
             tee -a "$GITHUB_STEP_SUMMARY"
-          npm run test:long
+          npm run "test:long:$PART"
 
   fuzz:
     runs-on: ubuntu-24.04

@@ -9,7 +9,7 @@ import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 import { shrinkHistory } from '../../../tools/lab/simulation/shrink-history.ts';
 
 describe('random histories of failures', () => {
-  // `npm run test:long` plays 20,000, with the command `simulate`.
+  // `npm run test:long` plays 6,000, with the command `simulate`.
   for (const [sharing, count] of Object.entries({ redis: 30, 'random-leaders': 12 })) {
     it(`violate no guarantee of ${sharing}`, async () => {
       for (let seed = 1; seed <= count; seed++) {

@@ -14,7 +14,7 @@ import { shrinkHistory } from './shrink-history.ts';
 interface Options extends DrawOptions {
   readonly seed: number;
   readonly count: number;
-  readonly scenario?: string;
+  readonly scenario?: readonly string[];
   readonly shrink?: true;
   readonly bail?: true;
   readonly json?: true;
@@ -37,7 +37,7 @@ const options = new Command('simulate')
   .option('--seed <number>', 'the first seed', Number, 1)
   .option('--count <number>', 'number of seeds, each with a history of each scenario', Number, 100)
   .addOption(
-    new Option('--scenario <name>', 'only this scenario').choices(
+    new Option('--scenario <names...>', 'only these scenarios').choices(
       SCENARIOS.map(({ name }) => name),
     ),
   )
@@ -72,7 +72,7 @@ async function violationsOf(
 /** Plays the histories of a seed until one of them violates a guarantee. */
 async function findingOf(seed: number, options: Options): Promise<Finding | undefined> {
   for (const scenario of SCENARIOS) {
-    if (options.scenario !== undefined && options.scenario !== scenario.name) continue;
+    if (options.scenario?.includes(scenario.name) === false) continue;
     const history = scenario.draw(seed, options);
     if (history === undefined) continue;
 
