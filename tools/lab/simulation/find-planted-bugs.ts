@@ -1,6 +1,6 @@
 /**
  * `npm run -s simulate:bugs`: measures the simulator itself. Plants each bug of planted-bugs.ts in
- * a temporary copy of the product, and shows how many seeds notice it.
+ * a temporary copy of the product, and shows how many seeds notice it, or whether its test does.
  */
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,7 @@ interface Options {
 }
 
 const ROOT = join(import.meta.dirname, '../../..');
-const COPIED_PATHS = ['package.json', 'src', 'lua', 'tools/lab'];
+const COPIED_PATHS = ['package.json', 'src', 'lua', 'tools/lab', 'test'];
 const NAMES = PLANTED_BUGS.map(({ name }) => name);
 const NAME_WIDTH = Math.max(...NAMES.map(({ length }) => length));
 
@@ -48,10 +48,14 @@ function areAllNoticed(bugs: readonly PlantedBug[]): boolean {
   let lastNoticingSeed = Number(options.seed);
   let noticed = 0;
   for (const bug of bugs) {
-    const { played, failed } = simulateWith(bug);
+    if (bug.test !== undefined) {
+      if (isNoticedByTest(bug, bug.test)) noticed += 1;
+      continue;
+    }
+
+    const { played, failed } = withBug(bug, () => simulate(options.count));
     const result = failed.length > 0 ? `first: seed ${failed[0]}` : 'NOT NOTICED';
-    const share = `${failed.length} of ${played} seeds`;
-    print(`${bug.name.padEnd(NAME_WIDTH)}  ${share.padStart(16)}  ${result}  (${bug.effect})`);
+    printResult(bug, `${failed.length} of ${played} seeds`, result);
 
     if (failed.length > 0) noticed += 1;
     lastNoticingSeed = Math.max(lastNoticingSeed, ...failed);
@@ -64,13 +68,28 @@ function areAllNoticed(bugs: readonly PlantedBug[]): boolean {
   return noticed === bugs.length && control.failed.length === 0;
 }
 
-function simulateWith(bug: PlantedBug): SeedsReport {
+/** Prints the line of a bug that names a test. The test must pass without the bug. */
+function isNoticedByTest(bug: PlantedBug, test: string): boolean {
+  const passes = (): boolean =>
+    spawnSync(process.execPath, [test], { cwd: copy, stdio: 'ignore' }).status === 0;
+  if (!passes()) {
+    printResult(bug, 'a test', `${test} FAILS WITHOUT THE BUG`);
+    return false;
+  }
+
+  const isNoticed = !withBug(bug, passes);
+  printResult(bug, 'a test', isNoticed ? test : 'NOT NOTICED');
+  return isNoticed;
+}
+
+/** Calls `run` while the bug is in the copy. */
+function withBug<T>(bug: PlantedBug, run: () => T): T {
   const file = join(copy, bug.file);
   const text = readFileSync(file, 'utf8');
   writeFileSync(file, plant(bug, text));
-  const report = simulate(options.count);
+  const result = run();
   writeFileSync(file, text);
-  return report;
+  return result;
 }
 
 /**
@@ -90,6 +109,10 @@ function simulate(count: string): SeedsReport {
   });
   if (stdout === '') throw new Error('the simulator has ended without a report');
   return JSON.parse(stdout);
+}
+
+function printResult({ name, effect }: PlantedBug, judge: string, result: string): void {
+  print(`${name.padEnd(NAME_WIDTH)}  ${judge.padStart(16)}  ${result}  (${effect})`);
 }
 
 function print(line: string): void {

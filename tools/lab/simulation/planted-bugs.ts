@@ -1,6 +1,6 @@
 /**
- * Bugs that the simulator must notice. `npm run simulate:bugs` plants them in a copy of the product,
- * one at a time. If you change the original text of a bug, update its entry.
+ * Bugs that the simulator or a test must notice. `npm run simulate:bugs` plants them in a copy of
+ * the product, one at a time. If you change the original text of a bug, update its entry.
  */
 
 /** A mistake in the product, as the replacement of a text that occurs once in its file. */
@@ -13,9 +13,11 @@ export interface PlantedBug {
   readonly file: string;
   readonly original: string;
   readonly replacement: string;
+  /** The file whose tests notice the bug, if the histories of the simulator do not. */
+  readonly test?: string;
 }
 
-/** All planted bugs. The simulator notices each of them within 200 seeds. */
+/** All planted bugs. The simulator notices those without a `test` within 200 seeds. */
 export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: 'whole-limit',
@@ -219,6 +221,30 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     file: 'src/sharing/leaders/claim.ts',
     original: 'ledger.merge(partition, page.counters, replacesCopies);',
     replacement: '',
+  },
+  {
+    name: 'lost-copy-unnoticed',
+    effect: 'a backup that has missed a message takes over without those charges',
+    file: 'src/sharing/leaders/replication.ts',
+    original: 'copy.nextSequence === sequence',
+    replacement: 'copy.nextSequence <= sequence',
+    test: 'test/sharing/leaders/replication.test.ts',
+  },
+  {
+    name: 'half-is-majority',
+    effect: 'the leaders on both sides of an even network partition keep deciding',
+    file: 'src/sharing/leaders/confirmation.ts',
+    original: 'Math.ceil(voters.size / 2)',
+    replacement: 'Math.floor(voters.size / 2)',
+    test: 'test/sharing/leaders/confirmation.test.ts',
+  },
+  {
+    name: 'raised-reservation-stays',
+    effect: 'after a long stream, clients without quota are told to retry in a second',
+    file: 'src/limiter/costs/open-cost.ts',
+    original: '-this.#applied.units',
+    replacement: '-this.#applied.demand.cost',
+    test: 'test/limiter/costs/open-cost.test.ts',
   },
 ];
 
