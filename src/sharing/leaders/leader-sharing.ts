@@ -63,6 +63,7 @@ export class LeaderSharing {
         ...silentTelemetry,
         leased: (limit, units) => telemetry.leased(limit, units),
         leaseUnits: (limit, result, units) => telemetry.leaseUnits(limit, result, units),
+        uncertainCharges: (reason, count) => telemetry.uncertainCharges(reason, count),
       },
     });
 

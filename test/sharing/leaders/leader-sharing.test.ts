@@ -120,6 +120,19 @@ describe('limits that leaders decide on', () => {
     await eventually('the message is rejected', () => reasons.includes('malformed'));
   });
 
+  it('count a charge as uncertain if its leader never replies', async (t) => {
+    const reasons: string[] = [];
+    const uncertainCharges = (reason: string): void => void reasons.push(reason);
+    const all = await startLeaders(2, { telemetry: { ...silentTelemetry, uncertainCharges } });
+    t.after(() => Promise.all(all.map((each) => each.crash())));
+    const [a, b] = all as [LeaderInstance, LeaderInstance];
+
+    const counter = counterOn(b, 'uncertain');
+    b.hang();
+    await a.sharing.strategy.reserve([check(TEN_A_DAY, { counter, cost: 2 })]);
+    await eventually('the charge is counted', () => reasons.includes('no_reply'));
+  });
+
   it('do not report failures of Redis', async (t) => {
     const events: string[] = [];
     const note = (name: string) => () => void events.push(name);
