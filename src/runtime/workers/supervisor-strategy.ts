@@ -243,7 +243,7 @@ function sentDecision(decision: Decision): SentDecision {
 
 function receivedDecision(sent: SentDecision): Decision {
   const [allowed, remaining, retryAfterMs, resetMs, at, by, permit, delivery] = sent;
-  return {
+  const decision: Decision = {
     allowed,
     remaining: remaining ?? Number.POSITIVE_INFINITY,
     retryAfterMs,
@@ -251,6 +251,6 @@ function receivedDecision(sent: SentDecision): Decision {
     at,
     by: by ?? undefined,
     permit: permit ?? undefined,
-    delivery: delivery ?? undefined,
   };
+  return typeof delivery === 'number' ? { ...decision, delivery } : decision;
 }

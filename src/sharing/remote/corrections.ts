@@ -57,7 +57,10 @@ export class Corrections {
   /** Records that the store has charged a delivery at `at`, and sends the refunds that waited. */
   confirm(account: Account, delivery: Delivery, at: number): void {
     const units = delivery.confirm(at);
-    if (units > 0 && at > account.reset.time) this.#refundInStore(account, units, at);
+    if (units === 0 || at <= account.reset.time) return;
+
+    if (!delivery.isAssumed) account.refund(units, at);
+    this.#options.queue.refund(account, units, at);
   }
 
   #charge(account: Account, policy: WindowedPolicy, units: number, decision: Decision): void {
@@ -153,8 +156,14 @@ export class Corrections {
 
     const sent = Math.min(delivery.units, unexpired(policy, units, at, status.sentAt));
     delivery.units -= sent;
-    if (status.kind === 'unanswered') delivery.heldRefunds += sent;
-    else if (sent > 0) this.#refundInStore(account, sent, status.chargedAt);
+    if (status.kind === 'confirmed') {
+      if (sent > 0) this.#refundInStore(account, sent, status.chargedAt);
+      return;
+    }
+
+    delivery.heldRefunds += sent;
+    // A restore of the counter would otherwise write the whole reservation to the store.
+    if (delivery.isAssumed && account.believedAt <= status.sentAt) account.refund(sent, at);
   }
 
   /** Refunds units that the store has charged at `at`, also in the share of a fallback. */

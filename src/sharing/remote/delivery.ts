@@ -32,6 +32,8 @@ export class Delivery {
   units = 0;
   /** The refunds that wait for the reply of the store. */
   heldRefunds = 0;
+  /** Whether the account has counted the units before any reply, as it does those of a check. */
+  isAssumed = false;
 
   constructor(id: number, fallbackId: number) {
     this.id = id;

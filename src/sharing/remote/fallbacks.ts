@@ -27,7 +27,7 @@ export interface FallbacksOptions {
 
 /** The number of different values of {@link hash}. */
 const HASH_RANGE = 2 ** 32;
-/** A request that outlasts this many later deliveries keeps its whole reservation. */
+/** A request that outlasts half as many later deliveries may keep its whole reservation. */
 const MAX_SENT_DELIVERIES = 100_000;
 
 /**
@@ -75,13 +75,8 @@ export class Fallbacks {
     if (allowed) {
       fallback.state = decision.next;
       this.#keep(account, decision.next, now);
-    }
-    if (allowed && cost > 0) {
-      delivery = isLate
-        ? this.#addTimedOut(account, fallback, cost, at)
-        : addUnsent(fallback, cost, at);
-    } else if (allowed && isLate) {
-      fallback.unansweredAt = this.#clock.monotonic();
+      if (isLate) delivery = this.#addTimedOut(account, fallback, cost, at);
+      else delivery = addUnsent(fallback, cost, at);
     }
 
     return {
@@ -92,7 +87,7 @@ export class Fallbacks {
       at,
       by: 'local',
       permit: undefined,
-      delivery: delivery?.id,
+      delivery: cost > 0 ? delivery?.id : undefined,
     };
   }
 
@@ -103,6 +98,7 @@ export class Fallbacks {
     account.learnedAt = at;
 
     const delivery = this.#newDelivery(fallback);
+    delivery.isAssumed = true;
     this.#send(fallback, delivery, units, at);
     return delivery;
   }

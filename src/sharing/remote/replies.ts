@@ -190,7 +190,7 @@ export class Replies {
     const delivery = fallbacks.deliveryOf(account, decision);
     if (delivery === undefined) return;
 
-    account.refund(delivery.units + delivery.heldRefunds, decision.at);
+    if (account.believedAt <= decision.at) account.refund(delivery.units, decision.at);
     fallbacks.putBack(account, delivery);
   }
 }

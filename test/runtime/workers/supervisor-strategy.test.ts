@@ -14,7 +14,7 @@ import {
   SupervisorStrategy,
 } from '../../../src/runtime/workers/supervisor-strategy.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
-import type { Check, Strategy } from '../../../src/sharing/strategy.ts';
+import type { Check, Decision, Strategy } from '../../../src/sharing/strategy.ts';
 import { NOT_COUNTED, UNAVAILABLE } from '../../../src/sharing/strategy.ts';
 import { check, strategyConformance } from '../../conformance/strategy.ts';
 
@@ -90,6 +90,20 @@ describe('a strategy of the supervisor', () => {
       allowed: false,
       decisions: [NOT_COUNTED.allow, UNAVAILABLE],
     });
+  });
+
+  it('settles with the delivery that the decision of a fallback has named', async (t) => {
+    const shared = local();
+    const decision = { ...NOT_COUNTED.allow, remaining: 1, by: 'local', delivery: 7 } as const;
+    t.mock.method(shared, 'reserve', () => ({ allowed: true, decisions: [decision] }));
+    const settled = Promise.withResolvers<Decision>();
+    t.mock.method(shared, 'settle', (_: Check, sent: Decision) => settled.resolve(sent));
+
+    const { strategy } = share(shared);
+    const [received] = (await strategy.reserve([check(SLIDING)])).decisions;
+    assert.ok(received);
+    strategy.settle(check(SLIDING), received, 0);
+    assert.equal((await settled.promise).delivery, 7);
   });
 
   it('rejects when the supervisor has ended, so that the limiter decides', async () => {

@@ -11,7 +11,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
-import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
+import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../conformance/strategy.ts';
 
@@ -25,6 +25,8 @@ class Scene {
   isDown = false;
   /** Time until a reply arrives. */
   delayMs = 0;
+  /** Matches the scripts whose calls Redis neither runs nor answers. */
+  swallowed: RegExp | undefined;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
 
@@ -36,6 +38,7 @@ class Scene {
       together: (send) => send(),
       run: async (script, keys, args) => {
         if (this.isDown) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+        if (this.swallowed?.test(script.name) === true) return new Promise(() => {});
         if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
         const reply = this.#data.run(script, keys, args);
         if (this.delayMs > 0)
@@ -456,5 +459,160 @@ describe('while Redis is down', () => {
       await scene.pass(10);
       assert.equal((await strategy.peek(c)).remaining, 2);
     }
+  });
+});
+
+describe('a reservation that was allowed without Redis', () => {
+  const LIMIT = 1_000;
+  const TOKENS: Policy = { ...WINDOW, limit: LIMIT };
+  const SLIDING: Policy = {
+    algorithm: 'sliding-window',
+    limit: LIMIT,
+    windowMs: MINUTE,
+    buckets: 31,
+  };
+
+  /** Two instances, and one counter. */
+  async function fleet(policy: Policy = TOKENS) {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const c = check(policy);
+
+    async function reserve(cost: number, instance = strategy): Promise<Decision> {
+      const reserved = instance.reserve([{ ...c, cost }]);
+      if (reserved instanceof Promise) await scene.pass(50);
+      const [decision] = (await reserved).decisions;
+      assert.ok(decision?.allowed);
+      // Worker processes and Envoy's service settle a copy.
+      return { ...decision };
+    }
+
+    return {
+      scene,
+      other,
+      reserve,
+      settle: (decision: Decision, cost: number, units: number, instance = strategy) =>
+        instance.settle({ ...c, cost }, decision, units),
+      /** Ends all failures, and returns the units in Redis when nothing is left to send. */
+      async charged(): Promise<number> {
+        scene.isDown = false;
+        scene.swallowed = undefined;
+        scene.delayMs = 0;
+        await scene.pass(5_000);
+        return LIMIT - (await other.peek(c)).remaining;
+      },
+    };
+  }
+
+  it('takes no units of other requests if Redis never ran its check', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.swallowed = /^check/;
+    const neverRan = await reserve(100);
+    scene.isDown = true;
+    await reserve(150);
+    settle(neverRan, 100, 10);
+    // The counter is missing, so the instance restores it with what the first request has used.
+    assert.equal(await charged(), 150 + 10);
+  });
+
+  it('gets no refund in Redis if Redis never ran its check', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    await reserve(150, other);
+    scene.swallowed = /^check/;
+    const neverRan = await reserve(100);
+    assert.equal(await charged(), 150);
+    settle(neverRan, 100, 10);
+    assert.equal(await charged(), 150);
+  });
+
+  it('is neither sent again nor refunded if Redis never ran its restore', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    await reserve(150, other);
+    scene.isDown = true;
+    const decision = await reserve(100);
+    scene.isDown = false;
+    scene.swallowed = /^restore/;
+    await scene.pass(3_000);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 150);
+  });
+
+  it('is refunded after the late reply to its restore', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    const decision = await reserve(100);
+    scene.isDown = false;
+    scene.delayMs = 2_000;
+    while (!scene.calls.includes('restore')) await scene.pass(100);
+    await scene.pass(100);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 10);
+  });
+
+  it('is refunded after Redis has refused its first restores', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    const [early, late] = [await reserve(100), await reserve(100)];
+    await scene.pass(2_500);
+    settle(early, 100, 10);
+    assert.equal(await charged(), 110);
+    settle(late, 100, 20);
+    assert.equal(await charged(), 30);
+  });
+
+  it('is refunded in the bucket in which Redis has charged it', async () => {
+    const { scene, reserve, settle, charged } = await fleet(SLIDING);
+    scene.isDown = true;
+    const decision = await reserve(100);
+    await scene.pass(4_000);
+    assert.equal(await charged(), 100);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 10);
+  });
+
+  it('is not charged after its window, and takes no units of the next window', async () => {
+    for (const endsInOutage of [true, false]) {
+      const { scene, reserve, settle, charged } = await fleet();
+      scene.clock.advance(MINUTE - 500);
+      scene.isDown = true;
+      const old = await reserve(100);
+      await scene.pass(500);
+      await reserve(30);
+      if (!endsInOutage) assert.equal(await charged(), 30);
+      settle(old, 100, 10);
+      assert.equal(await charged(), 30);
+    }
+  });
+
+  it('is charged afterwards if Redis has denied it too late', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    const large = await reserve(950, other);
+    scene.delayMs = 70;
+    await reserve(100);
+    scene.delayMs = 0;
+    await scene.pass(30);
+    settle(large, 950, 0, other);
+    assert.equal(await charged(), 100);
+  });
+
+  it('returns a raise completely, although Redis never ran its check', async () => {
+    for (const endsInOutage of [true, false]) {
+      const { scene, other, reserve, settle, charged } = await fleet();
+      await reserve(150, other);
+      scene.swallowed = /^check/;
+      const decision = await reserve(10);
+      settle(decision, 10, 300);
+      if (!endsInOutage) assert.equal(await charged(), 150 + 290);
+      settle(decision, 300, 0);
+      assert.equal(await charged(), 150);
+    }
+  });
+
+  it('gives the share of this instance back, even if its check has timed out', async () => {
+    const { scene, reserve, settle } = await fleet();
+    scene.swallowed = /^check/;
+    settle(await reserve(500), 500, 0);
+    scene.isDown = true;
+    assert.equal((await reserve(1)).remaining, 499);
   });
 });
