@@ -22,6 +22,8 @@ Reply    the server's time in Unix ms
 
 local NEW_COUNTER = 4503599627370496 -- 2^52
 local UNDECIDED = -1
+-- The index of a value that was reset or is invalid. The loop skips an index in the future.
+local OTHER_FORMAT = 281474976710656 -- 2^48
 
 -- These functions are locals, because looking them up in their tables is slow.
 local pack = struct.pack
@@ -49,7 +51,7 @@ for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
   local key = KEYS[i]
   local remaining = UNDECIDED
 
-  -- A missing or invalid value is treated like a value whose units have all expired.
+  -- A missing value is treated like a value whose units have all expired.
   local index = bucket_now - buckets
   local older = 0
   local current = 0
@@ -57,9 +59,11 @@ for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
     index = bucket_now
     older = older_by_key[key]
     current = current_by_key[key]
-  elseif value and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0 then
-    if byte_at(value) == TAG then
+  elseif value then
+    if byte_at(value) == TAG and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0 then
       index, older, current = unpack_from(NUMBERS_FORMAT, value, NUMBERS_POSITION)
+    else
+      index = OTHER_FORMAT
     end
   end
 
@@ -127,8 +131,8 @@ for i, value in ipairs(redis.call('MGET', unpack(KEYS))) do
   end
 end
 
--- The counters of the undecided checks have no units left, or the clock was set back. The loop
--- above has not charged such a counter after its undecided check.
+-- The counters of the undecided checks have no units left or another format, or the clock was set
+-- back. The loop above has not charged such a counter after its undecided check.
 if undecided_positions then
   -- The algorithm finds its counters in KEYS.
   local KEYS = undecided_keys

@@ -4,9 +4,9 @@ that an idle instance makes regularly. It takes O(log n) steps for n instances, 
 expired registration once.
 
 KEYS[1]  sorted set of instances by the end of their lease, in Unix ms
-KEYS[2]  time of the last reset, in Unix ms (see announce_reset.lua)
+KEYS[2]  the log of resets (see announce_reset.lua)
 KEYS[3]  sorted set of the requested limits by the expiry of the request (see top_request.lua)
-KEYS[4]  sorted set of the counters that were reset, by the time of the reset
+KEYS[4]  the times of the resets in that log
 KEYS[5]  the instances that publish their busiest keys (see include/top_sample.lua)
 KEYS[6]  time at which a node was last found to have gone back in time, in Unix ms
 then for each reading, its sorted set
@@ -14,24 +14,24 @@ then the KEYS of usage_watch.lua, if the instance counts usage
 
 ARGV[1]  name of the instance
 ARGV[2]  lease in ms; 0 removes the instance
-ARGV[3]  time of the last reset that the instance knows
-ARGV[4]  [6] of the last reply to the instance, or 0
+ARGV[3]  the cursor of the instance in the log of resets
+ARGV[4]  [5] of the last reply to the instance, or 0
 ARGV[5]  1 if the instance has found a node that has gone back in time, otherwise 0
 ARGV[6]  number of readings
 then for each reading, the member whose score is read, or COUNT_MEMBERS
 then the ARGV of usage_watch.lua, if the instance counts usage
 
 Reply    [1] the number of live instances
-         [2] time of the last reset, or 0
+         [2] the next page of the log of resets (see include/reset_log.lua)
          [3] 1 if the instance was not registered before, otherwise 0
          [4] the requested limits, if the instance is to publish their busiest keys
-         [5] the counters that were reset after ARGV[3]
-         [6] the end of the lease in Unix ms, which never decreases; 0 without a lease
-         [7] the value of KEYS[6], or 0
-         [8] the value of each reading; 0 if it does not exist
-         [9] the reply of usage_watch.lua, if the instance counts usage
+         [5] the end of the lease in Unix ms, which never decreases; 0 without a lease
+         [6] the value of KEYS[6], or 0
+         [7] the value of each reading; 0 if it does not exist
+         [8] the reply of usage_watch.lua, if the instance counts usage
 ]]
 --- @include "server_time"
+--- @include "reset_log"
 --- @include "top_sample"
 --- @include "watch_usage"
 
@@ -41,14 +41,14 @@ local FIXED_ARGUMENTS = 6
 local REPORT_LIFETIME_MS = 60 * 60 * 1000
 
 local instances_key = KEYS[1]
-local reset_time_key = KEYS[2]
+local reset_log_key = KEYS[2]
 local requests_key = KEYS[3]
-local reset_counters_key = KEYS[4]
+local reset_times_key = KEYS[4]
 local sample_key = KEYS[5]
 local rollback_time_key = KEYS[6]
 local instance = ARGV[1]
 local lease_ms = tonumber(ARGV[2])
-local known_reset_time = tonumber(ARGV[3])
+local reset_cursor = tonumber(ARGV[3])
 local known_lease_end = tonumber(ARGV[4])
 local has_found_rollback = ARGV[5] == '1'
 local reading_count = tonumber(ARGV[6])
@@ -76,19 +76,6 @@ else
 end
 redis.call('ZREMRANGEBYSCORE', instances_key, '-inf', now)
 
-local last_reset_time = tonumber(redis.call('GET', reset_time_key) or 0)
-local reset_counters = {}
-if last_reset_time > known_reset_time then
-  local announcements = redis.call('ZRANGE', reset_counters_key, 0, -1, 'WITHSCORES')
-  for at = 1, #announcements, 2 do
-    local counter = announcements[at]
-    local reset_time = tonumber(announcements[at + 1])
-    if reset_time > known_reset_time then
-      reset_counters[#reset_counters + 1] = counter
-    end
-  end
-end
-
 local live_instances = redis.call('ZCARD', instances_key)
 if #requested_limits > 0 then
   if not is_publisher(sample_key, instance, lease_ms, live_instances, now) then
@@ -113,10 +100,9 @@ end
 
 local reply = {
   live_instances,
-  last_reset_time,
+  read_reset_log(reset_log_key, reset_times_key, reset_cursor),
   joined,
   requested_limits,
-  reset_counters,
   lease_end,
   tonumber(redis.call('GET', rollback_time_key) or 0),
   values,

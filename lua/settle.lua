@@ -1,6 +1,7 @@
 --[[
 Corrects charges to the units that requests have really used, and releases and renews permits. The
-script is best effort: a lost refund or release can only deny more requests.
+script is best effort: a lost refund or release can only deny more requests. It ignores the
+correction of a charge that a reset has removed.
 
 KEYS   the counter of each operation, in order
 
@@ -17,6 +18,7 @@ ARGV   the policies (see `read_policies` in include/algorithms.lua), then for ea
 Reply  the number of operations that found their counter or permit
 ]]
 --- @include "server_time"
+--- @include "reset_times"
 --- @include "algorithms"
 
 local REFUND = 'g'
@@ -29,6 +31,7 @@ local IS_FORCED = true
 
 local now = server_time()
 local policies, at, algorithms = read_policies(ARGV, now)
+local reset_at = reset_times(now)
 local settled = 0
 
 for i = 1, #KEYS do
@@ -57,9 +60,10 @@ for i = 1, #KEYS do
     at = at + 4
 
     local algorithm = policy.algorithm
-    if operation == REFUND then
+    -- A charge in the millisecond of a reset may or may not be gone. It can grow, but not shrink.
+    if operation == REFUND and charged_at > reset_at[i] then
       found = algorithm.refund(i, policy, cost, charged_at)
-    elseif operation == CHARGE then
+    elseif operation == CHARGE and charged_at >= reset_at[i] then
       -- The units count at the time of the original charge if possible, and otherwise from now on.
       found = algorithm.refund(i, policy, -cost, charged_at)
       if not found then

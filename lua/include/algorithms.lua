@@ -16,9 +16,12 @@ algorithm says what `extra` means to it.
   charge(i, policy, next_state, cost)
     Applies an allowed decision.
 
+  remaining_in(policy, numbers)
+    Returns the units that a state leaves now, which are all units if it has ended. `numbers` is
+    what `luaState` of the counterpart in TypeScript returns.
+
   restore(i, policy, numbers)
-    Replaces the state, after `decide` has read it. `numbers` is what `luaState` of the counterpart
-    in TypeScript returns.
+    Replaces the state, after `decide` has read it.
 
   refund(i, policy, cost, charged_at)
     Gives units back, and returns whether the counter was found. `charged_at` is the server's time
@@ -28,8 +31,8 @@ algorithm says what `extra` means to it.
   write()
     Writes all changes to Redis, at the end of the call.
 
-In an algorithm with `has_permits`, next_state is the permit, and two functions replace `restore`,
-`refund` and `write`. Each returns whether the permit was held.
+In an algorithm with `has_permits`, next_state is the permit, and two functions replace the last
+four. Each returns whether the permit was held.
 
   release(i, permit)
     Releases the permit of a request that has ended.
@@ -38,6 +41,7 @@ In an algorithm with `has_permits`, next_state is the permit, and two functions 
     Renews the lease of a request in flight.
 ]]
 local function load_algorithm(code, now)
+  --- @include "reset_header"
   --- @include "sliding_window"
   --- @include "fixed_window"
   --- @include "calendar_window"

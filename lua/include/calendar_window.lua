@@ -4,7 +4,7 @@ The calendar window, as the counterpart of src/algorithms/calendar-window.ts. `p
 end of the period for which the policy was created, in Unix ms.
 
 The state is { end of the period in Unix ms, units charged in that period }. number_pair.lua stores
-it, and documents the three rules.
+it, and documents the rules.
 ]]
 if code == 'm' then
   local MAX_COUNT = 9007199254740991 -- 2^53 - 1
@@ -63,6 +63,10 @@ if code == 'm' then
         return nil
       end
       return ends_at + GRACE_MS - now
+    end,
+
+    has_ended = function(state)
+      return state[1] <= now
     end,
   })
 end

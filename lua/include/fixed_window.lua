@@ -3,7 +3,7 @@
 The fixed window, as the counterpart of src/algorithms/fixed-window.ts.
 
 The state is { number of the window since the Unix epoch, units charged in that window }.
-number_pair.lua stores it, and documents the three rules.
+number_pair.lua stores it, and documents the rules.
 ]]
 if code == 'f' then
   local MAX_COUNT = 9007199254740991 -- 2^53 - 1

@@ -3,7 +3,7 @@ Creates the functions of an algorithm (see algorithms.lua) whose state consists 
 value in Redis is `<code>:<first>:<second>`. A call reads each key once, and writes it once if it
 has changed. A value in another format counts as missing and is overwritten.
 
-A state is a list { first, second }, and is never modified in place. `rules` has three functions:
+A state is a list { first, second }, and is never modified in place. `rules` has these functions:
 
   decide(policy, state, cost, is_forced, needs)
     Returns allowed, remaining, retry_after, reset and next_state, as `decide` in algorithms.lua
@@ -15,6 +15,9 @@ A state is a list { first, second }, and is never modified in place. `rules` has
   ttl(policy, state, stored_state)
     Returns the ms after which `state` has no effect, or nil to keep the TTL of the key.
     `stored_state` is the state that was read from Redis, which may be nil.
+
+  has_ended(state)
+    Is only needed if `decide` can continue a state that has ended.
 ]]
 local function number_pair(code, rules)
   local FIRST_INEXACT_INTEGER = 9007199254740992 -- 2^53
@@ -25,6 +28,8 @@ local function number_pair(code, rules)
   local stored_states = {}
   -- The new TTL in ms of each changed counter, by key. A counter that keeps its TTL has false.
   local changed = {}
+  -- The headers of the counters that were reset, by key.
+  local resets = {}
 
   -- Returns the state of a counter, or nil if it is missing. Only the first use reads from Redis.
   local function state_of(key)
@@ -42,6 +47,7 @@ local function number_pair(code, rules)
         error(value.err)
       end
     elseif value then
+      value, resets[key] = split_reset(value)
       local first, second = string.match(value, pattern)
       if first then
         -- Arithmetic converts strings to numbers faster than tonumber.
@@ -62,7 +68,7 @@ local function number_pair(code, rules)
     local state = state_of(KEYS[i])
     local allowed, remaining, retry_after, reset, next_state =
       rules.decide(policy, state, cost, is_forced, needs)
-    local found = state
+    local found = state or resets[KEYS[i]]
     return allowed, remaining, retry_after, reset, next_state, found
   end
 
@@ -85,6 +91,12 @@ local function number_pair(code, rules)
     return true
   end
 
+  local function remaining_in(policy, numbers)
+    local has_ended = rules.has_ended and rules.has_ended(numbers)
+    local _, remaining = rules.decide(policy, not has_ended and numbers or nil, 0)
+    return remaining
+  end
+
   local function restore(i, policy, numbers)
     charge(i, policy, { numbers[1], numbers[2] })
   end
@@ -94,11 +106,7 @@ local function number_pair(code, rules)
       local state = states[key]
       -- %d is exact up to 2^63 on 64-bit servers; tostring would round from 15 digits on.
       local value = string.format('%s:%d:%d', code, state[1], state[2])
-      if ttl then
-        redis.call('SET', key, value, 'PX', ttl > 1 and ttl or 1)
-      else
-        redis.call('SET', key, value, 'KEEPTTL')
-      end
+      write_counter(key, value, ttl, resets[key], now)
     end
   end
 
@@ -106,6 +114,7 @@ local function number_pair(code, rules)
     decide = decide,
     charge = charge,
     refund = refund,
+    remaining_in = remaining_in,
     restore = restore,
     write = write,
   }

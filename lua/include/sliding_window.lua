@@ -24,14 +24,15 @@ if code == 's' then
   Parses the value of a counter, without its expired entries. The counter has these fields:
 
     index, older, current   the header as it is now, which may be later than the stored header
-    value                   the value in Redis
+    value, reset            the value in Redis, as `split_reset` divides it
     stored_index            `index` of the value in Redis; nil if all its units have expired
     first_entry             the position in `value` of the first entry that has not expired
     closed_units            the units of the stored bucket if a newer bucket has begun. They have
                             no entry yet, but `older` includes them.
     charged_policy          the policy if this call has charged the counter, otherwise false
   ]]
-  local function load(key, value, policy)
+  local function load(key, stored_value, policy)
+    local value, reset = split_reset(stored_value)
     local bucket_now = policy.bucket_now
     local buckets = policy.extra
     local counter = {
@@ -39,6 +40,7 @@ if code == 's' then
       older = 0,
       current = 0,
       value = value,
+      reset = reset,
       stored_index = nil,
       first_entry = FIRST_ENTRY_POSITION,
       closed_units = 0,
@@ -127,7 +129,8 @@ if code == 's' then
       local stored_index = counter.stored_index
 
       if policy and stored_index == index then
-        redis.call('SETRANGE', key, CURRENT_OFFSET, pack(UNITS_FORMAT, counter.current))
+        local offset = counter.reset and #counter.reset.header + CURRENT_OFFSET or CURRENT_OFFSET
+        redis.call('SETRANGE', key, offset, pack(UNITS_FORMAT, counter.current))
       elseif policy then
         local buckets = policy.extra
         local lap_start = index - index % buckets
@@ -149,11 +152,8 @@ if code == 's' then
         end
 
         local value = pack(HEADER_FORMAT, TAG, index, older, counter.current) .. entries
-        if is_new_lap then
-          redis.call('SET', key, value, 'PX', (lap_start + 2 * buckets) * policy.bucket_ms - now)
-        else
-          redis.call('SET', key, value, 'KEEPTTL')
-        end
+        local ttl = is_new_lap and (lap_start + 2 * buckets) * policy.bucket_ms - now
+        write_counter(key, value, ttl, counter.reset, now)
       end
     end
   end
@@ -174,7 +174,7 @@ if code == 's' then
     end
 
     -- The counter may exist only since an earlier check of this call.
-    local found = counter.stored_index or counter.charged_policy
+    local found = counter.stored_index or counter.charged_policy or counter.reset
     local free = policy.limit - counter.older - counter.current
     local needed = cost > 0 and cost or 1
     if needs then
@@ -202,6 +202,22 @@ if code == 's' then
 
   -- `numbers` has index and current, then the number and the units of each earlier bucket, oldest
   -- first.
+  local function remaining_in(policy, numbers)
+    local buckets = policy.extra
+    local is_from_wrong_clock = numbers[1] - policy.bucket_now >= buckets
+    if is_from_wrong_clock then
+      return policy.limit
+    end
+
+    local remaining = policy.limit
+    for at = 1, #numbers, 2 do
+      if policy.bucket_now - numbers[at] < buckets then
+        remaining = remaining - numbers[at + 1]
+      end
+    end
+    return math.max(0, remaining)
+  end
+
   local function restore(i, policy, numbers)
     local index = numbers[1]
     local current = numbers[2]
@@ -218,8 +234,9 @@ if code == 's' then
     local buckets = policy.extra
     local lap_start = index - index % buckets
     local ttl = (lap_start + 2 * buckets) * policy.bucket_ms - now
-    redis.call('SET', KEYS[i], value, 'PX', math.max(1, ttl))
-    load(KEYS[i], value, policy)
+    local key = KEYS[i]
+    write_counter(key, value, ttl, counters[key].reset, now)
+    load(key, redis.call('GET', key), policy)
   end
 
   -- Refunds units to the bucket in which they were charged, unless that bucket has expired. A
@@ -235,7 +252,7 @@ if code == 's' then
 
     -- Unlike GET, MGET does not fail for a key of another type.
     local key = KEYS[i]
-    local value = redis.call('MGET', key)[1]
+    local value, reset = split_reset(redis.call('MGET', key)[1])
     local has_valid_length = value and #value >= HEADER_BYTES and #value % ENTRY_BYTES == 0
     if not has_valid_length or byte_at(value) ~= TAG then
       return false
@@ -258,7 +275,8 @@ if code == 's' then
     end
 
     if age == 0 then
-      redis.call('SETRANGE', key, CURRENT_OFFSET, pack(UNITS_FORMAT, math.max(0, current - cost)))
+      local offset = reset and #reset.header + CURRENT_OFFSET or CURRENT_OFFSET
+      redis.call('SETRANGE', key, offset, pack(UNITS_FORMAT, math.max(0, current - cost)))
       return true
     end
 
@@ -281,7 +299,7 @@ if code == 's' then
       local earlier = substring(value, FIRST_ENTRY_POSITION, at - 1)
       local entry = new_units > 0 and pack(ENTRY_FORMAT, bucket % BUCKET_MODULUS, new_units) or ''
       local later = substring(value, next_entry)
-      redis.call('SET', key, header .. earlier .. entry .. later, 'KEEPTTL')
+      write_counter(key, header .. earlier .. entry .. later, nil, reset, now)
     end
     return true
   end
@@ -289,6 +307,7 @@ if code == 's' then
   return {
     decide = decide,
     charge = charge,
+    remaining_in = remaining_in,
     restore = restore,
     refund = refund,
     write = write,

@@ -4,7 +4,7 @@ The token bucket, as the counterpart of src/algorithms/token-bucket.ts. `policy.
 
 The state is { level, time of that level in Unix ms }. The level is measured in units times the
 window in ms, so that the refill per millisecond is an integer: the limit. number_pair.lua stores
-the state, and documents the three rules.
+the state, and documents the rules.
 ]]
 if code == 't' then
   -- Forced charges can take the level this far below a full bucket, where it is still exact.

@@ -100,7 +100,7 @@ describe('instances on one Redis', () => {
     assert.equal(await reset(b, 'never-seen'), false);
   });
 
-  it('every key has the prefix and a TTL, except the time of the last reset', async () => {
+  it('every key has the prefix and a TTL', async () => {
     const hashes: string[] = [];
     for (const limit of [
       { algorithm: 'fixed-window', rate: ['5/1h', '7/1d'] },
@@ -125,12 +125,9 @@ describe('instances on one Redis', () => {
     for (const key of keys) {
       assert.match(key, /^fleet:/);
       const ttl = Number(await redis.cli('PTTL', key));
-      if (key === 'fleet:{fleet}:resets') assert.equal(ttl, -1);
+      const days = key.startsWith('fleet:recovery:') ? 30 : 1;
       // -2: the key has expired.
-      else {
-        const days = key.startsWith('fleet:recovery:') ? 30 : 1;
-        assert.ok(ttl === -2 || (ttl > 0 && ttl <= days * 24 * 3_600_000), `${key} ${ttl}`);
-      }
+      assert.ok(ttl === -2 || (ttl > 0 && ttl <= days * 24 * 3_600_000), `${key} ${ttl}`);
     }
   });
 

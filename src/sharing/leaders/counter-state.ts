@@ -10,6 +10,7 @@ import type {
 } from '../../algorithms/algorithm.ts';
 import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
+import { WireError } from '../../core/errors.ts';
 import type { Check } from '../strategy.ts';
 import { ListReader } from './list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './policy-codec.ts';
@@ -24,11 +25,19 @@ export type PermitEnds = Map<string, number>;
 /** A counter has no state after a reset. */
 export type CounterState = WindowedState | PermitEnds | undefined;
 
+/** The last reset of a window, as in `lua/include/reset_header.lua`. Times are Unix ms. */
+export interface LastReset {
+  readonly at: number;
+  /** From this time on, all older units would have ended anyway. */
+  readonly keptUntil: number;
+}
+
 /** A counter, with the policy that has written its state. */
 export interface CounterSnapshot {
   readonly counter: string;
   readonly policy: Policy;
   readonly state: CounterState;
+  readonly reset: LastReset | undefined;
 }
 
 /** A decision that is not charged yet. Decisions on permits have no `next` state. */
@@ -36,6 +45,16 @@ export type Verdict = Omit<CounterDecision<WindowedState | undefined>, 'at'>;
 
 /** Permits that end this much later than a new permit were granted by a wrong clock. */
 const WRONG_CLOCK_MS = 3_600_000;
+const NOT_RESET = -1;
+
+/**
+ * Returns when a counter was reset, or -1. A reset in the future does not count: the clock was set
+ * back, and all new charges would seem older than the reset.
+ */
+export function resetTimeOf(stored: CounterSnapshot | undefined, now: number): number {
+  const reset = stored?.reset;
+  return reset !== undefined && reset.at <= now && now < reset.keptUntil ? reset.at : NOT_RESET;
+}
 
 /** Decides a check without charging it. A `permit` that is already held is always allowed. */
 export function decide(
@@ -110,11 +129,13 @@ export function higherOf(own: CounterSnapshot, other: CounterSnapshot, now: numb
 }
 
 /** Writes a counter in the format of copies and data files. */
-export function saveCounter({ counter, policy, state }: CounterSnapshot): SavedCounter {
+export function saveCounter({ counter, policy, state, reset }: CounterSnapshot): SavedCounter {
   const head = [counter, ...policyFields(policy)] as const;
   if (state instanceof Map) return [...head, ...[...state].flat()];
   if (policy.algorithm === 'concurrency') return head;
-  return [...head, ...stateFields(policy, state)];
+
+  const resetFields = reset === undefined ? [] : ['reset', reset.at, reset.keptUntil];
+  return [...head, ...resetFields, ...stateFields(policy, state)];
 }
 
 /**
@@ -125,8 +146,17 @@ export function readCounter(saved: SavedCounter): CounterSnapshot {
   const input = new ListReader(saved);
   const counter = input.text();
   const policy = readPolicy(input);
-  const state = policy.algorithm === 'concurrency' ? readPermits(input) : readState(input, policy);
-  return { counter, policy, state };
+  if (policy.algorithm === 'concurrency') {
+    return { counter, policy, state: readPermits(input), reset: undefined };
+  }
+
+  const reset = input.isAtText ? readReset(input) : undefined;
+  return { counter, policy, state: readState(input, policy), reset };
+}
+
+function readReset(input: ListReader): LastReset {
+  if (input.text() !== 'reset') throw new WireError('has a text instead of an integer');
+  return { at: input.count(), keptUntil: input.count() };
 }
 
 function readPermits(input: ListReader): PermitEnds | undefined {

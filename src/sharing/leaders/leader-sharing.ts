@@ -7,9 +7,9 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
-import { list, text } from './fields.ts';
 import { Leadership } from './leadership.ts';
 import { Ledger } from './ledger.ts';
+import { ListReader } from './list-reader.ts';
 import { PeerLink } from './peer-link.ts';
 import { PeerStore } from './peer-store.ts';
 import type { Candidates } from './types.ts';
@@ -67,8 +67,9 @@ export class LeaderSharing {
       },
     });
 
-    link.on('reset', (_, counters) => {
-      this.strategy.forget(list(text)(counters));
+    link.on('reset', (_, body) => {
+      const fields = new ListReader(body);
+      this.strategy.forget({ counter: fields.text(), at: fields.count() });
       return null;
     });
   }

@@ -14,6 +14,8 @@ import type {
   CounterWithPolicy,
   GroupReply,
   LeaseRequest,
+  ResetReply,
+  RestoredCounter,
   RestoreReply,
   RestoreRequest,
   Settlement,
@@ -21,8 +23,16 @@ import type {
 } from '../remote/counter-store.ts';
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
-import type { CounterState } from './counter-state.ts';
-import { decide, higherOf, permitsIn, readCounter, saveCounter, unitsIn } from './counter-state.ts';
+import type { CounterSnapshot, CounterState, LastReset } from './counter-state.ts';
+import {
+  decide,
+  higherOf,
+  permitsIn,
+  readCounter,
+  resetTimeOf,
+  saveCounter,
+  unitsIn,
+} from './counter-state.ts';
 import type { SavedCounter } from './types.ts';
 import { PARTITIONS } from './types.ts';
 
@@ -50,6 +60,7 @@ interface StoredCounter extends CounterEntry {
   readonly partition: Partition;
   policy: Policy;
   state: CounterState;
+  reset: LastReset | undefined;
   /** The epoch of this instance's last decision. A counter of an earlier epoch is only a copy. */
   decidedInEpoch: number;
   /** The epoch in which this instance has last reset the counter, or refunded units. */
@@ -62,6 +73,8 @@ const COUNTER_BYTES = 310;
 const PERMITS_BYTES = 570;
 /** Redis keeps a key for at least this long, even a token bucket that is full. */
 const MIN_TTL_MS = 1;
+/** The units of a window end within two windows, so a reset is kept for that long. */
+const WINDOWS_KEPT = 2;
 const SWEEP_MS = 250;
 const SWEEP_STEPS = 5_000;
 
@@ -187,7 +200,11 @@ export class Ledger {
   /** Charges units even above the limit. */
   #charge({ counter, policy, units, chargedAt }: UnitSettlement, now: number): void {
     assert(policy.algorithm !== 'concurrency', 'only windows have units');
-    const state = unitsIn(this.#find(counter, now), policy);
+    const stored = this.#find(counter, now);
+    // A charge in the millisecond of a reset may or may not be gone. It can grow, but not shrink.
+    if (chargedAt < resetTimeOf(stored, now)) return;
+
+    const state = unitsIn(stored, policy);
     const { next } = algorithmOf(policy).decide(policy, state, units, now, chargedAt);
     this.#store(counter, policy, next, now);
   }
@@ -197,6 +214,7 @@ export class Ledger {
     const stored = this.#find(counter, now);
     const state = unitsIn(stored, policy);
     if (stored === undefined || state === undefined) return;
+    if (chargedAt <= resetTimeOf(stored, now)) return;
 
     // A refund does not change when the counter expires.
     const { expiresAt } = stored;
@@ -229,21 +247,35 @@ export class Ledger {
   /** Restores lost counters, and charges the units that were allowed without a leader. */
   restore(requests: readonly RestoreRequest[]): RestoreReply {
     const now = this.#clock.now();
-    const counters = requests.map(({ counter, policy, state, maxRemaining, units }) => {
-      const algorithm = algorithmOf(policy);
-      const own = unitsIn(this.#find(counter, now), policy);
-      const isLost =
-        own === undefined || algorithm.decide(policy, own, 0, now).remaining > maxRemaining;
-      const isRestored = isLost && state !== undefined;
+    return { at: now, counters: requests.map((request) => this.#restore(request, now)) };
+  }
 
-      const before = isRestored ? state : own;
-      const { remaining, resetMs, next } = algorithm.decide(policy, before, units, now, now);
-      // Without a charge, the state keeps its time, as in Redis. `next` would have the refill of a
-      // token bucket until now, at a rate that a reload may be about to change.
-      if (isRestored || units > 0) this.#store(counter, policy, units > 0 ? next : before, now);
-      return { remaining, resetMs };
-    });
-    return { at: now, counters };
+  /** Never lowers the counter. Ignores a state that has ended, and all from before a reset. */
+  #restore(request: RestoreRequest, now: number): RestoredCounter {
+    const { counter, policy, state, stateAt, maxRemaining, unitsAt } = request;
+    const algorithm = algorithmOf(policy);
+    const stored = this.#find(counter, now);
+    const own = unitsIn(stored, policy);
+    const resetAt = resetTimeOf(stored, now);
+
+    const ownRemaining = algorithm.decide(policy, own, 0, now).remaining;
+    const isMissing = own === undefined && stored?.reset === undefined;
+    const isLost = isMissing || ownRemaining > maxRemaining;
+    const isValid = state !== undefined && stateAt > resetAt;
+    const isRestored =
+      isLost &&
+      isValid &&
+      algorithm.used(policy, state, now) > 0 &&
+      algorithm.decide(policy, state, 0, now).remaining < ownRemaining;
+
+    const before = isRestored ? state : own;
+    const areUnitsReset = unitsAt < resetAt;
+    const units = areUnitsReset ? 0 : request.units;
+    const { remaining, resetMs, next } = algorithm.decide(policy, before, units, now, now);
+    // Without a charge, the state keeps its time, as in Redis. `next` would have the refill of a
+    // token bucket until now, at a rate that a reload may be about to change.
+    if (isRestored || units > 0) this.#store(counter, policy, units > 0 ? next : before, now);
+    return { remaining, resetMs, chargedAt: areUnitsReset ? unitsAt : now };
   }
 
   /** Reads a counter without charging it. A counter without units counts as absent. */
@@ -255,20 +287,21 @@ export class Ledger {
     return { present, remaining, resetMs: present ? resetMs : 0 };
   }
 
-  /**
-   * Removes all units of a counter, and returns whether it had any. The empty counter stays,
-   * because instances that have not heard of the reset would take a missing one for a loss of data.
-   */
-  reset(counter: string): boolean {
+  /** Removes all units of a counter. A window keeps the time, so that nothing older changes it. */
+  reset(request: CounterWithPolicy): ResetReply {
+    const { counter, policy } = request;
     const now = this.#clock.now();
-    const stored = this.#find(counter, now);
-    if (stored === undefined) return false;
+    const hadUnits = this.peek(request).present;
+    // A token bucket with a large burst or debt takes longer to refill.
+    const formerEnd = this.#find(counter, now)?.expiresAt ?? now;
 
-    // A token bucket that is full under its last policy would lack units under a higher burst.
-    const hadUnits = this.peek(stored).present;
-    this.#store(counter, stored.policy, undefined, now);
+    const stored = this.#store(counter, policy, undefined, now);
     stored.loweredInEpoch = stored.partition.epoch;
-    return hadUnits;
+    if (policy.algorithm !== 'concurrency') {
+      stored.expiresAt = Math.max(formerEnd, now + WINDOWS_KEPT * policy.windowMs);
+      stored.reset = { at: now, keptUntil: stored.expiresAt };
+    }
+    return { at: now, hadUnits };
   }
 
   /** Whether this instance has any counters or copies of a partition. */
@@ -295,23 +328,22 @@ export class Ledger {
   }
 
   /**
-   * Adds the counters of a peer or a file. Of two states, the state with more units wins, except
-   * that the counters of the partition's leader always replace copies.
+   * Adds the counters of a peer or a file. Of two states, the later reset wins, and then the state
+   * with more units, except that the counters of the partition's leader always replace copies.
    * @throws WireError if a counter is malformed, or belongs to another partition
    */
   merge(partitionNumber: number, counters: readonly SavedCounter[], isFromLeader: boolean): void {
     const now = this.#clock.now();
     for (const saved of counters) {
       const received = readCounter(saved);
-      const { counter, policy } = received;
+      const { counter } = received;
       if (partitionOf(counter) !== partitionNumber) {
         throw new WireError('has a counter of another partition');
       }
 
       const own = this.#find(counter, now);
       const isCompared = own !== undefined && (!isFromLeader || isDecidedHere(own));
-      const state = isCompared ? higherOf(own, received, now) : received.state;
-      const stored = this.#put(counter, policy, state, now);
+      const stored = this.#put(isCompared ? mergerOf(own, received, now) : received, now);
       // The counters of a file may have expired.
       if (stored.expiresAt <= now) this.#counters.delete(counter);
     }
@@ -354,15 +386,20 @@ export class Ledger {
   }
 
   /** Stores what this instance has decided. */
-  #store(counter: string, policy: Policy, state: CounterState, now: number): void {
-    const stored = this.#put(counter, policy, state, now);
+  #store(counter: string, policy: Policy, state: CounterState, now: number): StoredCounter {
+    const reset = this.#find(counter, now)?.reset;
+    const stored = this.#put({ counter, policy, state, reset }, now);
     stored.decidedInEpoch = stored.partition.epoch;
     stored.expiresAt = Math.max(stored.expiresAt, now + MIN_TTL_MS);
+    return stored;
   }
 
   /** Stores a state, whoever has decided it. */
-  #put(counter: string, policy: Policy, state: CounterState, now: number): StoredCounter {
-    const expiresAt = expiryOf(policy, state, now);
+  #put(snapshot: CounterSnapshot, now: number): StoredCounter {
+    const { counter, policy, state } = snapshot;
+    const keptUntil = snapshot.reset?.keptUntil ?? 0;
+    const reset = keptUntil > now ? snapshot.reset : undefined;
+    const expiresAt = Math.max(expiryOf(policy, state, now), keptUntil);
     const bytes = bytesOf(policy, state);
 
     let stored = this.#counters.get(counter);
@@ -372,6 +409,7 @@ export class Ledger {
         partition: this.#partition(partitionOf(counter)),
         policy,
         state,
+        reset,
         decidedInEpoch: NEVER_DECIDED,
         loweredInEpoch: NEVER_DECIDED,
         expiresAt,
@@ -384,6 +422,7 @@ export class Ledger {
     } else {
       stored.policy = policy;
       stored.state = state;
+      stored.reset = reset;
       stored.expiresAt = expiresAt;
       if (bytes > stored.bytes) this.#counters.resize(counter, bytes);
     }
@@ -397,9 +436,18 @@ function isDecidedHere({ decidedInEpoch, partition }: StoredCounter): boolean {
   return decidedInEpoch === partition.epoch;
 }
 
+function mergerOf(own: CounterSnapshot, other: CounterSnapshot, now: number): CounterSnapshot {
+  // The clock of the other instance may be ahead, so a reset in the future counts here.
+  const resetAtOf = ({ reset }: CounterSnapshot): number =>
+    reset !== undefined && reset.keptUntil > now ? reset.at : 0;
+  if (resetAtOf(own) > resetAtOf(other)) return own;
+  if (resetAtOf(own) < resetAtOf(other)) return other;
+  return { ...other, state: higherOf(own, other, now) };
+}
+
 function expiryOf(policy: Policy, state: CounterState, now: number): number {
   if (policy.algorithm === 'concurrency') return now + policy.leaseMs;
-  if (state === undefined || state instanceof Map) return now + policy.windowMs;
+  if (state === undefined || state instanceof Map) return now;
   return algorithmOf(policy).expiresAt(policy, state);
 }
 

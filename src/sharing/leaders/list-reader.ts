@@ -25,6 +25,11 @@ export class ListReader {
     return Array.isArray(this.#values[this.#position]);
   }
 
+  /** Whether the next value is a string. */
+  get isAtText(): boolean {
+    return typeof this.#values[this.#position] === 'string';
+  }
+
   /** Reads a value of any type, which the caller has to validate. */
   value(): Json {
     const value = this.#values[this.#position];

@@ -11,6 +11,7 @@ import type {
   CounterWithPolicy,
   GroupReply,
   LeaseRequest,
+  ResetReply,
   RestoreReply,
   RestoreRequest,
   Settlement,
@@ -82,23 +83,27 @@ export const RESTORE: Operation<readonly RestoreRequest[], RestoreReply> = {
   readRequest: (input) => input.lists(readRestoreRequest),
   writeReply: ({ at, counters }) => [
     at,
-    ...counters.flatMap(({ remaining, resetMs }) => [remaining, resetMs]),
+    ...counters.flatMap(({ remaining, resetMs, chargedAt }) => [remaining, resetMs, chargedAt]),
   ],
   readReply: (input, requests) => ({
     at: input.count(),
-    counters: requests.map(() => ({ remaining: input.count(), resetMs: input.count() })),
+    counters: requests.map(() => ({
+      remaining: input.count(),
+      resetMs: input.count(),
+      chargedAt: input.count(),
+    })),
   }),
 };
 
 /** Removes all units of a counter, and replies whether it had any. */
-export const RESET: Operation<string, boolean> = {
+export const RESET: Operation<CounterWithPolicy, ResetReply> = {
   name: 'reset',
-  firstCounter: (counter) => counter,
-  execute: (ledger, counter) => ledger.reset(counter),
-  writeRequest: (counter) => [counter],
-  readRequest: (input) => input.text(),
-  writeReply: (existed) => [existed],
-  readReply: (input) => input.flag(),
+  firstCounter: ({ counter }) => counter,
+  execute: (ledger, request) => ledger.reset(request),
+  writeRequest: PEEK.writeRequest,
+  readRequest: PEEK.readRequest,
+  writeReply: ({ at, hadUnits }) => [at, hadUnits],
+  readReply: (input) => ({ at: input.count(), hadUnits: input.flag() }),
 };
 
 const OPERATIONS: readonly Operation<unknown, unknown>[] = [CHECK, PEEK, SETTLE, RESTORE, RESET];
@@ -212,8 +217,9 @@ function readSettlement(fields: ListReader): Settlement {
 }
 
 function writeRestoreRequest(request: RestoreRequest): Json {
-  const { counter, policy, units, maxRemaining, state } = request;
-  return [counter, ...policyFields(policy), units, maxRemaining, ...stateFields(policy, state)];
+  const { counter, policy, units, unitsAt, maxRemaining, stateAt, state } = request;
+  const numbers = [units, unitsAt, maxRemaining, stateAt];
+  return [counter, ...policyFields(policy), ...numbers, ...stateFields(policy, state)];
 }
 
 function readRestoreRequest(fields: ListReader): RestoreRequest {
@@ -222,6 +228,9 @@ function readRestoreRequest(fields: ListReader): RestoreRequest {
   if (policy.algorithm === 'concurrency') throw new WireError('restores permits');
 
   const units = fields.count();
+  const unitsAt = fields.count();
   const maxRemaining = fields.count();
-  return { counter, policy, units, maxRemaining, state: readState(fields, policy) };
+  const stateAt = fields.count();
+  const state = readState(fields, policy);
+  return { counter, policy, units, unitsAt, maxRemaining, stateAt, state };
 }

@@ -8,10 +8,12 @@ import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type {
   CheckGroup,
+  CounterReset,
   CounterStore,
   CounterWithPolicy,
   GroupReply,
   Recovery,
+  ResetReply,
   RestoreReply,
   RestoreRequest,
   Settlement,
@@ -137,14 +139,14 @@ export class PeerStore implements CounterStore {
     return NO_RECOVERY;
   }
 
-  reset(counter: string): Promise<boolean> {
-    return this.#run(RESET, counter);
+  reset(request: CounterWithPolicy): Promise<ResetReply> {
+    return this.#run(RESET, request);
   }
 
   /** Sends one message to each peer, and does not wait for it to arrive. */
-  async announceReset(counter: string): Promise<void> {
+  async announceReset({ counter, at }: CounterReset): Promise<void> {
     const { link, membership } = this.#options;
-    for (const { address } of membership.peers) link.send(address, 'reset', [counter]);
+    for (const { address } of membership.peers) link.send(address, 'reset', [counter, at]);
   }
 
   /** Executes an operation of this instance on the leader, wherever that is. */

@@ -8,7 +8,8 @@ export type Json = null | boolean | number | string | readonly Json[];
 
 /**
  * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
- * state consists of the integers of a window, or of the name and the end of each permit.
+ * state consists of the integers of a window, or of the name and the end of each permit. A
+ * window that was reset has the word `reset` and two times before its integers.
  */
 export type SavedCounter = readonly [
   key: string,

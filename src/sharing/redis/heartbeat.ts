@@ -5,6 +5,7 @@ import { heartbeatWaitMs, registrationLeaseMs } from '../remote/fleet-timing.ts'
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
+import type { ResetLog } from './reset-log.ts';
 
 /** The settings and dependencies of {@link Heartbeat}. */
 export interface HeartbeatOptions {
@@ -16,8 +17,8 @@ export interface HeartbeatOptions {
   readonly instance: string;
   /** Assumed number of live instances until Redis has replied. */
   readonly assumed: number;
-  /** Called after an operator has reset counters. */
-  readonly onReset: (counters: readonly string[]) => void;
+  /** Gets one page of the log with each heartbeat. */
+  readonly resetLog: ResetLog;
   /** Called after Redis has lost its data, or this instance was disconnected. */
   readonly onLoss: () => void;
   /** Called if a node may have gone back in time, as this or another instance has noticed. */
@@ -51,16 +52,12 @@ const COUNT_MEMBERS = '';
 /** The reply of `lua/heartbeat.lua`. */
 interface HeartbeatReply {
   readonly liveInstances: number;
-  /** The last reset that this instance knew when it sent the heartbeat, if it knew any. */
-  readonly knownReset: number | undefined;
-  /** The time of the last reset by an operator. It grows with each reset. */
-  readonly lastReset: number;
+  /** The next page of the log of resets. */
+  readonly resets: unknown;
   /** Whether this instance was not registered. */
   readonly hasJoined: boolean;
   /** The limits whose busiest keys were requested. */
   readonly topWanted: readonly string[];
-  /** The counters that were reset since the reset that this instance knew. */
-  readonly resetCounters: readonly string[];
   /** The end of the lease by the clock of Redis, in Unix milliseconds. */
   readonly leaseEnd: number;
   /** The time at which an instance last reported a rollback or missed its heartbeat, or 0. */
@@ -74,9 +71,6 @@ interface HeartbeatReply {
  * Registers this instance in Redis, and reads the number of live instances, which determines the
  * share of each instance during an outage. After Redis has lost its data, a lower number is ignored
  * for the duration of one lease, until the other instances have registered again.
- *
- * The reply also reports the resets of operators, so that all instances discard what they know
- * about these counters, and none restores them.
  *
  * The heartbeat is the only regular call of an idle instance: records and usage add a
  * {@link Question} to it, and only make calls of their own if the answer shows a change. Its
@@ -97,8 +91,7 @@ export class Heartbeat {
   /** Until the monotonic time `#doubtedUntil`, a number below `#liveBeforeLoss` is ignored. */
   #liveBeforeLoss = 1;
   #doubtedUntil = Number.NEGATIVE_INFINITY;
-  /** The time of the last reset that Redis has reported. It is unknown until the first reply. */
-  #lastReset: number | undefined;
+  #hasReplied = false;
 
   constructor(options: HeartbeatOptions) {
     this.#options = options;
@@ -153,12 +146,11 @@ export class Heartbeat {
   }
 
   #replied(reply: HeartbeatReply): void {
-    const { clock, onReset, onLoss, onRollbackSuspected, onTopWanted } = this.#options;
-    const { knownReset } = reply;
+    const { clock, resetLog, onLoss, onRollbackSuspected, onTopWanted } = this.#options;
 
     // If the registration was missing, Redis has lost its data, or this instance was disconnected
     // for longer than its lease.
-    const isFirstReply = knownReset === undefined;
+    const isFirstReply = !this.#hasReplied;
     const wasForgotten = !isFirstReply && reply.hasJoined;
     if (wasForgotten) {
       this.#liveBeforeLoss = this.live;
@@ -166,12 +158,11 @@ export class Heartbeat {
     }
 
     this.#live = Math.max(1, reply.liveInstances);
-    this.#lastReset = reply.lastReset;
+    this.#hasReplied = true;
     this.#leaseEnd = reply.leaseEnd;
 
-    if (!isFirstReply && reply.resetCounters.length > 0) onReset(reply.resetCounters);
-    // The resets come first, so that their counters are not restored.
-    if (!isFirstReply && (wasForgotten || reply.lastReset < knownReset)) onLoss();
+    resetLog.read(reply.resets);
+    if (wasForgotten) onLoss();
 
     const isReported = reply.lastRollback > 0 && reply.lastRollback !== this.#lastRollback;
     this.#lastRollback = reply.lastRollback;
@@ -181,17 +172,16 @@ export class Heartbeat {
 
   /** Resolves with undefined after an error. The checks of requests report such errors. */
   #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
-    const { runner, keys, instance } = this.#options;
+    const { runner, keys, instance, resetLog } = this.#options;
     const readings = questions.flatMap((question) => question.readings);
-    const knownReset = this.#lastReset;
     const reportsRollback = this.#hasFoundRollback;
     this.#hasFoundRollback = false;
 
     const scriptKeys = [
       keys.instances,
-      keys.resets,
+      keys.resetLog,
       keys.topWanted,
-      keys.resetCounters,
+      keys.resetTimes,
       keys.topSample,
       keys.lastRollback,
       ...readings.map(({ key }) => key),
@@ -200,7 +190,7 @@ export class Heartbeat {
     const args = [
       instance,
       this.#isCounted ? registrationLeaseMs(this.live) : 0,
-      knownReset ?? 0,
+      resetLog.cursor,
       this.#leaseEnd,
       Number(reportsRollback),
       readings.length,
@@ -212,7 +202,7 @@ export class Heartbeat {
       this.#hasFoundRollback ||= reportsRollback;
     };
     const call = runner.run(this.#script, scriptKeys, args);
-    return call.then((reply) => decodeReply(reply, knownReset), onError);
+    return call.then(decodeReply, onError);
   }
 
   /** Removes this instance, so that the shares of the others grow immediately. */
@@ -234,19 +224,17 @@ function answer(questions: readonly Question[], reply: HeartbeatReply | undefine
   }
 }
 
-function decodeReply(reply: unknown, knownReset: number | undefined): HeartbeatReply | undefined {
+function decodeReply(reply: unknown): HeartbeatReply | undefined {
   if (!Array.isArray(reply)) return undefined;
-  const [liveInstances, lastReset, joined, topWanted, resetCounters, ...rest]: unknown[] = reply;
+  const [liveInstances, resets, joined, topWanted, ...rest]: unknown[] = reply;
   const [leaseEnd, lastRollback, values, usageWatch] = rest;
-  if (typeof liveInstances !== 'number' || typeof lastReset !== 'number') return undefined;
+  if (typeof liveInstances !== 'number') return undefined;
 
   return {
     liveInstances,
-    knownReset,
-    lastReset,
+    resets,
     hasJoined: joined === 1,
     topWanted: textsIn(topWanted),
-    resetCounters: textsIn(resetCounters),
     leaseEnd: Number(leaseEnd),
     lastRollback: Number(lastRollback),
     values: textsIn(values).map(Number),

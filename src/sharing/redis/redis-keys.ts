@@ -16,13 +16,9 @@ export function redisKeys(prefix: string) {
     peers: `${prefix}:{fleet}:peers`,
     /** Changes whenever a peer is added or removed, so that an unchanged list is not sent. */
     peersVersion: `${prefix}:{fleet}:peers-version`,
-    /**
-     * Time of the last reset by an operator. When it changes, instances discard what they know
-     * about counters.
-     */
-    resets: `${prefix}:{fleet}:resets`,
-    /** Sorted set of the counters that were reset recently, by the time of the reset. */
-    resetCounters: `${prefix}:{fleet}:reset-counters`,
+    /** Sorted sets of the counters that were reset last, by position and by time of the reset. */
+    resetLog: `${prefix}:{fleet}:reset-log`,
+    resetTimes: `${prefix}:{fleet}:reset-times`,
     /** Time at which a node was last found to have gone back in time. */
     lastRollback: `${prefix}:{fleet}:last-rollback`,
     /** Sorted set of the limits whose busiest keys were requested, by the expiry of the request. */

@@ -29,6 +29,7 @@ import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
 import { RedisTopKeys } from './redis-top-keys.ts';
+import { ResetLog } from './reset-log.ts';
 import { TimedRunner } from './timed-runner.ts';
 
 /** What {@link RedisSharing} needs from its instance. */
@@ -118,7 +119,7 @@ export class RedisSharing {
       keys,
       instance,
       assumed: config.instances,
-      onReset: (counters) => strategy.forget(counters),
+      resetLog: new ResetLog(options.logger, (reset) => strategy.forget(reset)),
       onLoss: () => strategy.restore(runner.nodeOf(runner.slotOf(keys.instances))),
       onRollbackSuspected: () => strategy.checkForRollbacks(),
       onTopWanted: (limits) => this.fleetTop.publish(limits),

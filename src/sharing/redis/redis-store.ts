@@ -2,11 +2,13 @@
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type {
   CheckGroup,
+  CounterReset,
   CounterStore,
   CounterWithPolicy,
   GroupReply,
   Recovery,
   RecoveryRequest,
+  ResetReply,
   RestoreReply,
   RestoreRequest,
   Settlement,
@@ -112,10 +114,13 @@ export class RedisStore implements CounterStore {
 
   async restore(requests: readonly RestoreRequest[]): Promise<RestoreReply> {
     const policies = new PolicyTable();
-    const operands = requests.flatMap(({ policy, state, maxRemaining, units }) => {
-      const integers = state === undefined ? [] : algorithmOf(policy).luaState(state);
-      return [policies.indexOf(policy), units, maxRemaining, integers.length, ...integers];
-    });
+    const operands = requests.flatMap(
+      ({ policy, state, stateAt, maxRemaining, units, unitsAt }) => {
+        const integers = state === undefined ? [] : algorithmOf(policy).luaState(state);
+        const head = [policies.indexOf(policy), units, unitsAt, maxRemaining, stateAt];
+        return [...head, integers.length, ...integers];
+      },
+    );
     const keys = requests.map(({ counter }) => this.#keyOf(counter));
     const args = policies.arguments.concat(operands);
     this.#marks?.announceWrite(keys);
@@ -123,7 +128,11 @@ export class RedisStore implements CounterStore {
 
     const reply = new ScriptReply('restore', values);
     const at = reply.count();
-    const counters = requests.map(() => ({ remaining: reply.integer(), resetMs: reply.integer() }));
+    const counters = requests.map(() => ({
+      remaining: reply.integer(),
+      resetMs: reply.integer(),
+      chargedAt: reply.count(),
+    }));
     return { at, counters };
   }
 
@@ -142,15 +151,21 @@ export class RedisStore implements CounterStore {
     return { leftMs: reply.integer(), isLoss: reply.flag(), durationMs: reply.integer() };
   }
 
-  async reset(counter: string): Promise<boolean> {
-    const deletedKeys = await this.#runner.run(this.#scripts.reset, [this.#keyOf(counter)], []);
-    return deletedKeys === 1;
+  async reset({ counter, policy }: CounterWithPolicy): Promise<ResetReply> {
+    const policies = new PolicyTable();
+    policies.indexOf(policy);
+    const keys = [this.#keyOf(counter)];
+    this.#marks?.announceWrite(keys);
+    const values = await this.#runner.run(this.#scripts.reset, keys, policies.arguments);
+
+    const reply = new ScriptReply('reset', values);
+    return { at: reply.count(), hadUnits: reply.flag() };
   }
 
-  /** The other instances find the announcement with their next heartbeat. */
-  async announceReset(counter: string): Promise<void> {
-    const { resets, resetCounters } = this.#keys;
-    await this.#runner.run(this.#scripts.announceReset, [resets, resetCounters], [counter]);
+  /** The other instances read the log with their next heartbeat. */
+  async announceReset({ counter, at }: CounterReset): Promise<void> {
+    const { resetLog, resetTimes } = this.#keys;
+    await this.#runner.run(this.#scripts.announceReset, [resetLog, resetTimes], [counter, at]);
   }
 
   #keyOf(counter: string): string {

@@ -12,16 +12,16 @@ export const ACCOUNT_BYTES = 400;
 /** When an operator has reset a counter. Charges from before the reset have no effect. */
 export interface Reset {
   /** When this instance learned of the reset, by the monotonic clock. */
-  readonly at: number;
-  /**
-   * That moment by the clock of the store. It is estimated only once: after a slow reply, a new
-   * estimate would seem to precede the charges.
-   */
+  readonly heardAt: number;
+  /** The time of the reset, by the clock of the store. */
   readonly time: number;
 }
 
 /** Most counters are never reset, and share this object. */
-export const NEVER_RESET: Reset = { at: Number.NEGATIVE_INFINITY, time: Number.NEGATIVE_INFINITY };
+export const NEVER_RESET: Reset = {
+  heardAt: Number.NEGATIVE_INFINITY,
+  time: Number.NEGATIVE_INFINITY,
+};
 
 /**
  * The denial, the lease and the fallback of a counter are kept in one place, because separate

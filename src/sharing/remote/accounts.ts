@@ -16,7 +16,7 @@ import type { Account } from './account.ts';
 import type { AccountTableOptions, SlotNodes } from './account-table.ts';
 import { AccountTable } from './account-table.ts';
 import { Corrections } from './corrections.ts';
-import type { GroupReply, LeaseRequest } from './counter-store.ts';
+import type { CounterReset, GroupReply, LeaseRequest } from './counter-store.ts';
 import { repeatDenial } from './denial.ts';
 import { Fallbacks } from './fallbacks.ts';
 import { Leases, needsUnitsOf } from './leases.ts';
@@ -50,7 +50,6 @@ const SWEEP_STEPS = 1_000;
  * denial that was just received, and by their last known state while the store is unavailable.
  */
 export class Accounts {
-  readonly #options: AccountsOptions;
   readonly #clock: Clock;
   readonly #table: AccountTable;
   readonly #leases: Leases;
@@ -66,7 +65,6 @@ export class Accounts {
     const fallbacks = new Fallbacks({ ...options, table, instanceCount });
     const corrections = new Corrections({ ...options, table, leases, fallbacks });
 
-    this.#options = options;
     this.#clock = options.clock;
     this.#table = table;
     this.#leases = leases;
@@ -193,16 +191,20 @@ export class Accounts {
     this.#table.removePending(account);
   }
 
-  /** Discards what is known about a counter that an operator has reset. */
-  forget(counter: string): void {
-    const { queue, nodes } = this.#options;
-    queue.forget(counter);
+  /**
+   * Discards what was known about a counter before its reset. What the account has learned since
+   * stays, so the news may be late, or arrive twice. The store ignores older corrections by itself.
+   */
+  forget({ counter, at }: CounterReset): void {
     const account = this.#table.get(counter);
     if (account === undefined) return;
 
-    this.#leases.discard(account);
-    this.#fallbacks.discard(account);
-    account.reset = { at: this.#clock.monotonic(), time: nodes.timeIn(account.slot) };
+    const { lease, fallback } = account;
+    account.reset = { heardAt: this.#clock.monotonic(), time: at };
+    if (lease !== undefined && lease.chargedAt <= at) this.#leases.discard(account);
+    if (account.believedAt > at) return;
+
+    if (fallback === undefined || fallback.chargedAt < at) this.#fallbacks.discard(account);
     account.state = undefined;
     account.denial = undefined;
     account.isLost = false;

@@ -48,10 +48,12 @@ export class Corrections {
 
     // The account has expired if the response took longer than the window.
     const account = this.#options.table.open(counter, policy);
-    if (decision.at <= account.reset.time) return;
+    if (decision.at < account.reset.time) return;
 
-    if (units < cost) this.#refund(account, policy, cost - units, decision);
-    else this.#charge(account, policy, units - cost, decision);
+    // A charge in the millisecond of a reset may or may not be gone. It can grow, but not shrink.
+    if (units > cost) this.#charge(account, policy, units - cost, decision);
+    else if (decision.at > account.reset.time)
+      this.#refund(account, policy, cost - units, decision);
   }
 
   /** Records that the store has charged a delivery at `at`, and sends the refunds that waited. */

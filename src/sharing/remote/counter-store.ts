@@ -67,11 +67,14 @@ export interface CounterStore {
   /** Starts or joins the recovery of a node after an outage. */
   joinRecovery(request: RecoveryRequest): Promise<Recovery>;
 
-  /** Removes all units of a counter. Resolves with whether the counter existed. */
-  reset(counter: string): Promise<boolean>;
+  /**
+   * Removes all units of a counter. From then on, {@link settle} and {@link restore} ignore what
+   * refers to an earlier time, until the removed units would have ended anyway.
+   */
+  reset(request: CounterWithPolicy): Promise<ResetReply>;
 
-  /** Tells the other instances to discard what they know about a counter. */
-  announceReset(counter: string): Promise<void>;
+  /** Tells the other instances to discard what they knew about a counter before its reset. */
+  announceReset(reset: CounterReset): Promise<void>;
 }
 
 /** Notices that a node has lost data. */
@@ -168,17 +171,45 @@ export interface RestoreRequest {
   readonly policy: WindowedPolicy;
   /** The last state that the instance has seen, if any. Restoring it twice has no effect. */
   readonly state: WindowedState | undefined;
+  /** The time of the last reply that `state` is based on, by the clock of the store. */
+  readonly stateAt: number;
   /** The state is restored if the counter is missing, or has more remaining units than this. */
   readonly maxRemaining: number;
   /** The units to charge afterwards, even above the limit. */
   readonly units: number;
+  /** The time of the newest of these units, by the clock of the store. */
+  readonly unitsAt: number;
+}
+
+/** The result of a reset. */
+export interface ResetReply {
+  /** The time of the store, in Unix milliseconds. */
+  readonly at: number;
+  readonly hadUnits: boolean;
+}
+
+/** Says that a counter was reset at a time of its store, in Unix milliseconds. */
+export interface CounterReset {
+  readonly counter: string;
+  readonly at: number;
 }
 
 /** The counters after a restore, in the order of the requests. */
 export interface RestoreReply {
   /** The time of the store, in Unix milliseconds. */
   readonly at: number;
-  readonly counters: readonly { readonly remaining: number; readonly resetMs: number }[];
+  readonly counters: readonly RestoredCounter[];
+}
+
+/** One counter after a restore. */
+export interface RestoredCounter {
+  readonly remaining: number;
+  readonly resetMs: number;
+  /**
+   * The time that a refund of the units must name. For units from before a reset, it is their own
+   * time, so that the store ignores their refund, too.
+   */
+  readonly chargedAt: number;
 }
 
 /** Asks a node whether the instances are still sending what they have allowed in its outage. */

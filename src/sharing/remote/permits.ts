@@ -124,6 +124,14 @@ export class Permits {
     this.#renewDue();
   }
 
+  /** Renews the permits of one counter now. */
+  renew(counter: string): void {
+    if (!this.#counts.has(counter)) return;
+    for (const [permit, { check }] of this.#held) {
+      if (check.counter === counter) this.#options.queue.renew(check, permit);
+    }
+  }
+
   /** Stops renewing. The permits that are still held expire in the store. */
   close(): void {
     this.#timer?.cancel();

@@ -12,6 +12,7 @@ import { decideWithoutCounters, NOT_COUNTED, UNAVAILABLE } from '../strategy.ts'
 import { Accounts } from './accounts.ts';
 import type {
   CheckGroup,
+  CounterReset,
   GroupReply,
   LeaseRequest,
   LossDetector,
@@ -440,22 +441,23 @@ export class RemoteStrategy implements Strategy {
   }
 
   /**
-   * Resets a counter in the store and on all instances. Resolves with whether it existed.
+   * Resets a counter in the store and on all instances. Resolves with whether it had units.
    * @throws StoreError if the store is unavailable
    */
-  async reset({ counter }: Check): Promise<boolean> {
+  async reset(check: Check): Promise<boolean> {
     const { store } = this.#options;
-    const existed = await this.#ask(() => store.reset(counter));
-    this.forget([counter]);
-    await this.#ask(() => store.announceReset(counter));
-    return existed;
+    const { at, hadUnits } = await this.#ask(() => store.reset(check));
+    const reset = { counter: check.counter, at };
+    this.forget(reset);
+    await this.#ask(() => store.announceReset(reset));
+    return hadUnits;
   }
 
-  /** Discards what is known about counters that an operator has reset. */
-  forget(counters: readonly string[]): void {
-    for (const counter of counters) this.#accounts.forget(counter);
+  /** Discards what was known about a counter before its reset. */
+  forget(reset: CounterReset): void {
+    this.#accounts.forget(reset);
     // Requests in flight still hold the permits of a counter that was reset.
-    this.#permits.renewAll();
+    this.#permits.renew(reset.counter);
   }
 
   /**

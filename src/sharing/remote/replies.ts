@@ -91,7 +91,8 @@ export class Replies {
     const needs = needsOf(check);
     const now = this.#clock.monotonic();
     const known = this.#options.table.get(counter);
-    const wasResetSince = known !== undefined && known.reset.at >= sentAt;
+    const wasResetSince =
+      known !== undefined && known.reset.heardAt >= sentAt && known.reset.time >= reply.at;
     if (wasResetSince) return undefined;
 
     let state: WindowedState | undefined;

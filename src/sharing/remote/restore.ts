@@ -4,7 +4,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { Account } from './account.ts';
 import type { SlotNodes } from './account-table.ts';
 import type { Corrections } from './corrections.ts';
-import type { RestoreReply, RestoreRequest } from './counter-store.ts';
+import type { RestoredCounter, RestoreRequest } from './counter-store.ts';
 import type { Delivery } from './delivery.ts';
 import type { Fallbacks } from './fallbacks.ts';
 
@@ -38,15 +38,17 @@ export class Restore {
     const now = options.nodes.timeIn(slot);
     const { remaining } = algorithmOf(policy).decide(policy, expected, 0, now);
     const units = this.#delivery?.units ?? 0;
-    this.request = { counter, policy, state, maxRemaining: remaining, units };
+    const unitsAt = Math.floor(account.fallback?.chargedAt ?? 0);
+    const stateAt = account.believedAt;
+    this.request = { counter, policy, state, stateAt, maxRemaining: remaining, units, unitsAt };
   }
 
   /** Records the reply of the store, however late it is. `at` is the time of that reply. */
-  confirm({ remaining, resetMs }: RestoreReply['counters'][number], at: number): void {
+  confirm({ remaining, resetMs, chargedAt }: RestoredCounter, at: number): void {
     const { telemetry, corrections } = this.#options;
     const account = this.#account;
     const { policy, state } = account;
-    if (at <= account.reset.time) return;
+    if (at < account.reset.time) return;
 
     account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
     account.learnedAt = at;
@@ -54,7 +56,7 @@ export class Restore {
     if (account.isLost) telemetry.counterRestored();
     account.isLost = false;
     if (account.fallback !== undefined) account.fallback.unansweredAt = undefined;
-    if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, at);
+    if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, chargedAt);
   }
 
   /** Makes the units unsent again, because the store has not executed the restore. */

@@ -75,11 +75,6 @@ export class SettleQueue {
     this.#add({ kind: 'renew', counter, policy, permit });
   }
 
-  /** Drops the corrections of a counter that an operator has reset. */
-  forget(counter: string): void {
-    this.#drop((correction) => correction.counter === counter);
-  }
-
   /** Drops the corrections of the counters on a node: their charges may be gone. */
   forgetAll(node: string): void {
     const { store, uncertain } = this.#options;

@@ -10,7 +10,7 @@ export const TIME_KEY = 'time';
 
 export type VirtualScripts = Readonly<
   Record<
-    'check' | 'checkSingle' | 'settle' | 'peek' | 'restore' | 'recover' | 'announceReset',
+    'check' | 'checkSingle' | 'settle' | 'peek' | 'restore' | 'recover' | 'reset' | 'announceReset',
     LuaScript
   >
 >;
@@ -30,6 +30,7 @@ export function virtualScripts(): VirtualScripts {
       peek: load('peek'),
       restore: load('restore'),
       recover: load('recover'),
+      reset: load('reset'),
       announceReset: load('announce_reset'),
     };
   } finally {

@@ -42,7 +42,8 @@ for (const [name, storeOn] of Object.entries({ 'a ledger': ledgerOn, Lua: redisO
       const state = { level: 0, at: clock.now() };
       clock.advance(1_000);
 
-      await store.restore([{ counter, policy: OLD, state, maxRemaining: 5, units: 0 }]);
+      const times = { stateAt: state.at, unitsAt: 0 };
+      await store.restore([{ counter, policy: OLD, state, maxRemaining: 5, units: 0, ...times }]);
 
       assert.equal((await store.peek({ counter, policy: NEW })).remaining, 10);
     });

@@ -524,7 +524,7 @@ describe('counters of a file', () => {
       const [crashed] = instances as [Leader];
       const saved = save(crashed);
       for (const [partition, [leader]] of fleet.leaders().entries()) {
-        leader?.ledger?.reset(COUNTERS[partition] as string);
+        leader?.ledger?.reset({ counter: COUNTERS[partition] as string, policy: POLICY });
       }
       await fleet.run(1_000);
       crashed.machine.crash();
@@ -541,7 +541,8 @@ describe('counters of a file', () => {
     const [x, y] = instances as [Leader, Leader];
     const saved = save(y);
     await fleet.run(1_000);
-    for (const { ledger } of instances) for (const counter of COUNTERS) ledger?.reset(counter);
+    for (const { ledger } of instances)
+      for (const counter of COUNTERS) ledger?.reset({ counter, policy: POLICY });
     await fleet.wait(y.stop());
     await fleet.start(y);
     await fleet.wait(y.leadership?.restore.offerFile(...saved) ?? Promise.resolve());

@@ -145,7 +145,7 @@ class Calls {
         const { isNew: isNewHere, ...here }: CheckReply = ledgerDecision;
         assert.deepEqual(here, rest);
         const check = groups[i]?.checks[j] as StoreCheck;
-        // Redis keeps counters a little longer, and deletes them at a reset.
+        // Redis keeps counters a little longer.
         const hadUnits =
           rest.remaining + check.cost < algorithmOf(check.policy).capacity(check.policy);
         if (hadUnits) assert.equal(isNewHere, isNew);
@@ -209,7 +209,9 @@ class Calls {
       policy,
       state: this.#below(4) === 0 ? undefined : state,
       maxRemaining: remaining,
+      stateAt: this.now - this.#below(2) * this.#below(1_500),
       units: this.#below(6),
+      unitsAt: this.now - this.#below(2) * this.#below(1_500),
     };
 
     assert.deepEqual(this.#askLedger(RESTORE, [request]), await this.#redis.restore([request]));
@@ -224,8 +226,8 @@ class Calls {
   }
 
   async #reset(counter: string): Promise<void> {
-    this.#askLedger(RESET, counter);
-    await this.#redis.reset(counter);
+    const request = { counter, policy: this.#policyOf(counter) };
+    assert.equal(this.#askLedger(RESET, request).at, (await this.#redis.reset(request)).at);
     await this.#peek(counter);
   }
 }
@@ -257,7 +259,7 @@ describe('Ledger', () => {
     ledger.settle([{ ...settlement, kind: 'charge', policy: large }]);
     ledger.settle([{ ...settlement, kind: 'refund', policy: { ...large, burst: 8 } }]);
 
-    ledger.reset(counter);
+    ledger.reset({ counter, policy: { ...large, burst: 8 } });
 
     assert.equal(ledger.peek({ counter, policy: large }).remaining, 30);
   });
@@ -341,8 +343,8 @@ describe('counters of a ledger that move to another instance', () => {
     const a = new TestLedger();
     const b = new TestLedger();
     a.charge(10);
-    assert.equal(a.reset(KEY), true);
-    assert.equal(a.reset(KEY), false);
+    assert.equal(a.reset({ counter: KEY, policy }).hadUnits, true);
+    assert.equal(a.reset({ counter: KEY, policy }).hadUnits, false);
     assert.deepEqual(a.peek({ counter: KEY, policy }), {
       present: false,
       remaining: 10,

@@ -290,8 +290,8 @@ describe('calls of the strategy to the instance that decides', () => {
         return null;
       });
     });
-    await a.store.announceReset(key);
-    assert.deepEqual(await received, [key]);
+    await a.store.announceReset({ counter: key, at: 1_000 });
+    assert.deepEqual(await received, [key, 1_000]);
   });
 
   it('charge nothing if a part of their request is malformed', async () => {

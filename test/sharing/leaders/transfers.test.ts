@@ -118,7 +118,7 @@ it('a reset stays when its leader pauses and claims the partition again', async 
   await fleet.run(200);
   await fleet.start(backup);
 
-  leader.ledger?.reset(counter);
+  leader.ledger?.reset({ counter, policy: POLICY });
   leader.machine.pause(1_200);
   await fleet.run(3_000);
   assert.equal(remainingAt(leader, counter), LIMIT);

@@ -1,21 +1,22 @@
 /** The number of live instances, as each instance sees it. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import { gatewayOn } from '../../integration/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
 
-type Reply = readonly [live: number, resets: number, joined: number, counters?: readonly string[]];
+type Reply = readonly [live: number, resets: number, joined: number];
 
 async function start(assumed: number, first: Reply | undefined) {
   const clock = new VirtualClock();
   let reply = first;
-  const resets: (readonly string[] | undefined)[] = [];
   let losses = 0;
   const runner: ScriptRunner = {
     slotOf: () => 0,
@@ -24,8 +25,7 @@ async function start(assumed: number, first: Reply | undefined) {
     together: (send) => send(),
     run: async () => {
       if (reply === undefined) throw new Error('unreachable');
-      const [live, resets, joined, counters = []] = reply;
-      return [live, resets, joined, [], counters];
+      return [...reply, []];
     },
   };
   const heartbeat = new Heartbeat({
@@ -35,7 +35,7 @@ async function start(assumed: number, first: Reply | undefined) {
     keys: redisKeys('team'),
     instance: 'a',
     assumed,
-    onReset: (counters) => void resets.push(counters),
+    resetLog: new ResetLog(silentLogger, () => {}),
     onLoss: () => {
       losses += 1;
     },
@@ -44,7 +44,6 @@ async function start(assumed: number, first: Reply | undefined) {
   return {
     clock,
     heartbeat,
-    resets,
     losses: () => losses,
     /** The result of the next heartbeat. */
     beat: async (next: Reply | undefined) => {
@@ -86,27 +85,6 @@ describe('live instances', () => {
   });
 });
 
-describe('resets by operators', () => {
-  it('name the counters', async () => {
-    const { beat, resets, losses } = await start(1, [1, 0, 1]);
-    await beat([1, 0, 0]);
-    // The first reset, and the next one a day later.
-    await beat([1, 1_000, 0, ['a', 'b']]);
-    await beat([1, 86_400_000, 0, ['c']]);
-    assert.deepEqual(resets.splice(0), [['a', 'b'], ['c']]);
-    assert.equal(losses(), 0);
-    await beat([1, 500, 0]);
-    assert.equal(losses(), 1, 'a lower time means that Redis has lost its data');
-  });
-
-  it('leave the other counters to be restored after a loss of data', async () => {
-    const { beat, resets, losses } = await start(1, [1, 0, 1]);
-    await beat([1, 1_000, 1, ['a']]);
-    assert.deepEqual(resets, [['a']]);
-    assert.equal(losses(), 1);
-  });
-});
-
 describe('heartbeats in Redis', () => {
   it('include live instances, and neither stopped nor crashed ones', async () => {
     await using redis = await startRedis();
@@ -122,7 +100,7 @@ describe('heartbeats in Redis', () => {
       const heartbeat = new Heartbeat({
         ...options,
         random: seededRandom(1),
-        onReset: () => {},
+        resetLog: new ResetLog(silentLogger, () => {}),
         onLoss: () => {},
       });
       await heartbeat.start();

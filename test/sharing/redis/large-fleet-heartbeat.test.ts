@@ -1,11 +1,13 @@
 /** Heartbeats in a large fleet, in virtual time, with the shipped script. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import { heartbeatWaitMs } from '../../../src/sharing/remote/fleet-timing.ts';
 import { gatewayOn } from '../../integration/redis-gateways.ts';
 import type { Redis } from '../../support/redis.ts';
@@ -24,7 +26,7 @@ function heartbeatOn(runner: ScriptRunner, clock: VirtualClock): Heartbeat {
     keys: KEYS,
     instance: 'instance',
     assumed: 1,
-    onReset: () => {},
+    resetLog: new ResetLog(silentLogger, () => {}),
     onLoss: () => {},
   });
 }

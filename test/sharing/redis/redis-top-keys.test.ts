@@ -10,6 +10,7 @@ import { RedisClusterConnection } from '../../../src/sharing/redis/redis-cluster
 import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
+import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import { SpaceSaving } from '../../../src/telemetry/space-saving.ts';
 import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
@@ -54,7 +55,7 @@ async function join(
     keys,
     instance,
     assumed: 1,
-    onReset: () => {},
+    resetLog: new ResetLog(silentLogger, () => {}),
     onLoss: () => {},
     onTopWanted: (limits) => fleetTop.publish(limits),
   });

@@ -157,7 +157,7 @@ describe('a key that Redis has denied', () => {
     scene.delayMs = 20;
     const late = strategy.reserve([c]);
     await scene.pass(10);
-    strategy.forget([c.counter]);
+    strategy.forget({ counter: c.counter, at: scene.clock.now() });
     await scene.pass(20);
     assert.equal((await late).allowed, false);
     assert.equal(strategy.knownDenial(c), undefined);

@@ -58,7 +58,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     name: 'reset-not-heard',
     effect: 'instances keep what they know about a counter that was reset',
     file: 'src/sharing/redis/redis-sharing.ts',
-    original: 'strategy.forget(counters)',
+    original: 'strategy.forget(reset)',
     replacement: 'void counters',
   },
   {
