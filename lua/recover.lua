@@ -1,50 +1,51 @@
 --[[
-Coordinates the instances after an outage of this server. Until all instances have sent the units
-that they have allowed on their own, no instance knows how many units are left.
+Keeps the timer of a recovery, so that all instances end it together (see node-recovery.ts).
 
 A recovery lasts as long as the longest duration that an instance has asked for. An instance that
 has just started may take the fleet for small, and must not end the recovery for the others.
 
-KEYS[1]  start of the last recovery by the server's time, in Unix ms; negative if the server had
-         lost its data
-KEYS[2]  duration of the recovery in progress in ms, if it is longer than ARGV[3]
+KEYS[1]  the timer: its start by the server's time in Unix ms, its duration in ms, its first phase
 
 ARGV[1]  duration of a recovery in ms, for the fleet that the instance knows
-ARGV[2]  1 if the instance has allowed requests on its own, otherwise 0
-ARGV[3]  shortest duration of a recovery in ms
+ARGV[2]  the first phase that the instance needs: `restoring`, `charging`, or `serving` for none
 
 Reply    [1] ms until the recovery ends, or 0 if there is no recovery
-         [2] 1 if the server had lost its data, otherwise 0
-         [3] duration of the whole recovery in ms
+         [2] duration of the whole recovery in ms
+         [3] 1 if its first phase is `restoring`, otherwise 0
 ]]
 --- @include "server_time"
 
-local KEY_LIFETIME_MS = 30 * 24 * 60 * 60 * 1000
+local NO_RECOVERY = { 0, 0, 0 }
 
-local recovery_key = KEYS[1]
-local duration_key = KEYS[2]
+local timer_key = KEYS[1]
 local wanted_duration = tonumber(ARGV[1])
-local has_allowed_requests = ARGV[2] == '1'
-local shortest_duration = tonumber(ARGV[3])
+local wanted_phase = ARGV[2]
 
 local now = server_time()
-local agreed_duration = tonumber(redis.call('GET', duration_key) or shortest_duration)
-local duration = math.max(agreed_duration, wanted_duration)
-local started_at = tonumber(redis.call('GET', recovery_key) or 0)
-if started_at == 0 then
-  -- Every instance calls this script when it starts, so the value was lost.
-  started_at = -now
-elseif has_allowed_requests and now - math.abs(started_at) >= duration then
-  started_at = now
+local timer = redis.call('GET', timer_key) or ''
+local started_at, duration, first_phase = string.match(timer, '^(%d+) (%d+) (%w+)$')
+started_at = tonumber(started_at or 0)
+duration = tonumber(duration or 0)
+
+local is_running = started_at <= now and now < started_at + duration
+if not is_running then
+  if wanted_phase == 'serving' then
+    return NO_RECOVERY
+  end
+  duration = 0
 end
-local ends_in = math.max(0, math.min(duration, math.abs(started_at) + duration - now))
+
+-- Restores must precede charges, so a loss starts a recovery over that has only charged so far.
+if not is_running or (wanted_phase == 'restoring' and first_phase ~= 'restoring') then
+  started_at = now
+  first_phase = wanted_phase
+end
+duration = math.max(duration, wanted_duration)
+local ends_in = started_at + duration - now
 
 -- `pcall` ignores the error of a read-only replica, after which the client would reconnect and run
 -- this script again.
-redis.pcall('SET', recovery_key, string.format('%d', started_at), 'PX', KEY_LIFETIME_MS)
-if ends_in > 0 and duration > shortest_duration then
-  redis.pcall('SET', duration_key, string.format('%d', duration), 'PX', ends_in)
-end
+timer = string.format('%d %d %s', started_at, duration, first_phase)
+redis.pcall('SET', timer_key, timer, 'PX', ends_in)
 
-local has_lost_data = started_at < 0
-return { ends_in, has_lost_data and 1 or 0, duration }
+return { ends_in, duration, first_phase == 'restoring' and 1 or 0 }

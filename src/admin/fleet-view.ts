@@ -1,7 +1,7 @@
 /** Collects the busiest keys of all instances for the dashboard. */
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
-import { heartbeatIntervalMs } from '../sharing/remote/fleet-timing.ts';
+import { heartbeatIntervalMs } from '../sharing/redis/fleet-timing.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { CrowdSummary, FleetTop, Summary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';

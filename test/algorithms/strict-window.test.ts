@@ -10,7 +10,7 @@ import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
-import type { RequestGroup } from '../../src/sharing/remote/store-node.ts';
+import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';
 import type { Check, CounterView, Decision, Reservation } from '../../src/sharing/strategy.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { startRedis } from '../support/redis.ts';

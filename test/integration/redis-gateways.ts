@@ -20,7 +20,7 @@ import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
 import type { CounterScripts } from '../../src/sharing/redis/redis-store.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import { NO_CREDENTIALS } from '../support/redis.ts';
@@ -49,7 +49,7 @@ export function checkOf(counter: string, policy: Policy): Check {
 }
 
 export interface TestGateway extends AsyncDisposable {
-  readonly strategy: RemoteStrategy;
+  readonly strategy: RedisStrategy;
   readonly connection: ScriptRunner & { start(): Promise<void>; close(): void };
   /** Its log messages, oldest first. */
   readonly logs: string[];
@@ -94,9 +94,8 @@ export async function gatewayOn(
       : new RedisConnection({ address: where, ...common });
   const errors = new Map<StoreErrorKind, number>();
   const batches: number[] = [];
-  const strategy = new RemoteStrategy({
+  const strategy = new RedisStrategy({
     clock,
-    sharing: 'redis',
     store: new RedisStore(connection, KEYS, options.scripts),
     timeoutMs,
     random: systemRandom,

@@ -155,7 +155,7 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     await cluster.reshard([hashSlot(marksKey)], successor, async () => {
       const before = await readMarks();
       const isRenewed = async (): Promise<boolean> => {
-        gateway.strategy.checkForRollbacks();
+        gateway.strategy.marks.checkAll();
         return (await readMarks()) !== before;
       };
       await eventually('the mark is renewed', isRenewed, SOON);

@@ -1,7 +1,7 @@
 /** Counters keep their units when Redis returns with an older state. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECOVERY_MS } from '../../src/sharing/remote/recovery-timing.ts';
+import { RECOVERY_MS } from '../../src/sharing/redis/recovery-timing.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
@@ -89,7 +89,7 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await eventually(
       'both instances have renewed their marks',
       async () => {
-        for (const { strategy } of [a, b]) strategy.checkForRollbacks();
+        for (const { strategy } of [a, b]) strategy.marks.checkAll();
         return Number((await marks()).split('\n')[1]) > recoveredAt;
       },
       WAIT,

@@ -12,7 +12,7 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
@@ -26,7 +26,7 @@ const TIMEOUT_MS = 500;
 describe('with a real Redis', () => {
   let redis: Redis;
   let connection: RedisConnection;
-  let strategy: RemoteStrategy;
+  let strategy: RedisStrategy;
 
   before(async () => {
     redis = await startRedis();
@@ -38,9 +38,8 @@ describe('with a real Redis', () => {
       clock: systemClock,
       logger: silentLogger,
     });
-    strategy = new RemoteStrategy({
+    strategy = new RedisStrategy({
       clock: systemClock,
-      sharing: 'redis',
       store: new RedisStore(connection, redisKeys('limiter-test')),
       random: systemRandom,
       instance: 'test',

@@ -8,7 +8,7 @@ import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { RedisConnection } from '../../src/sharing/redis/redis-connection.ts';
 import { redisKeys } from '../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { RemoteStrategy } from '../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
 
@@ -16,7 +16,7 @@ const TIMEOUT_MS = 2_000;
 
 /** One of the instances that share a Redis, reduced to its sharing strategy. */
 export interface Member {
-  readonly strategy: RemoteStrategy;
+  readonly strategy: RedisStrategy;
   /** Checks that reached Redis. */
   checks: number;
   close(): Promise<void>;
@@ -32,10 +32,9 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
     clock: systemClock,
     logger: silentLogger,
   });
-  const strategy = new RemoteStrategy({
+  const strategy = new RedisStrategy({
     clock: systemClock,
     random: systemRandom,
-    sharing: 'redis',
     store: new RedisStore(connection, redisKeys('test')),
     timeoutMs: TIMEOUT_MS,
     instance: 'test',

@@ -6,7 +6,7 @@ import { ErrorLog } from '../../core/logger.ts';
 import { DAY_MS } from '../../core/units.ts';
 import type { Question } from '../../sharing/redis/heartbeat.ts';
 import { loadScript } from '../../sharing/redis/lua-script.ts';
-import { isLargeFleet } from '../../sharing/remote/recovery-timing.ts';
+import { furtherInstances } from '../../sharing/redis/recovery-timing.ts';
 import type { KeyUsage } from './usage-counts.ts';
 import { NO_MODEL, plus } from './usage-counts.ts';
 import type { UsageOptions } from './usage-losses.ts';
@@ -236,10 +236,9 @@ export class RedisUsage {
   #nextTurn({ unconfirmed }: PeriodUsage): number | undefined {
     const { clock, fleet } = this.#options;
     if (fleet === undefined || unconfirmed.length === 0) return undefined;
-    const instances = fleet.liveInstances();
-    if (!isLargeFleet(instances)) return undefined;
 
-    const pauseMs = fleet.random.below(instances * REPEAT_PAUSE_MS_PER_INSTANCE);
+    const longestMs = furtherInstances(fleet.liveInstances()) * REPEAT_PAUSE_MS_PER_INSTANCE;
+    const pauseMs = Math.floor(fleet.random.next() * longestMs);
     return clock.monotonic() + pauseMs;
   }
 

@@ -12,13 +12,13 @@ import type {
   CounterStore,
   CounterWithPolicy,
   GroupReply,
-  Recovery,
+  Phase,
   ResetReply,
   RestoreReply,
   RestoreRequest,
   Settlement,
 } from '../remote/counter-store.ts';
-import { NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
+import { PROBE_POLICY } from '../remote/counter-store.ts';
 import { NoLeaderError, RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import type { Leadership } from './leadership.ts';
@@ -89,10 +89,6 @@ export class PeerStore implements CounterStore {
     });
   }
 
-  get slotsFailSeparately(): boolean {
-    return true;
-  }
-
   slotOf(counter: string): number {
     return partitionOf(counter);
   }
@@ -105,8 +101,10 @@ export class PeerStore implements CounterStore {
     return this.#options.leadership.leaderOf(partition);
   }
 
-  /** Never calls the listener: leaders hand their counters over instead of losing them. */
-  onReconnect(): void {}
+  /** Instances need not wait for each other: after a crash, the next leader has a recent copy. */
+  phaseOf(): Phase {
+    return 'serving';
+  }
 
   together(send: () => void): void {
     this.#calls.together(send);
@@ -132,11 +130,6 @@ export class PeerStore implements CounterStore {
 
   restore(requests: readonly RestoreRequest[]): Promise<RestoreReply> {
     return this.#run(RESTORE, requests);
-  }
-
-  /** Instances need not wait for each other: after a crash, the next leader has a recent copy. */
-  async joinRecovery(): Promise<Recovery> {
-    return NO_RECOVERY;
   }
 
   reset(request: CounterWithPolicy): Promise<ResetReply> {

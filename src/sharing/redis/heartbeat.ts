@@ -1,7 +1,7 @@
 /** Reports to Redis regularly that this instance runs, and reads what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import { heartbeatWaitMs, registrationLeaseMs } from '../remote/fleet-timing.ts';
+import { heartbeatWaitMs, registrationLeaseMs } from './fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';

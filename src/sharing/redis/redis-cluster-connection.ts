@@ -6,7 +6,6 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
-import { isLargeFleet } from '../remote/recovery-timing.ts';
 import { hashSlot } from './hash-slot.ts';
 import type { ConnectionOptions, Fleet, ServerAccess } from './ioredis-client.ts';
 import {
@@ -17,6 +16,7 @@ import {
   strictOptions,
 } from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
+import { retryPauseMs } from './recovery-timing.ts';
 import type { RedisFailure } from './redis-errors.ts';
 import {
   blameExpiredCertificate,
@@ -46,6 +46,8 @@ const REFRESH_TIMEOUT_MS = 500;
 const MAX_REFRESH_TIMEOUT_MS = 4_000;
 /** The message of ioredis for a node that has not sent its slot map in time. */
 const SLOT_MAP_TIMEOUT = 'timeout';
+/** The pause before the search for a lost node. Its jitter grows with the fleet. */
+const RETRY_MS = 100;
 /** The states of a client of ioredis before its first connection is ready. */
 const STARTING_STATES = ['wait', 'connecting', 'connect'];
 
@@ -75,10 +77,8 @@ export class RedisClusterConnection implements ScriptRunner {
   #callsSinceRefresh = 0;
   #hasFailedSinceRefresh = false;
   #timer: Timer | undefined;
-  /** The refresh with which an instance of a large fleet looks for a node that it has lost. */
+  /** The refresh with which an instance looks for a node that it has lost. */
   #retryTimer: Timer | undefined;
-  /** The number of these refreshes since a node was last connected. */
-  #retries = 0;
   #isStarted = false;
   #isClosed = false;
   /** The last failure of a connection. It explains errors of ioredis that name no cause. */
@@ -147,16 +147,15 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /**
-   * In a small fleet, each call for a lost node refreshes the slot map, which also reconnects. A
-   * large fleet would flood the remaining nodes that way, so its calls fail until a random moment.
+   * A refresh of the slot map also reconnects to a lost node. A fleet would flood the remaining
+   * nodes if each call caused one, so calls for that node fail until a random moment.
    */
   #scheduleRetry(): void {
     const fleet = this.#fleet;
-    if (fleet === undefined || !isLargeFleet(fleet.liveInstances())) return;
-    if (this.#retryTimer !== undefined || this.#isClosed) return;
+    if (fleet === undefined || this.#retryTimer !== undefined || this.#isClosed) return;
 
-    this.#retries += 1;
-    this.#retryTimer = this.#clock.after(reconnectDelay(this.#retries, fleet), () => {
+    const pauseMs = retryPauseMs(RETRY_MS, fleet.liveInstances(), fleet.random);
+    this.#retryTimer = this.#clock.after(pauseMs, () => {
       this.#retryTimer = undefined;
       if (this.#cluster.status === 'ready') void this.#refresh();
     });
@@ -304,7 +303,6 @@ export class RedisClusterConnection implements ScriptRunner {
     const settled = new Promise<void>((resolve) => {
       node.once('ready', () => {
         this.#sentScripts.clear();
-        this.#retries = 0;
         resolve();
         const wasLost = this.#lost.delete(name);
         if (wasLost) this.#onReconnect(name);
@@ -369,7 +367,7 @@ export class RedisClusterConnection implements ScriptRunner {
   /** Updates the slot map and reconnects to lost nodes. Resolves with the error, if any. */
   async #readSlotMap(): Promise<unknown> {
     const fleet = this.#fleet;
-    if (fleet !== undefined && isLargeFleet(fleet.liveInstances())) {
+    if (fleet !== undefined) {
       const isConfirmed = await this.#confirmSlotMap(fleet);
       if (isConfirmed || this.#isClosed) return undefined;
     }

@@ -46,10 +46,8 @@ export function redisKeys(prefix: string) {
     probe: (n: number) => `${prefix}:probe:${n}`,
     /** Prefix of the keys that show whether an address has several shards. */
     shardProbes: `${prefix}:probe:shards:`,
-    /** Start of the last recovery of a node. Different numbers result in different slots. */
+    /** Timer of the recovery of a node. Different numbers result in different slots. */
     recovery: (n: number) => `${prefix}:recovery:${n}`,
-    /** Duration of a long recovery in progress. The hash tag selects the slot of its start. */
-    recoveryDuration: (n: number) => `${prefix}:recovery:duration:{${prefix}:recovery:${n}}`,
     /** Sorted set of processes by their last mark on a node. The number selects the slot. */
     marks: (n: number) => `${prefix}:recovery:marks:${n}`,
     /** The marks on the node that has the other keys of the fleet. */

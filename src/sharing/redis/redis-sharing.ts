@@ -12,7 +12,6 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
-import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Heartbeat } from './heartbeat.ts';
 import type { Login, ServerAccess } from './ioredis-client.ts';
 import { defined } from './ioredis-client.ts';
@@ -28,6 +27,7 @@ import { SEE_REDIS_GUIDE } from './redis-errors.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 import { RedisStore } from './redis-store.ts';
+import { RedisStrategy } from './redis-strategy.ts';
 import { RedisTopKeys } from './redis-top-keys.ts';
 import { ResetLog } from './reset-log.ts';
 import { TimedRunner } from './timed-runner.ts';
@@ -57,7 +57,7 @@ export interface RedisSharingOptions {
 
 /** All components that use Redis, created from the `redis` section of the configuration. */
 export class RedisSharing {
-  readonly strategy: RemoteStrategy;
+  readonly strategy: RedisStrategy;
   /** Must be started by the caller, as soon as this instance can serve requests. */
   readonly heartbeat: Heartbeat;
   readonly registry: PeerRegistry;
@@ -80,12 +80,13 @@ export class RedisSharing {
     const connection = options.connect?.(config) ?? connect(config, options, onFailure);
     const runner = new TimedRunner(connection, clock, timeoutMs);
     const keys = redisKeys(config.keyPrefix);
-    const strategy = new RemoteStrategy({
+    const strategy = new RedisStrategy({
       ...options,
-      sharing: 'redis',
       store: new RedisStore(connection, keys),
       timeoutMs,
-      reportRollback: () => this.heartbeat.reportRollback(),
+    });
+    strategy.marks.onVerdict((_, { kind }) => {
+      if (kind === 'lost') this.heartbeat.reportRollback();
     });
 
     this.#connection = connection;
@@ -120,8 +121,8 @@ export class RedisSharing {
       instance,
       assumed: config.instances,
       resetLog: new ResetLog(options.logger, (reset) => strategy.forget(reset)),
-      onLoss: () => strategy.restore(runner.nodeOf(runner.slotOf(keys.instances))),
-      onRollbackSuspected: () => strategy.checkForRollbacks(),
+      onLoss: () => strategy.marks.checkAll(),
+      onRollbackSuspected: () => strategy.marks.checkAll(),
       onTopWanted: (limits) => this.fleetTop.publish(limits),
     });
   }

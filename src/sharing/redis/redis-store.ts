@@ -6,21 +6,21 @@ import type {
   CounterStore,
   CounterWithPolicy,
   GroupReply,
-  Recovery,
-  RecoveryRequest,
+  Phase,
   ResetReply,
   RestoreReply,
   RestoreRequest,
   Settlement,
 } from '../remote/counter-store.ts';
-import { firstNumberOn, NO_RECOVERY, PROBE_POLICY } from '../remote/counter-store.ts';
-import { RECOVERY_MS } from '../remote/recovery-timing.ts';
+import { firstNumberOn, PROBE_POLICY } from '../remote/counter-store.ts';
+import { NotExecutedError } from '../remote/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import { encodeBatch } from './check-batch.ts';
 import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { MarksOptions } from './marks.ts';
 import { Marks } from './marks.ts';
+import { NodePhases } from './node-phases.ts';
 import { PolicyTable } from './policy-table.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { ScriptReply } from './script-reply.ts';
@@ -31,6 +31,19 @@ const CHARGE = 'u';
 const RELEASE = 'r';
 const RENEW = 'n';
 
+/** The phase with which an instance needs a recovery to begin. */
+export type FirstPhase = Extract<Phase, 'restoring' | 'charging' | 'serving'>;
+
+/** The period in which instances bring a node up to date. */
+export interface RecoveryTimer {
+  /** The time until the recovery ends. It is 0 if no recovery is in progress. */
+  readonly leftMs: number;
+  /** The duration of the whole recovery, which is the same for all instances. */
+  readonly durationMs: number;
+  /** Whether an instance has found a loss, so that restores precede the charges. */
+  readonly hasRestores: boolean;
+}
+
 /** The scripts in `lua/` that keep counters. Their headers describe KEYS, ARGV and the reply. */
 export type CounterScripts = Readonly<ReturnType<typeof loadScripts>>;
 
@@ -40,6 +53,7 @@ export type CounterScripts = Readonly<ReturnType<typeof loadScripts>>;
  */
 export class RedisStore implements CounterStore {
   readonly section = 'redis';
+  readonly phases = new NodePhases();
   readonly #runner: ScriptRunner;
   readonly #keys: RedisKeys;
   readonly #scripts: CounterScripts;
@@ -70,6 +84,12 @@ export class RedisStore implements CounterStore {
     return this.#runner.nodeOf(slot);
   }
 
+  phaseOf(slot: number): Phase {
+    const node = this.phases.areAllServing ? undefined : this.nodeOf(slot);
+    return node === undefined ? 'serving' : this.phases.of(node);
+  }
+
+  /** Calls `listener` after each reconnect to a node, which may have lost its data. */
   onReconnect(listener: (node: string) => void): void {
     this.#runner.onReconnect(listener);
   }
@@ -136,19 +156,23 @@ export class RedisStore implements CounterStore {
     return { at, counters };
   }
 
-  /** The script leaves a key on the node. If that key is missing later, the data was lost. */
-  async joinRecovery({ node, durationMs, hasPending }: RecoveryRequest): Promise<Recovery> {
+  /**
+   * Reads the timer of a node, and starts it if this instance needs a phase other than `serving`.
+   * A running timer is extended to `durationMs`.
+   */
+  async joinRecovery(node: string, needed: FirstPhase, durationMs: number): Promise<RecoveryTimer> {
     const runner = this.#runner;
-    const { recovery, recoveryDuration } = this.#keys;
+    const { recovery } = this.#keys;
     const keyNumber = firstNumberOn(node, (n) => runner.nodeOf(runner.slotOf(recovery(n))));
-    if (keyNumber === undefined) return NO_RECOVERY;
+    if (keyNumber === undefined) {
+      throw new NotExecutedError('SLUICE_STORE_CONNECTION', `redis: ${node} serves no slot`);
+    }
 
-    const keys = [recovery(keyNumber), recoveryDuration(keyNumber)];
-    const args = [durationMs, Number(hasPending), RECOVERY_MS];
-    const values = await runner.run(this.#scripts.recover, keys, args);
+    const keys = [recovery(keyNumber)];
+    const values = await runner.run(this.#scripts.recover, keys, [durationMs, needed]);
 
     const reply = new ScriptReply('recovery', values);
-    return { leftMs: reply.integer(), isLoss: reply.flag(), durationMs: reply.integer() };
+    return { leftMs: reply.integer(), durationMs: reply.integer(), hasRestores: reply.flag() };
   }
 
   async reset({ counter, policy }: CounterWithPolicy): Promise<ResetReply> {

@@ -5,7 +5,7 @@ import { SharedRequests } from '../../telemetry/top-keys.ts';
 import { readTop, writeTop } from '../../telemetry/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
 import { addUpTops } from '../../telemetry/top-summary.ts';
-import { heartbeatIntervalMs } from '../remote/fleet-timing.ts';
+import { heartbeatIntervalMs } from './fleet-timing.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';
 

@@ -3,6 +3,7 @@ import type { WindowedPolicy } from '../../algorithms/algorithm.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import { Account } from './account.ts';
+import type { Phase } from './counter-store.ts';
 
 /** The settings and dependencies of {@link AccountTable}. */
 export interface AccountTableOptions {
@@ -15,6 +16,8 @@ export interface AccountTableOptions {
 export interface SlotNodes {
   /** Returns whether the node of the slot is available. */
   isUsable(slot: number): boolean;
+  /** Returns how far the node of the slot has recovered from its last failure. */
+  phaseOf(slot: number): Phase;
   /** Returns the estimated time of the node that serves the slot, in Unix milliseconds. */
   timeIn(slot: number): number;
 }

@@ -59,6 +59,14 @@ export class CircuitBreaker {
     }
   }
 
+  /** Ends the pause of an open circuit, and starts the back-off over. */
+  probeNow(): void {
+    this.#pauseMs = this.#options.pauseMs;
+    if (this.#state !== 'open' || this.#isStopped) return;
+    this.#timer?.cancel();
+    this.#probe();
+  }
+
   /** Stops probing permanently. */
   stop(): void {
     this.#isStopped = true;
@@ -68,17 +76,19 @@ export class CircuitBreaker {
   #open(): void {
     this.#enter('open');
     const pauseMs = this.#options.jitter?.(this.#pauseMs) ?? this.#pauseMs;
-    this.#timer = this.#options.clock.after(pauseMs, () => {
-      this.#enter('half_open');
-      this.#options.probe().then(
-        () => this.#close(),
-        () => {
-          if (this.#isStopped) return;
-          this.#pauseMs = Math.min(this.#pauseMs * 2, this.#options.maxPauseMs);
-          this.#open();
-        },
-      );
-    });
+    if (!this.#isStopped) this.#timer = this.#options.clock.after(pauseMs, () => this.#probe());
+  }
+
+  #probe(): void {
+    this.#enter('half_open');
+    this.#options.probe().then(
+      () => this.#close(),
+      () => {
+        if (this.#isStopped) return;
+        this.#pauseMs = Math.min(this.#pauseMs * 2, this.#options.maxPauseMs);
+        this.#open();
+      },
+    );
   }
 
   #close(): void {

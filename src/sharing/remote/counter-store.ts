@@ -19,17 +19,8 @@ export interface CounterStore {
   /** The section of the configuration that describes the store. Messages start with it. */
   readonly section: StoreSection;
 
-  /** Exists if a node can return with an older state of its counters. */
-  watch?(options: object): LossDetector;
-
   /** Returns the slot of a counter, which never changes. */
   slotOf(counter: string): number;
-
-  /**
-   * Whether a node can be silent for one slot while it replies for others, as a leader is while it
-   * waits for the counters of a partition. The default is false.
-   */
-  readonly slotsFailSeparately?: boolean;
 
   /**
    * If a slot fails again within this many milliseconds after its repair, both failures count as
@@ -43,8 +34,8 @@ export interface CounterStore {
   /** Returns the name of the node that serves the slot now, or undefined if none is known. */
   nodeOf(slot: number): string | undefined;
 
-  /** Calls `listener` after each reconnect to a node, which may have lost its data. */
-  onReconnect(listener: (node: string) => void): void;
+  /** Returns how far the node of the slot has recovered from its last failure. */
+  phaseOf(slot: number): Phase;
 
   /** Calls `send`, and combines the operations that it starts into one write for each node. */
   together(send: () => void): void;
@@ -64,9 +55,6 @@ export interface CounterStore {
   /** Restores lost counters, and charges the units that were allowed without the store. */
   restore(requests: readonly RestoreRequest[]): Promise<RestoreReply>;
 
-  /** Starts or joins the recovery of a node after an outage. */
-  joinRecovery(request: RecoveryRequest): Promise<Recovery>;
-
   /**
    * Removes all units of a counter. From then on, {@link settle} and {@link restore} ignore what
    * refers to an earlier time, until the removed units would have ended anyway.
@@ -77,18 +65,18 @@ export interface CounterStore {
   announceReset(reset: CounterReset): Promise<void>;
 }
 
-/** Notices that a node has lost data. */
-export interface LossDetector {
-  start(): void;
-  stop(): void;
-  check(node: string): Promise<boolean>;
-  onVerdict(listener: (node: string, verdict: LossVerdict) => void): void;
-}
-
-/** Whether a node may lack the writes since a time of its clock. */
-export type LossVerdict =
-  | { readonly kind: 'unchanged' }
-  | { readonly kind: 'lost' | 'unknown'; readonly since: number };
+/**
+ * What an instance may do with the counters of a node:
+ *
+ * | phase       | `local`, permits | `deny`   | `allow`  | sends besides checks            |
+ * | ----------- | ---------------- | -------- | -------- | ------------------------------- |
+ * | `down`      | fallback         | fallback | fallback | nothing                         |
+ * | `asking`    | fallback         | node     | node     | nothing                         |
+ * | `restoring` | fallback         | fallback | node     | settlements, then lost counters |
+ * | `charging`  | fallback         | node     | node     | these, then unsent units        |
+ * | `serving`   | node             | node     | node     | the same, and fallbacks end     |
+ */
+export type Phase = 'down' | 'asking' | 'restoring' | 'charging' | 'serving';
 
 /** The section of the configuration that has the settings of a store. */
 export type StoreSection = 'redis' | 'peers';
@@ -211,27 +199,6 @@ export interface RestoredCounter {
    */
   readonly chargedAt: number;
 }
-
-/** Asks a node whether the instances are still sending what they have allowed in its outage. */
-export interface RecoveryRequest {
-  readonly node: string;
-  /** The duration that this instance needs. A recovery in progress is extended to it. */
-  readonly durationMs: number;
-  /** Whether this instance has units or counters that the node lacks. */
-  readonly hasPending: boolean;
-}
-
-/** The period in which instances bring a node up to date. */
-export interface Recovery {
-  /** The time until the recovery ends. It is 0 if no recovery is in progress. */
-  readonly leftMs: number;
-  /** Whether the node has lost its data. */
-  readonly isLoss: boolean;
-  /** The duration of the whole recovery, which is the same for all instances. */
-  readonly durationMs: number;
-}
-
-export const NO_RECOVERY: Recovery = { leftMs: 0, isLoss: false, durationMs: 0 };
 
 /**
  * The number of test counters that are tried to find one on a given node. With 100 nodes, the

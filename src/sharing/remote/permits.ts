@@ -54,6 +54,11 @@ export class Permits {
     );
   }
 
+  /** Returns the counters of which this instance holds permits. */
+  counters(): IteratorObject<string> {
+    return this.#counts.keys();
+  }
+
   #countOf(counter: string): number {
     return this.#counts.get(counter) ?? 0;
   }

@@ -7,7 +7,7 @@ import type { Check, Decision, Reservation } from '../strategy.ts';
 import { needsOf } from '../strategy.ts';
 import type { Account } from './account.ts';
 import { ACCOUNT_BYTES } from './account.ts';
-import type { AccountTable } from './account-table.ts';
+import type { AccountTable, SlotNodes } from './account-table.ts';
 import type { Corrections } from './corrections.ts';
 import type { CheckReply, GroupReply } from './counter-store.ts';
 import { denialAfter } from './denial.ts';
@@ -18,6 +18,7 @@ import type { SettleQueue } from './settle-queue.ts';
 /** The dependencies of {@link Replies}. */
 export interface RepliesOptions {
   readonly clock: Clock;
+  readonly nodes: SlotNodes;
   readonly table: AccountTable;
   readonly queue: SettleQueue;
   readonly leases: Leases;
@@ -102,7 +103,8 @@ export class Replies {
       const expected = algorithm.decide(policy, known.state, cost, reply.at, undefined, needs);
       const lacksUnits = !expected.allowed || reply.remaining > expected.remaining;
       if (!lacksUnits) state = withUnitsOfOthers(policy, expected, reply);
-      else if (reply.isNew || known.isLost) return this.#observeLoss(known, reply, expected);
+      else if (reply.isNew || this.#mayBeLost(known))
+        return this.#observeLoss(known, reply, expected);
     }
     state ??= stateSeenIn(policy, known?.state, reply, cost);
 
@@ -114,6 +116,11 @@ export class Replies {
     }
     if (check.lease) this.#options.leases.observe(account, check, reply, sentAt, sentWall, now);
     return undefined;
+  }
+
+  /** While its node is restored, an account may be lost without being marked yet. */
+  #mayBeLost({ isLost, slot }: Account): boolean {
+    return isLost || this.#options.nodes.phaseOf(slot) === 'restoring';
   }
 
   /** Starts the repair of a lost counter, and returns what the store should have decided. */

@@ -8,14 +8,12 @@ import type {
 } from './counter-store.ts';
 import type { TimedStore } from './store-errors.ts';
 import { isTimeout, replyInTime, SlotMovingError, wasNotExecuted } from './store-errors.ts';
+import type { StoreNodes } from './store-nodes.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link SettleQueue}. */
 export interface SettleQueueOptions extends TimedStore {
-  /** Returns whether the node of the slot is available. */
-  readonly isUsable: (slot: number) => boolean;
-  /** Returns whether the node of the slot is recovering from an outage, and may have lost data. */
-  readonly isRecovering: (slot: number) => boolean;
+  readonly nodes: Pick<StoreNodes, 'phaseOf'>;
   readonly uncertain: UncertainCharges;
 }
 
@@ -44,10 +42,7 @@ export class SettleQueue {
 
   constructor(options: SettleQueueOptions) {
     this.#options = options;
-    this.#retryTimer = options.clock.every(RETRY_MS, () => {
-      if (this.#due.length > 0 && !this.#isScheduled) void this.#sendDue();
-      void this.resume();
-    });
+    this.#retryTimer = options.clock.every(RETRY_MS, () => void this.flush());
   }
 
   /** Whether settlements will be sent at the end of this turn of the event loop. */
@@ -82,45 +77,24 @@ export class SettleQueue {
     uncertain.report('data_lost', dropped);
   }
 
-  /**
-   * Sends the postponed corrections whose node is available again. They wait until lost data is
-   * known, because a refund of a charge that is gone would return the units of others.
-   */
-  async resume(): Promise<void> {
-    const ready = this.#postponed.filter((correction) => this.#isReady(correction));
-    if (ready.length === 0) return;
-
-    this.#postponed = this.#postponed.filter((correction) => !this.#isReady(correction));
-    this.#due = [...ready, ...this.#due];
+  /** Sends all that the store can take now, and resolves when its nodes have replied or failed. */
+  async flush(): Promise<void> {
+    if (this.#due.length === 0 && this.#postponed.length === 0) return;
+    this.#due = [...this.#postponed, ...this.#due];
+    this.#postponed = [];
     await this.#sendDue();
   }
 
-  /**
-   * Sends the postponed corrections without waiting for the end of a recovery, and resolves when
-   * their nodes have replied or failed.
-   */
-  flush(): Promise<void> {
-    this.#due = [...this.#postponed, ...this.#due];
-    this.#postponed = [];
-    return this.#sendDue();
-  }
-
-  /** Stops retrying, and sends all that the store can take now. */
-  async close(): Promise<void> {
+  /** Stops retrying, and flushes for the last time. */
+  close(): Promise<void> {
     this.#retryTimer.cancel();
-    await Promise.all([this.#sendDue(), this.resume()]);
+    return this.flush();
   }
 
   /** Gives up the corrections that {@link close} could not send. */
   abandon(): void {
     const dropped = this.#drop(() => true);
     this.#options.uncertain.report('shutdown', dropped);
-  }
-
-  #isReady({ counter }: UnitSettlement): boolean {
-    const { store, isUsable, isRecovering } = this.#options;
-    const slot = store.slotOf(counter);
-    return isUsable(slot) && !isRecovering(slot);
   }
 
   /** Removes the unsent corrections that match, and returns their number. */
@@ -143,14 +117,16 @@ export class SettleQueue {
   }
 
   async #sendDue(): Promise<void> {
-    const { store, isUsable } = this.#options;
+    const { store, nodes } = this.#options;
     const bySlot = Map.groupBy(this.#due, ({ counter }) => store.slotOf(counter));
     this.#due = [];
 
     const batches: Promise<void>[] = [];
     store.together(() => {
       for (const [slot, settlements] of bySlot) {
-        if (!isUsable(slot)) {
+        // Until lost data is known, a refund could return the units of other requests.
+        const phase = nodes.phaseOf(slot);
+        if (phase === 'down' || phase === 'asking') {
           this.#retryReleases(settlements);
           this.#postpone(settlements.filter(isCorrection));
           continue;

@@ -154,10 +154,10 @@ describe('the redis strategy', { concurrency: false }, () => {
   it('joins the recovery of a read-only replica without reconnecting', async () => {
     await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
     await using instance = await instanceOn(replica);
-    const keys = [redisKey('recovery'), redisKey('duration')];
+    const keys = [redisKey('recovery')];
     const run = (): Promise<unknown> =>
-      instance.connection.run(loadScript('recover'), keys, [4_200, 1, 1_500]);
-    assert.deepEqual(await eventually('it is connected', run), [4_200, 1, 4_200]);
+      instance.connection.run(loadScript('recover'), keys, [4_200, 'restoring']);
+    assert.deepEqual(await eventually('it is connected', run), [4_200, 4_200, 1]);
   });
 
   it('still names a read-only replica as the cause while it reconnects', async () => {

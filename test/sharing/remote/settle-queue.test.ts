@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
-import { RECOVERY_MS } from '../../../src/sharing/remote/recovery-timing.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
@@ -30,11 +29,6 @@ async function startRequest(redisArgs: readonly string[]) {
   };
   const gateway = stack.use(await startApp(config));
 
-  // In the first moments of a new Redis, an outage counts as a loss of data.
-  await eventually('the first recovery has ended', async () => {
-    const [key = ''] = (await redis.cli('keys', '*:recovery:[0-9]*')).split('\n');
-    return Date.now() - Math.abs(Number(await redis.cli('get', key))) > RECOVERY_MS;
-  });
   const reply = request({ port: gateway.port });
   const response = await arrived.promise;
 

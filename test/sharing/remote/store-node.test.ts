@@ -10,9 +10,10 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { LuaScript, ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
+import { CheckQueue } from '../../../src/sharing/remote/check-queue.ts';
 import type { CircuitState } from '../../../src/sharing/remote/circuit-breaker.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
-import { StoreNode } from '../../../src/sharing/remote/store-node.ts';
+import { StoreNodes } from '../../../src/sharing/remote/store-nodes.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { checkOf, forever } from '../../integration/redis-gateways.ts';
 
@@ -185,33 +186,38 @@ describe('an unexpected error while a reply is processed', () => {
     const clock = new VirtualClock();
     const runner = new FakeCluster();
     const bug = new TypeError('a bug');
-    const node = new StoreNode('a', {
+    const options = {
       clock,
       store: new RedisStore(runner, redisKeys('test')),
       timeoutMs: TIMEOUT_MS,
       telemetry: silentTelemetry,
       logger: silentLogger,
-      onReply: ({ checks }, replies) => {
-        if (checks[0]?.counter === 'key2') throw bug;
-        return replies;
+    };
+    const checks = new CheckQueue({
+      ...options,
+      nodes: new StoreNodes(options),
+      queue: { isScheduled: false },
+      decisions: {
+        byReply: (group, replies) => {
+          if (group.checks[0]?.counter === 'key2') throw bug;
+          return replies;
+        },
+        byFallback: () => {
+          throw bug;
+        },
+        repliedLate: () => {},
+        unanswered: () => {},
       },
-      decideFallback: () => {
-        throw bug;
-      },
-      onLate: () => {},
-      onUnanswered: () => {},
-      probeNumber: () => undefined,
-      onState: () => {},
     });
     const reserve = (n: number): Reservation | Promise<Reservation> =>
-      node.reserve(0, {
+      checks.reserve(0, {
         checks: [check(n)],
         permits: undefined,
         leases: undefined,
         deadline: undefined,
       });
     const decided = Promise.all([reserve(2), reserve(4)]);
-    node.flush();
+    clock.advance(0);
     const [broken, other] = await decided;
     assert.deepEqual(
       [broken.allowed, broken.decisions[0]?.remaining, broken.failure],
@@ -220,7 +226,7 @@ describe('an unexpected error while a reply is processed', () => {
     assert.deepEqual([other.allowed, other.failure], [true, undefined]);
     runner.down.add('a');
     const failed = reserve(2);
-    node.flush();
+    clock.advance(0);
     await assert.rejects(async () => failed, bug);
   });
 });

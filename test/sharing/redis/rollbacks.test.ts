@@ -8,7 +8,7 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
-import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { Check, Decision } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
@@ -69,11 +69,10 @@ class Scene implements ScriptRunner {
     return script.name === 'mark' && Array.isArray(reply) ? reply.with(3, this.firstServer) : reply;
   };
 
-  async start(): Promise<RemoteStrategy> {
-    const strategy = new RemoteStrategy({
+  async start(): Promise<RedisStrategy> {
+    const strategy = new RedisStrategy({
       clock: this.clock,
       random: seededRandom(1),
-      sharing: 'redis',
       store: new RedisStore(this, redisKeys('test')),
       instance: 'instance',
       liveInstances: () => 1,
@@ -96,7 +95,7 @@ class Scene implements ScriptRunner {
     }
   }
 
-  async spend(strategy: RemoteStrategy, on: Check, cost: number): Promise<Decision> {
+  async spend(strategy: RedisStrategy, on: Check, cost: number): Promise<Decision> {
     const reservation = strategy.reserve([{ ...on, cost }]);
     await this.pass(2 * STEP_MS);
     const [decision] = (await reservation).decisions;
@@ -105,7 +104,7 @@ class Scene implements ScriptRunner {
   }
 }
 
-async function used(strategy: RemoteStrategy, on: Check): Promise<number> {
+async function used(strategy: RedisStrategy, on: Check): Promise<number> {
   return LIMIT - (await strategy.peek(on)).remaining;
 }
 
@@ -142,7 +141,7 @@ describe('a mark that is redirected to another node', () => {
     const scene = new Scene();
     const strategy = await scene.start();
     scene.firstServer = 'c';
-    strategy.checkForRollbacks();
+    strategy.marks.checkAll();
     await scene.pass(SETTLED_MS);
 
     assert.deepEqual(scene.warnings, []);
@@ -153,7 +152,7 @@ describe('a mark that is redirected to another node', () => {
     const strategy = await scene.start();
     scene.firstServer = 'c';
     scene.isMapOutdated = true;
-    strategy.checkForRollbacks();
+    strategy.marks.checkAll();
     await scene.pass(SETTLED_MS);
     scene.isMapOutdated = false;
     await scene.spend(strategy, FIRST, 1);
@@ -173,7 +172,7 @@ describe('a mark that is redirected to another node', () => {
       scene.firstSlot.undoSince(snapshotAt);
       scene.firstServer = 'c';
       scene.isMapOutdated = isMapOutdated;
-      strategy.checkForRollbacks();
+      strategy.marks.checkAll();
       await scene.pass(SETTLED_MS);
 
       assert.equal(await used(strategy, FIRST), 10);

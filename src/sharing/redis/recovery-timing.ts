@@ -14,28 +14,20 @@ const MAX_RECOVERY_MS = 60_000;
 /** With this step, about 1,000 instances per second connect to a node that has returned. */
 const SPREAD_MS_PER_INSTANCE = 1;
 const MAX_SPREAD_MS = 20_000;
-/** The time that an instance gets for connecting and for its first calls. */
-const CONNECT_MS = 500;
 
-/** Returns whether the instances must take turns after an outage. */
-export function isLargeFleet(instances: number): boolean {
-  return instances > SMALL_FLEET;
+/** Returns by how many instances a fleet exceeds the size that Redis can serve all at once. */
+export function furtherInstances(instances: number): number {
+  return Math.max(0, instances - SMALL_FLEET);
 }
 
 /**
  * Returns the duration of a recovery in milliseconds: 1.5 s for up to 100 instances, 4.2 s for
  * 1,000, 31.2 s for 10,000, and at most a minute. Its first two thirds, in which counters are
- * restored, are longer than both {@link reconnectedWithinMs} and a heartbeat interval in a large
- * fleet of up to 39,000 instances.
+ * restored, last until all have reconnected or sent a heartbeat, for up to 39,000 instances.
  */
 export function recoveryMs(instances: number): number {
-  const extraMs = Math.max(0, instances - SMALL_FLEET) * RECOVERY_MS_PER_INSTANCE;
+  const extraMs = furtherInstances(instances) * RECOVERY_MS_PER_INSTANCE;
   return Math.min(RECOVERY_MS + extraMs, MAX_RECOVERY_MS);
-}
-
-/** Returns the milliseconds in which all instances connect to a node that has returned. */
-export function reconnectedWithinMs(instances: number): number {
-  return Math.max(RECOVERY_MS, spreadMs(instances) + CONNECT_MS);
 }
 
 /**

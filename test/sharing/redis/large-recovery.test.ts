@@ -5,13 +5,13 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { heartbeatIntervalMs } from '../../../src/sharing/redis/fleet-timing.ts';
 import { reconnectDelay } from '../../../src/sharing/redis/ioredis-client.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
+import { recoveryMs } from '../../../src/sharing/redis/recovery-timing.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
-import { heartbeatIntervalMs } from '../../../src/sharing/remote/fleet-timing.ts';
-import { reconnectedWithinMs, recoveryMs } from '../../../src/sharing/remote/recovery-timing.ts';
-import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
@@ -23,6 +23,12 @@ const WINDOW_MS = recoveryMs(INSTANCES);
 const STEP_MS = 20;
 const BUCKET_MS = 100;
 const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+
+/** The longest pause before a reconnect, and half a second for the first calls. */
+function reconnectedWithinMs(instances: number): number {
+  const slowest = { ...seededRandom(1), next: () => 1 };
+  return reconnectDelay(10, { random: slowest, liveInstances: () => instances }) + 500;
+}
 
 function quota(counter: string, limit: number, onFailure: Check['onFailure'] = 'local'): Check {
   return check({ algorithm: 'fixed-window', limit, windowMs: DAY_MS }, { counter, onFailure });
@@ -38,7 +44,7 @@ class Fleet {
   readonly clock = new VirtualClock(20_000 * DAY_MS);
   readonly failing = new RedisData(() => this.clock.now());
   readonly healthy = new RedisData(() => this.clock.now());
-  readonly instances: RemoteStrategy[] = [];
+  readonly instances: RedisStrategy[] = [];
   /** The times at which the failing node was asked, by the name of the script or the event. */
   readonly calls: { readonly name: string; readonly at: number }[] = [];
   readonly #disconnects: (() => void)[] = [];
@@ -52,7 +58,7 @@ class Fleet {
   }
 
   /** Starts an instance that believes in a fleet of the given size. */
-  async add(fleetSize: number): Promise<RemoteStrategy> {
+  async add(fleetSize: number): Promise<RedisStrategy> {
     const { clock } = this;
     const random = seededRandom(this.instances.length + 1);
     const liveInstances = (): number => fleetSize;
@@ -86,11 +92,10 @@ class Fleet {
         return this.failing.run(script, keys, args);
       },
     };
-    const strategy = new RemoteStrategy({
+    const strategy = new RedisStrategy({
       clock,
       random,
       liveInstances,
-      sharing: 'redis',
       store: new RedisStore(runner, redisKeys('test')),
       instance: `instance-${this.instances.length}`,
       timeoutMs: 50,
@@ -243,7 +248,7 @@ describe('a large fleet whose node restarts empty', () => {
   it('lets the other node decide all the time', async () => {
     const fleet = await Fleet.start();
     fleet.failing.delete();
-    for (const instance of fleet.instances) instance.restore('failing');
+    for (const instance of fleet.instances) instance.marks.checkAll();
 
     for (let round = 0; round < 3; round++) {
       const reservations = await fleet.request(() => quota('key-1', 100 * INSTANCES));

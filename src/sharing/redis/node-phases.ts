@@ -1,0 +1,44 @@
+/** The phase of each node of Redis, and the changes that the model allows. */
+import assert from 'node:assert/strict';
+import type { Phase } from '../remote/counter-store.ts';
+
+/** A failure, a reconnect or a verdict can interrupt every phase. */
+const INTERRUPTIONS: readonly Phase[] = ['down', 'asking', 'restoring'];
+
+/** The other arrows of the drawing in `node-recovery.ts`. */
+const NEXT_PHASES: Readonly<Record<Phase, readonly Phase[]>> = {
+  down: [],
+  asking: ['serving', 'charging'],
+  restoring: ['charging'],
+  charging: ['serving'],
+  serving: [],
+};
+
+/** `NodeRecovery` writes the phases, and `RedisStore` tells them to the strategy. */
+export class NodePhases {
+  /** Has no entry for a node that is serving, so a healthy Redis costs a request no lookup. */
+  readonly #phases = new Map<string, Phase>();
+
+  get areAllServing(): boolean {
+    return this.#phases.size === 0;
+  }
+
+  of(node: string): Phase {
+    return this.#phases.get(node) ?? 'serving';
+  }
+
+  /** @throws AssertionError if the model has no such change */
+  enter(node: string, next: Phase): void {
+    const current = this.of(node);
+    const isAllowed = INTERRUPTIONS.includes(next) || NEXT_PHASES[current].includes(next);
+    assert(isAllowed, `a node cannot go from ${current} to ${next}`);
+
+    if (next === 'serving') this.#phases.delete(node);
+    else this.#phases.set(node, next);
+  }
+
+  /** Forgets a node that serves no slot anymore. */
+  remove(node: string): void {
+    this.#phases.delete(node);
+  }
+}

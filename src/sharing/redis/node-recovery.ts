@@ -1,0 +1,240 @@
+/**
+ * The model for all failures of Redis. A process sees each node in one phase:
+ *
+ * ```text
+ *             start, reconnect                    verdict `lost` or `unknown`
+ *             (from any phase)                         (from any phase)
+ *                    │                                        │
+ *                    ▼         timer with restores            ▼
+ *   ┌──────┐ probe ┌────────┐ ───────────────────────▶ ┌───────────┐
+ *   │ down │ ────▶ │ asking │ timer without restores   │ restoring │
+ *   └──────┘ works └────────┘ ───────────┐             └───────────┘
+ *       ▲            │ no timer          │                    │ two thirds of the timer
+ *       │            ▼                   ▼                    │
+ *   3 failures    ┌─────────┐  timer  ┌──────────┐            │
+ *   (from any     │ serving │ ◀────── │ charging │ ◀──────────┘
+ *    phase)       └─────────┘  ends   └──────────┘
+ * ```
+ *
+ * `Marks` gives the verdict, `lua/recover.lua` keeps the timer, and `Phase` says what the strategy
+ * does in each phase. A process starts the timer if it has something to send, and otherwise only
+ * obeys a timer that runs. A process that has noticed nothing does not ask, so one flapping
+ * instance disturbs no other. All that take part end together, because one that returned earlier
+ * would give out the units of the others again.
+ *
+ * Invariants:
+ * 1. Only a verdict makes a process restore all its counters. A missing counter repairs itself.
+ * 2. A verdict changes the phase at once, so no later reply lowers an account.
+ * 3. A node does not serve again before it has given a verdict and its timer.
+ * 4. Restoring takes a maximum and charging adds, so no unit is charged before a loss is restored.
+ * 5. The size of the fleet changes durations, never the path through this file.
+ */
+import assert from 'node:assert/strict';
+import type { Timer } from '../../core/clock.ts';
+import type { Random } from '../../core/random.ts';
+import type { StrategyParts } from '../remote/remote-strategy.ts';
+import type { TimedStore } from '../remote/store-errors.ts';
+import { replyInTime } from '../remote/store-errors.ts';
+import type { NodeEvent } from '../remote/store-nodes.ts';
+import type { Marks } from './marks.ts';
+import { recoveryMs } from './recovery-timing.ts';
+import type { FirstPhase, RecoveryTimer, RedisStore } from './redis-store.ts';
+
+/** The settings and dependencies of {@link NodeRecovery}. */
+export interface NodeRecoveryOptions extends TimedStore, StrategyParts {
+  readonly store: RedisStore;
+  readonly marks: Pick<Marks, 'check' | 'onVerdict'>;
+  readonly random: Random;
+  readonly liveInstances: () => number;
+}
+
+/** The last third of a recovery, in which all instances are connected, is for charges. */
+const CHARGE_FRACTION = 1 / 3;
+/** An instance starts to restore at least this long before the charges begin. */
+const RESTORE_MS = 1_000;
+/** An instance starts to charge at least this long before the recovery ends. */
+const CHARGE_MS = 500;
+/** A node that has just returned may be too busy to reply in time, and a new process too slow. */
+const ASK_ATTEMPTS = 3;
+
+/** One way from `asking` back to `serving`. It has no further effect once it is interrupted. */
+interface Round {
+  isInterrupted: boolean;
+  /** Ends the wait for the next step. */
+  timer: Timer | undefined;
+}
+
+/** Leads each node through its phases, and tells the parts of the strategy what to send. */
+export class NodeRecovery {
+  readonly #options: NodeRecoveryOptions;
+  /** The rounds in progress, by node. */
+  readonly #rounds = new Map<string, Round>();
+  /**
+   * The losses that `Repair` has not been told yet, by node: the time of the node since which it
+   * may lack writes. A loss outlasts an interrupted round, because its verdict is given only once.
+   */
+  readonly #lostSince = new Map<string, number>();
+  #isClosed = false;
+
+  constructor(options: NodeRecoveryOptions) {
+    this.#options = options;
+  }
+
+  /** Asks all nodes that are up, and follows their events from then on. Never rejects. */
+  async start(): Promise<void> {
+    const { nodes, store, marks } = this.#options;
+    nodes.onEvent((node, event) => this.#onNodeEvent(node, event));
+    store.onReconnect((node) => this.#onReconnect(node));
+    marks.onVerdict((node, verdict) => {
+      if (verdict.kind !== 'unchanged') this.#onLoss(node, verdict.since);
+    });
+
+    await Promise.all(Array.from(nodes.names(), (node) => this.#ask(node)));
+  }
+
+  /** Ends all rounds, and leaves the known losses to the last transfer of `Repair`. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    for (const node of this.#rounds.keys()) this.#interrupt(node);
+    await Promise.all(Array.from(this.#lostSince.keys(), (node) => this.#markLost(node)));
+  }
+
+  #onNodeEvent(node: string, event: NodeEvent): void {
+    if (this.#isClosed) return;
+    switch (event) {
+      case 'added':
+        // The node may have replaced another one without any failure, as in a resharding.
+        if (this.#neededPhase(node) === 'serving') void this.#options.marks.check(node);
+        else void this.#ask(node);
+        return;
+      case 'down':
+      case 'up':
+        void this.#ask(node);
+        return;
+      case 'removed':
+        this.#interrupt(node);
+        this.#options.store.phases.remove(node);
+    }
+  }
+
+  #onReconnect(node: string): void {
+    if (this.#isClosed) return;
+    // The other instances do not wait for the next regular probe of this one.
+    this.#options.nodes.named(node)?.probeNow();
+    void this.#ask(node);
+  }
+
+  #onLoss(node: string, since: number): void {
+    if (this.#isClosed) return;
+    // An empty node has no charge to correct, and the restored counters contain the corrections.
+    if (since === 0) this.#options.queue.forgetAll(node);
+    this.#lostSince.set(node, Math.min(since, this.#lostSince.get(node) ?? since));
+    void this.#ask(node);
+  }
+
+  /** Starts a new round, unless the node is down. Resolves when the node has answered or failed. */
+  async #ask(node: string): Promise<void> {
+    const { nodes, store, marks } = this.#options;
+    const storeNode = nodes.named(node);
+    this.#interrupt(node);
+    if (storeNode === undefined) return;
+    if (!storeNode.isUp) {
+      store.phases.enter(node, 'down');
+      return;
+    }
+
+    const round: Round = { isInterrupted: false, timer: undefined };
+    this.#rounds.set(node, round);
+    store.phases.enter(node, this.#lostSince.has(node) ? 'restoring' : 'asking');
+
+    for (let attempt = 0; attempt < ASK_ATTEMPTS; attempt++) {
+      const hasVerdict = await marks.check(node);
+      const timer = hasVerdict && !round.isInterrupted ? await this.#joinTimer(node) : undefined;
+      if (round.isInterrupted) return;
+      if (timer === undefined) continue;
+
+      void this.#follow(node, round, timer);
+      return;
+    }
+    // Further attempts are left to the circuit breaker, whose probes back off and name the error.
+    nodes.named(node)?.assumeDown('redis: cannot find out whether the node has lost data');
+  }
+
+  /** Resolves with undefined if the node fails or is late. */
+  #joinTimer(node: string): Promise<RecoveryTimer | undefined> {
+    const { store, liveInstances } = this.#options;
+    const timer = store.joinRecovery(node, this.#neededPhase(node), recoveryMs(liveInstances()));
+    return replyInTime(this.#options, timer).catch(() => undefined);
+  }
+
+  #neededPhase(node: string): FirstPhase {
+    const { repair, permits, store } = this.#options;
+    if (this.#lostSince.has(node)) return 'restoring';
+
+    const isOnNode = (counter: string): boolean => store.nodeOf(store.slotOf(counter)) === node;
+    return repair.hasPending(node) || permits.counters().some(isOnNode) ? 'charging' : 'serving';
+  }
+
+  /** Takes the steps of a round at their times. */
+  async #follow(node: string, round: Round, timer: RecoveryTimer): Promise<void> {
+    const { clock, store, repair, queue, permits } = this.#options;
+    const endsAt = clock.monotonic() + timer.leftMs;
+    // Permits also expire on a node that has lost nothing. They are sent at the end of this turn.
+    permits.renewAll();
+
+    if (timer.hasRestores) {
+      const chargesAt = endsAt - Math.round(timer.durationMs * CHARGE_FRACTION);
+      store.phases.enter(node, 'restoring');
+      await this.#waitUntil(round, this.#randomMoment(clock.monotonic(), chargesAt - RESTORE_MS));
+      await this.#markLost(node);
+      if (round.isInterrupted) return;
+
+      this.#lostSince.delete(node);
+      await this.#waitUntil(round, this.#randomMoment(chargesAt, endsAt - CHARGE_MS));
+      if (round.isInterrupted) return;
+    }
+    assert(!this.#lostSince.has(node), 'a loss is restored before units are charged');
+
+    if (timer.leftMs > 0) {
+      store.phases.enter(node, 'charging');
+      void repair.send();
+      await this.#waitUntil(round, endsAt);
+      await repair.send();
+      if (round.isInterrupted) return;
+    }
+
+    this.#rounds.delete(node);
+    store.phases.enter(node, 'serving');
+    // More units may have been allowed during the last transfer.
+    await Promise.all([queue.flush(), repair.send()]);
+  }
+
+  async #markLost(node: string): Promise<void> {
+    const since = this.#lostSince.get(node);
+    if (since !== undefined) await this.#options.repair.restoreSince(node, since);
+  }
+
+  /** Spreads the instances over the time that they can spare. A small fleet has none. */
+  #randomMoment(from: number, until: number): number {
+    const spareMs = Math.floor(until - from);
+    return spareMs > 0 ? from + this.#options.random.below(spareMs) : from;
+  }
+
+  /** Waits for a monotonic time. Never resolves if the round is interrupted meanwhile. */
+  async #waitUntil(round: Round, time: number): Promise<void> {
+    const { clock } = this.#options;
+    const waitMs = time - clock.monotonic();
+    if (waitMs <= 0) return;
+    await new Promise<void>((resolve) => {
+      round.timer = clock.after(waitMs, resolve);
+    });
+  }
+
+  #interrupt(node: string): void {
+    const round = this.#rounds.get(node);
+    if (round === undefined) return;
+    round.isInterrupted = true;
+    round.timer?.cancel();
+    this.#rounds.delete(node);
+  }
+}

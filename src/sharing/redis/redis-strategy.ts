@@ -1,0 +1,40 @@
+/** The strategy `redis`: the client that leaders have, too, and the recovery from lost data. */
+import type { RemoteStrategyOptions } from '../remote/remote-strategy.ts';
+import { RemoteStrategy } from '../remote/remote-strategy.ts';
+import type { Marks } from './marks.ts';
+import { NodeRecovery } from './node-recovery.ts';
+import { retryPauseMs } from './recovery-timing.ts';
+import type { RedisStore } from './redis-store.ts';
+
+/** The settings and dependencies of {@link RedisStrategy}. */
+export interface RedisStrategyOptions extends Omit<RemoteStrategyOptions, 'sharing' | 'jitter'> {
+  readonly store: RedisStore;
+}
+
+/** Adds {@link Marks}, which notice lost data, and {@link NodeRecovery}, which acts on it. */
+export class RedisStrategy extends RemoteStrategy {
+  readonly marks: Marks;
+  readonly #recovery: NodeRecovery;
+
+  constructor(options: RedisStrategyOptions) {
+    const { store, random, liveInstances } = options;
+    const jitter = (pauseMs: number): number => retryPauseMs(pauseMs, liveInstances(), random);
+    super({ ...options, sharing: 'redis', jitter });
+
+    this.marks = store.watch({ ...options, process: this.process });
+    this.#recovery = new NodeRecovery({ ...options, ...this.parts, marks: this.marks });
+  }
+
+  /** Probes and marks all nodes, and joins the recoveries in progress. Never rejects. */
+  override async start(): Promise<void> {
+    await super.start();
+    await this.#recovery.start();
+    this.marks.start();
+  }
+
+  override async close(): Promise<void> {
+    this.marks.stop();
+    await this.#recovery.close();
+    await super.close();
+  }
+}

@@ -1,0 +1,298 @@
+/** Sends checks to the nodes of a store, in batches and with a deadline. */
+import assert from 'node:assert/strict';
+import { Deadlines } from '../../core/clock.ts';
+import { reasonOf, StoreError } from '../../core/errors.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
+import type { Reservation } from '../strategy.ts';
+import type { GroupReply } from './counter-store.ts';
+import type { Decisions, RequestGroup } from './decisions.ts';
+import type { SettleQueue } from './settle-queue.ts';
+import type { TimedStore } from './store-errors.ts';
+import { isUnanswered, kindOf, SlotMovingError, timeoutError } from './store-errors.ts';
+import type { StoreNode } from './store-node.ts';
+import type { StoreNodes } from './store-nodes.ts';
+
+/** The settings and dependencies of {@link CheckQueue}. */
+export interface CheckQueueOptions extends TimedStore {
+  readonly telemetry: Telemetry;
+  readonly logger: Logger;
+  readonly nodes: StoreNodes;
+  readonly queue: Pick<SettleQueue, 'isScheduled'>;
+  readonly decisions: Pick<Decisions, 'byReply' | 'byFallback' | 'repliedLate' | 'unanswered'>;
+}
+
+/** A batch blocks its node; Redis needs about 6 µs for each check. */
+const MAX_CHECKS_PER_BATCH = 256;
+/** The maximum number of groups that wait for one node. Further checks fail immediately. */
+const MAX_WAITING = 20_000;
+
+/** A group that is waiting for its decision. */
+interface WaitingGroup {
+  readonly group: RequestGroup;
+  readonly resolve: (reservation: Reservation) => void;
+  readonly reject: (error: unknown) => void;
+  /** What was decided without the node, after a failure or a timeout. */
+  fallback?: Reservation;
+}
+
+/** The checks that this instance has for one node. */
+interface Load {
+  readonly node: StoreNode;
+  /** The number of groups without a decision, whether they were sent or not. */
+  waitingCount: number;
+  groupsInLastBatch: number;
+}
+
+/** The groups of this turn of the event loop whose counters are in one slot. */
+interface SlotTurn {
+  readonly load: Load;
+  readonly groups: WaitingGroup[];
+}
+
+/**
+ * Collects the checks of one turn of the event loop, and sends one batch for each slot. Only a lone
+ * check is sent earlier. Every group gets exactly one decision: from its node, or by the fallback
+ * if the node fails, is late, is overloaded or has an open circuit breaker.
+ */
+export class CheckQueue {
+  readonly #options: CheckQueueOptions;
+  readonly #errors: ErrorLog;
+  readonly #deadlines: Deadlines;
+  // These errors are reused, because creating a stack trace takes longer than a decision.
+  readonly #noNode: StoreError;
+  readonly #circuitOpen: StoreError;
+  readonly #overloaded: StoreError;
+  readonly #loads = new WeakMap<StoreNode, Load>();
+  #turn = new Map<number, SlotTurn>();
+  /** The number of groups without a decision, on all nodes. */
+  #waitingCount = 0;
+  /** After {@link drain}, this resolves when no group is waiting anymore. */
+  #drained: PromiseWithResolvers<void> | undefined;
+
+  constructor(options: CheckQueueOptions) {
+    const { clock, logger } = options;
+    const { section } = options.store;
+    this.#options = options;
+    this.#errors = new ErrorLog(clock, logger);
+    this.#deadlines = new Deadlines(clock);
+    this.#noNode = new StoreError(
+      'SLUICE_STORE_CONNECTION',
+      `${section}: no known node serves the slot of this key`,
+    );
+    this.#circuitOpen = new StoreError(
+      'SLUICE_STORE_CIRCUIT_OPEN',
+      `${section}: circuit breaker open`,
+    );
+    this.#overloaded = new StoreError(
+      'SLUICE_STORE_OVERLOADED',
+      `${section}: more than ${MAX_WAITING} checks pending`,
+    );
+  }
+
+  /**
+   * Adds a group, whose counters are all in `slot`, to the batch of this turn. Returns
+   * synchronously if the node cannot be asked.
+   */
+  reserve(slot: number, group: RequestGroup): Reservation | Promise<Reservation> {
+    const { telemetry, decisions, nodes } = this.#options;
+    const node = nodes.nodeOf(slot);
+    if (node === undefined) {
+      telemetry.storeError('connection');
+      return decisions.byFallback(group.checks, this.#noNode);
+    }
+    if (!node.isUp) {
+      telemetry.storeError('circuit_open');
+      return decisions.byFallback(group.checks, this.#circuitOpen);
+    }
+    const load = this.#loadOf(node);
+    if (load.waitingCount >= MAX_WAITING) {
+      telemetry.storeError('overloaded');
+      return decisions.byFallback(group.checks, this.#overloaded);
+    }
+
+    if (this.#turn.size === 0) this.#scheduleFlush(load);
+    load.waitingCount += 1;
+    this.#waitingCount += 1;
+    return new Promise((resolve, reject) => {
+      const waiting = { group, resolve, reject };
+      const turn = this.#turn.get(slot);
+      if (turn === undefined) this.#turn.set(slot, { load, groups: [waiting] });
+      else turn.groups.push(waiting);
+    });
+  }
+
+  /** Resolves when all waiting groups have a decision. */
+  async drain(): Promise<void> {
+    this.#drained ??= Promise.withResolvers();
+    if (this.#waitingCount > 0) await this.#drained.promise;
+  }
+
+  #loadOf(node: StoreNode): Load {
+    let load = this.#loads.get(node);
+    if (load === undefined) {
+      load = { node, waitingCount: 0, groupsInLastBatch: 0 };
+      this.#loads.set(node, load);
+    }
+    return load;
+  }
+
+  #scheduleFlush({ waitingCount, groupsInLastBatch }: Load): void {
+    const { clock, queue } = this.#options;
+    // If no other check is likely to follow, waiting for the end of the turn would only cost time.
+    const isLone = waitingCount === 0 && groupsInLastBatch === 1;
+    // Corrections that wait for the end of this turn may concern the same counter. Fake timers of
+    // tests would replace queueMicrotask.
+    if (isLone && !queue.isScheduled) void Promise.resolve().then(this.#flush);
+    else clock.endOfTurn(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    const turn = this.#turn;
+    this.#turn = new Map();
+    this.#options.store.together(() => {
+      for (const slotTurn of turn.values()) this.#sendInBatches(slotTurn);
+    });
+  };
+
+  /** A group is never split between two batches, because its checks are decided atomically. */
+  #sendInBatches({ load, groups }: SlotTurn): void {
+    let start = 0;
+    let end = 0;
+    let checks = 0;
+    for (const { group } of groups) {
+      end += 1;
+      checks += group.checks.length;
+      if (checks < MAX_CHECKS_PER_BATCH && end < groups.length) continue;
+
+      const isAll = end - start === groups.length;
+      const batch = isAll ? groups : groups.slice(start, end);
+      void this.#send(load, batch, this.#deadlineOf(batch));
+      start = end;
+      checks = 0;
+    }
+  }
+
+  /** @param deadline the monotonic time at which the checks fail, even in a second attempt */
+  async #send(load: Load, batch: readonly WaitingGroup[], deadline: number): Promise<void> {
+    const { clock, store, decisions } = this.#options;
+    load.groupsInLastBatch = batch.length;
+    const sentAt = clock.monotonic();
+    const sentWall = clock.now();
+    const onTimeout = (): void => this.#failed(load, batch, timeoutError(store.section), deadline);
+    this.#deadlines.add(onTimeout, deadline);
+
+    let replies: readonly GroupReply[];
+    try {
+      replies = await store.check(batch.map(({ group }) => group));
+    } catch (error) {
+      this.#errors.reportIfBug(store.section, error);
+      const isInTime = this.#deadlines.remove(onTimeout);
+      if (isInTime) this.#failed(load, batch, asStoreError(error), deadline);
+
+      // The fallback decisions of checks that have timed out assume that the node has charged them.
+      if (!isInTime || isUnanswered(error)) {
+        decisions.unanswered(batch.flatMap(({ group }) => group.checks));
+      }
+      return;
+    }
+
+    const isInTime = this.#deadlines.remove(onTimeout);
+    if (isInTime) this.#replied(load, batch, replies, sentAt, sentWall);
+    else this.#repliedLate(batch, replies);
+  }
+
+  /** Returns the earliest deadline of the groups. */
+  #deadlineOf(batch: readonly WaitingGroup[]): number {
+    let deadline = this.#options.clock.monotonic() + this.#options.timeoutMs;
+    for (const { group } of batch) {
+      if (group.deadline !== undefined && group.deadline < deadline) deadline = group.deadline;
+    }
+    return deadline;
+  }
+
+  #replied(
+    load: Load,
+    batch: readonly WaitingGroup[],
+    replies: readonly GroupReply[],
+    sentAt: number,
+    sentWall: number,
+  ): void {
+    const { clock, telemetry, decisions } = this.#options;
+    this.#ended(load, batch.length);
+
+    const now = clock.monotonic();
+    telemetry.storeRoundtrip((now - sentAt) / 1_000, countChecks(batch));
+    const firstDecision = replies[0]?.decisions[0];
+    load.node.replied(firstDecision === undefined ? undefined : firstDecision.at - now);
+
+    let index = 0;
+    for (const { group, resolve } of batch) {
+      const reply = replies[index];
+      index += 1;
+      assert(reply !== undefined, 'a store replies to each group');
+      try {
+        resolve(decisions.byReply(group, reply, sentAt, sentWall));
+      } catch (failure) {
+        // The node has decided, even if a bug prevents recording it. The other requests of the
+        // batch also need a decision.
+        resolve({ ...reply, failure });
+      }
+    }
+  }
+
+  #repliedLate(batch: readonly WaitingGroup[], replies: readonly GroupReply[]): void {
+    for (const [index, { group, fallback }] of batch.entries()) {
+      const reply = replies[index];
+      if (fallback === undefined || reply === undefined) continue;
+      this.#options.decisions.repliedLate(group.checks, fallback, reply);
+    }
+  }
+
+  #failed(load: Load, batch: readonly WaitingGroup[], error: StoreError, deadline: number): void {
+    if (error instanceof SlotMovingError) {
+      // Nothing was charged, so the groups of each counter can be sent again separately.
+      const byCounters = Map.groupBy(batch, ({ group }) => countersOf(group));
+      if (byCounters.size > 1) {
+        for (const part of byCounters.values()) void this.#send(load, part, deadline);
+        return;
+      }
+    }
+
+    this.#ended(load, batch.length);
+    load.node.failed(error);
+    this.#options.telemetry.storeError(kindOf(error));
+
+    for (const waiting of batch) {
+      const { checks, permits } = waiting.group;
+      try {
+        waiting.fallback = this.#options.decisions.byFallback(checks, error, permits);
+        waiting.resolve(waiting.fallback);
+      } catch (bug) {
+        waiting.reject(bug);
+      }
+    }
+  }
+
+  #ended(load: Load, groupCount: number): void {
+    load.waitingCount -= groupCount;
+    this.#waitingCount -= groupCount;
+    if (this.#waitingCount === 0) this.#drained?.resolve();
+  }
+}
+
+function countChecks(batch: readonly WaitingGroup[]): number {
+  let count = 0;
+  for (const { group } of batch) count += group.checks.length;
+  return count;
+}
+
+function countersOf(group: RequestGroup): string {
+  return group.checks.map(({ counter }) => counter).join(' ');
+}
+
+function asStoreError(error: unknown): StoreError {
+  if (error instanceof StoreError) return error;
+  return new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
+}

@@ -1,0 +1,101 @@
+/** Turns what has become of a check into the decision for its request. */
+import type { StoreError } from '../../core/errors.ts';
+import type { Check, Decision, Reservation } from '../strategy.ts';
+import { NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
+import type { Accounts } from './accounts.ts';
+import type { CheckGroup, GroupReply } from './counter-store.ts';
+import type { Permits } from './permits.ts';
+import type { Repair } from './repair.ts';
+import { isTimeout } from './store-errors.ts';
+import type { UncertainCharges } from './uncertain-charges.ts';
+
+/** The checks of one request that go to one slot, with what only this instance needs to know. */
+export interface RequestGroup extends CheckGroup {
+  readonly checks: readonly Check[];
+  /** The monotonic time by which the request needs a decision, if earlier than the timeout. */
+  readonly deadline: number | undefined;
+}
+
+/** The dependencies of {@link Decisions}. */
+export interface DecisionsOptions {
+  readonly accounts: Accounts;
+  readonly permits: Permits;
+  readonly repair: Repair;
+  readonly uncertain: UncertainCharges;
+}
+
+/** Passes replies, failures and settlements on: units to the accounts, permits to their holder. */
+export class Decisions {
+  readonly #options: DecisionsOptions;
+
+  constructor(options: DecisionsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Records the reply to a group, and returns the reservation to use. The group was sent at
+   * `sentAt` by the monotonic clock, and at `sentWall` by the wall clock.
+   */
+  byReply(group: RequestGroup, reply: GroupReply, sentAt: number, sentWall: number): Reservation {
+    const { accounts, permits, repair } = this.#options;
+    const reservation = accounts.observe(group.checks, reply, sentAt, sentWall);
+    const lacksCounters = reservation !== reply;
+    if (lacksCounters) void repair.send();
+    if (group.permits === undefined || !reply.allowed) return reservation;
+
+    for (const [i, check] of group.checks.entries()) {
+      const permit = group.permits[i];
+      if (permit === undefined || reply.decisions[i]?.allowed !== true) continue;
+      if (reservation.allowed) permits.keep(check, permit);
+      else permits.release(check, permit);
+    }
+    return reservation;
+  }
+
+  /** Decides by the `onFailure` of the checks, and releases the permits that may be `granted`. */
+  byFallback(
+    checks: readonly Check[],
+    failure: StoreError,
+    granted?: CheckGroup['permits'],
+  ): Reservation {
+    const { accounts, permits } = this.#options;
+    const isLate = isTimeout(failure);
+    const decisions = checks.map((check, index): Decision => {
+      const permit = granted?.[index];
+      if (permit !== undefined) permits.release(check, permit);
+
+      if (check.onFailure === 'deny') return UNAVAILABLE;
+      if (!('windowMs' in check.policy)) return permits.decideFallback(check);
+      if (check.onFailure === 'allow') return NOT_COUNTED.allow;
+      return accounts.decideFallback(check, check.policy, isLate);
+    });
+
+    const allowed = checks.every((check, i) => check.shadow || decisions[i]?.allowed === true);
+    if (!allowed) {
+      for (const [index, check] of checks.entries()) {
+        const decision = decisions[index];
+        if (decision?.allowed === true) this.settle(check, decision, 0);
+      }
+    }
+    return { allowed, decisions, failure };
+  }
+
+  /** Records a reply that arrives after the request has got the `fallback` decision. */
+  repliedLate(checks: readonly Check[], fallback: Reservation, reply: GroupReply): void {
+    this.#options.accounts.observeLate(checks, fallback, reply);
+  }
+
+  /** Reports checks of which it will never be known whether the node has charged them. */
+  unanswered(checks: readonly Check[]): void {
+    // Every outage leaves a few single units in doubt. A reservation can be much of a quota.
+    const charges = checks.filter(({ policy, cost }) => 'windowMs' in policy && cost > 1);
+    this.#options.uncertain.report('no_reply', charges.length);
+  }
+
+  /** Releases the permit of a decision, or corrects its charge to `units`. Does not wait. */
+  settle(check: Check, decision: Decision, units: number): void {
+    const { accounts, permits } = this.#options;
+    if (decision.permit !== undefined) permits.release(check, decision.permit);
+    else accounts.settle(check, decision, units);
+  }
+}
