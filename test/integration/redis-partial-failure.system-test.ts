@@ -35,10 +35,11 @@ async function setScene(cluster: RedisCluster): Promise<Scene> {
   const fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
   await untilDecided(fleet.gateways);
   const [doomed] = cluster.nodes;
-  const home = new Map<string, Redis>();
-  for (const name of COUNTERS) home.set(name, await cluster.primaryOf(redisKey(name)));
-  const lost = COUNTERS.find((name) => home.get(name) === doomed);
-  const [first, second] = COUNTERS.filter((name) => home.get(name) !== doomed);
+  const connection = fleet.gateways[0]?.connection;
+  const isDoomed = (name: string): boolean =>
+    connection?.nodeOf(connection.slotOf(redisKey(name))) === `127.0.0.1:${doomed?.port}`;
+  const lost = COUNTERS.find(isDoomed);
+  const [first, second] = COUNTERS.filter((name) => !isDoomed(name));
   assert.ok(doomed && lost !== undefined && first !== undefined && second !== undefined);
   return { fleet, doomed, lost, well: [first, second] };
 }
