@@ -7,6 +7,7 @@
  *     Leases, Fallbacks    units that are charged ahead of demand, or after an outage
  *     AccountTable         one `Account` for each counter
  */
+import assert from 'node:assert/strict';
 import type { WindowedPolicy } from '../../algorithms/algorithm.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
@@ -92,9 +93,9 @@ export class Accounts {
     const now = this.#clock.monotonic();
     let isCovered = true;
     let denials: (Decision | undefined)[] | undefined;
-    let i = -1;
-    for (const check of checks) {
-      i += 1;
+    for (let i = 0; i < checks.length; i++) {
+      const check = checks[i];
+      assert(check !== undefined, 'the index is within the checks');
       const account = this.#table.get(check.counter);
       // Leases and denials only hold for the policy under which the store has decided.
       const isKnown = account?.policy === check.policy;

@@ -570,14 +570,14 @@ describe('a reservation that was allowed without Redis', () => {
     assert.equal(await charged(), 10);
   });
 
-  it('is not charged after its window, and takes no units of the next window', async () => {
+  it('is not charged after its window, and takes no units of later requests', async () => {
     for (const endsInOutage of [true, false]) {
-      const { scene, reserve, settle, charged } = await fleet();
-      scene.clock.advance(MINUTE - 500);
+      const { scene, reserve, settle, charged } = await fleet(SLIDING);
       scene.isDown = true;
       const old = await reserve(100);
-      await scene.pass(500);
+      scene.clock.advance(40_000);
       await reserve(30);
+      scene.clock.advance(25_000);
       if (!endsInOutage) assert.equal(await charged(), 30);
       settle(old, 100, 10);
       assert.equal(await charged(), 30);
