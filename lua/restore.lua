@@ -1,7 +1,7 @@
 --[[
 Charges units that an instance has allowed while this server was unavailable, even above the limit,
-and restores counters that the server has lost. A restore never lowers a counter, so a state that has
-ended, or is restored twice, has no effect. Nor have states and units from before a reset.
+and restores counters that the server has lost. A restore never lowers a counter, so a state that
+has ended, or is restored twice, has no effect. Nor have states and units from before a reset.
 
 KEYS   the counters
 
