@@ -222,7 +222,9 @@ export class RedisConnection implements ScriptRunner {
     let silentMs = 0;
     const check = (): void => {
       const isPending = this.#redis.commandQueue.length > 0;
-      if (!isPending) stream.unref();
+      // Only the start waits for a handshake.
+      const isAwaited = this.#redis.status === 'connect' ? !this.#isStarted : isPending;
+      if (!isAwaited) stream.unref();
 
       const isSilent = isPending && stream.bytesRead === bytesAtLastCheck;
       silentMs = isSilent ? silentMs + CHECK_MS : 0;
