@@ -31,7 +31,6 @@ end
 
 try('TIME')
 try('SET', key, 0, 'PX', 1000)
-try('INCR', key)
 try('GET', key)
 try('MGET', key)
 try('SETRANGE', key, 0, '0')

@@ -125,7 +125,7 @@ describe('instances on one Redis', () => {
     for (const key of keys) {
       assert.match(key, /^fleet:/);
       const ttl = Number(await redis.cli('PTTL', key));
-      const days = key.startsWith('fleet:recovery:') ? 30 : 1;
+      const days = /^fleet:recovery:|:marks/.test(key) ? 30 : 1;
       // -2: the key has expired.
       assert.ok(ttl === -2 || (ttl > 0 && ttl <= days * 24 * 3_600_000), `${key} ${ttl}`);
     }

@@ -80,9 +80,9 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     [
       'writing',
       ['-@write'],
-      'missing permission for set, incr, setrange, pexpire, del, ' +
+      'missing permission for set, setrange, pexpire, del, ' +
         'zadd, zremrangebyscore, zrem (NOPERM): ' +
-        'grant +set +incr +setrange +pexpire +del +zadd +zremrangebyscore +zrem, ' +
+        'grant +set +setrange +pexpire +del +zadd +zremrangebyscore +zrem, ' +
         'see docs/guides/set-up-redis.md',
     ],
     [

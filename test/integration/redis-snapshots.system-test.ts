@@ -41,6 +41,13 @@ async function crash(redis: Redis): Promise<void> {
   await redis.restart();
 }
 
+/** Does what the heartbeat does in a whole instance. */
+async function checkMark({ strategy, connection }: TestGateway): Promise<void> {
+  const node = connection.nodeOf(0);
+  assert.ok(node !== undefined);
+  await eventually('the node has answered', () => strategy.marks.check(node), WAIT);
+}
+
 describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
   it('gets the highest count that an instance knows, not the sum', async () => {
     await using redis = await startRedis();
@@ -63,9 +70,9 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await spend(a, 2);
     await redis.cli('SAVE');
     await spend(a, 10);
-    // A reset renews the mark at once.
-    await a.strategy.reset(checkOf('other', QUOTA.policy));
+    await checkMark(a);
     await redis.cli('DEBUG', 'RELOAD', 'NOSAVE');
+    await checkMark(a);
 
     await untilLogged(a, 'has lost data');
     await untilUsed(a, 12);
@@ -152,13 +159,14 @@ describe('a replica that replaces its primary', () => {
     await eventually('the replica has the counter', () => isInSync(replica), WAIT);
     await replica.cli('REPLICAOF', 'NO', 'ONE');
     await spend(a, 10);
-    await a.strategy.reset(checkOf('other', QUOTA.policy));
+    await checkMark(a);
 
     // The address of the instance now leads to the data of the replica.
     await replica.cli('CONFIG', 'SET', 'repl-diskless-sync-delay', '0');
     await primary.cli('REPLICAOF', '127.0.0.1', String(replica.port));
     await eventually('the primary has gone back', () => isInSync(primary), WAIT);
     await primary.cli('REPLICAOF', 'NO', 'ONE');
+    await checkMark(a);
     await untilUsed(a, 12);
   });
 });

@@ -263,7 +263,7 @@ describe('after a failure', () => {
     await allowAlone();
     await pass(1_500);
     assert.deepEqual(
-      callsOf('restore').map(({ args }) => args.at(-3)),
+      callsOf('restore').map(({ args }) => args.at(-5)),
       [1, 1],
     );
   });
