@@ -8,16 +8,17 @@ KEYS[2]  the log of resets (see announce_reset.lua)
 KEYS[3]  sorted set of the requested limits by the expiry of the request (see top_request.lua)
 KEYS[4]  the times of the resets in that log
 KEYS[5]  the instances that publish their busiest keys (see include/top_sample.lua)
-KEYS[6]  time at which a node was last found to have gone back in time, in Unix ms
+KEYS[6]  time at which a process has last reported a loss of data on any node, in Unix ms
+KEYS[7]  the KEYS of mark.lua
 then for each reading, its sorted set
 then the KEYS of usage_watch.lua, if the instance counts usage
 
 ARGV[1]  name of the instance
 ARGV[2]  lease in ms; 0 removes the instance
 ARGV[3]  the cursor of the instance in the log of resets
-ARGV[4]  [5] of the last reply to the instance, or 0
-ARGV[5]  1 if the instance has found a node that has gone back in time, otherwise 0
-ARGV[6]  number of readings
+ARGV[4]  1 if the instance reports a loss of data, otherwise 0
+ARGV[5]  number of readings
+then the ARGV of mark.lua
 then for each reading, the member whose score is read, or COUNT_MEMBERS
 then the ARGV of usage_watch.lua, if the instance counts usage
 
@@ -25,19 +26,21 @@ Reply    [1] the number of live instances
          [2] the next page of the log of resets (see include/reset_log.lua)
          [3] 1 if the instance was not registered before, otherwise 0
          [4] the requested limits, if the instance is to publish their busiest keys
-         [5] the end of the lease in Unix ms, which never decreases; 0 without a lease
+         [5] the reply of mark.lua
          [6] the value of KEYS[6], or 0
          [7] the value of each reading; 0 if it does not exist
          [8] the reply of usage_watch.lua, if the instance counts usage
 ]]
 --- @include "server_time"
+--- @include "renew_mark"
 --- @include "reset_log"
 --- @include "top_sample"
 --- @include "watch_usage"
 
 local COUNT_MEMBERS = ''
-local FIXED_KEYS = 6
-local FIXED_ARGUMENTS = 6
+local FIXED_KEYS = 7
+local ARGUMENTS_BEFORE_MARK = 5
+local FIXED_ARGUMENTS = 9
 local REPORT_LIFETIME_MS = 60 * 60 * 1000
 
 local instances_key = KEYS[1]
@@ -46,12 +49,12 @@ local requests_key = KEYS[3]
 local reset_times_key = KEYS[4]
 local sample_key = KEYS[5]
 local rollback_time_key = KEYS[6]
+local marks_key = KEYS[7]
 local instance = ARGV[1]
 local lease_ms = tonumber(ARGV[2])
 local reset_cursor = tonumber(ARGV[3])
-local known_lease_end = tonumber(ARGV[4])
-local has_found_rollback = ARGV[5] == '1'
-local reading_count = tonumber(ARGV[6])
+local has_found_rollback = ARGV[4] == '1'
+local reading_count = tonumber(ARGV[5])
 
 local now = server_time()
 -- A full Redis accepts this write, and then all other writes of the script.
@@ -59,14 +62,8 @@ redis.call('ZREMRANGEBYSCORE', requests_key, '-inf', now)
 local requested_limits = redis.call('ZRANGE', requests_key, 0, -1)
 
 local joined = 0
-local lease_end = 0
-local has_lost_heartbeat = false
 if lease_ms > 0 then
-  local found_lease_end = tonumber(redis.call('ZSCORE', instances_key, instance) or 0)
-  local has_expired = found_lease_end == 0 and known_lease_end <= now
-  has_lost_heartbeat = found_lease_end < known_lease_end and not has_expired
-  lease_end = math.max(now + lease_ms, found_lease_end)
-  joined = redis.call('ZADD', instances_key, lease_end, instance)
+  joined = redis.call('ZADD', instances_key, now + lease_ms, instance)
   -- A new instance has a short lease, which must not end the registrations of a large fleet.
   if redis.call('PTTL', instances_key) < lease_ms * 2 then
     redis.call('PEXPIRE', instances_key, lease_ms * 2)
@@ -83,7 +80,7 @@ if #requested_limits > 0 then
   end
 end
 
-if has_found_rollback or has_lost_heartbeat then
+if has_found_rollback then
   redis.call('SET', rollback_time_key, string.format('%d', now), 'PX', REPORT_LIFETIME_MS)
 end
 
@@ -103,7 +100,7 @@ local reply = {
   read_reset_log(reset_log_key, reset_times_key, reset_cursor),
   joined,
   requested_limits,
-  lease_end,
+  renew_mark(marks_key, ARGUMENTS_BEFORE_MARK),
   tonumber(redis.call('GET', rollback_time_key) or 0),
   values,
 }

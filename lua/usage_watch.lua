@@ -1,29 +1,36 @@
 --[[
-Finds out whether Redis may have lost usage, and stores such losses. A process calls it before it
-sends or reports usage, and each of its heartbeats does the same. There are two signs of a loss: the
-previous call of the process has left no trace, or the data was written by another server process,
-which needs no witness among the instances.
+Exchanges the known losses of usage with a process, and keeps the doubt. A process calls it before
+it sends or reports usage, and each of its heartbeats does the same.
 
-KEYS[1]  sorted set of processes by the time of their last call
+A mark only tells its own process about a loss, and the process that wrote the lost usage may have
+ended. So if another server has taken over without continuing the AOF, the usage since the last call
+is in doubt. The processes that were live at that call are its witnesses. The doubt ends when each
+witness has vouched for the new server, which it does after it has stored the losses that its mark
+and its batches show. The doubt becomes a loss if there is no witness, or one stays away.
+
+KEYS[1]  sorted set of live processes by the server's time of their last call; 0 for a witness
 KEYS[2]  sorted set of losses by the time at which they were noticed. The member `period <name>`
          affects one period; `between <from> <to>` affects what was written between two times.
 KEYS[3]  time since which this Redis holds usage
-KEYS[4]  run ID of the server at the last call, followed by 1 with AOF and by 0 without
+KEYS[4]  sorted set with one member: the run ID of the server at the last call, followed by 1 with
+         AOF and by 0 without. Its score is the time of that call.
+KEYS[5]  sorted set with the times `from`, `to` and `deadline` of the doubt
 
 ARGV[1]  name of the process
 ARGV[2]  the time; all times are in Unix ms
-ARGV[3]  [1] of the last reply to the process, or 0
-ARGV[4]  [2] of the last reply to the process, or the time
-ARGV[5]  number of losses that the process knows
+ARGV[3]  for how many ms after its last call a process is live; 0 if this process ends
+ARGV[4]  ID of the run of the server for which the process vouches, or an empty string
+ARGV[5]  [1] of the last reply to the process, or the time
+ARGV[6]  number of losses that the process knows
 then for each loss that may not be stored:
          its member
          its time
 
-Reply    [1] the time that is stored for this call
-         [2] the time since which usage is counted
-         [3] 'rollback' or 'restart' if this call has found a loss, 'new' for the first use of this
-             Redis, otherwise ''
-         [4] '1' with AOF, '0' without, '' if INFO is not available
+Reply    [1] the time since which usage is counted
+         [2] 'unwitnessed' if this call has turned the doubt into a loss, 'new' for the first use of
+             this Redis, otherwise ''
+         [3] '1' with AOF, '0' without, '' if INFO is not available
+         [4] `from` and `to` of the doubt; empty without a doubt
          [5] the member and the time of each loss; absent if the process knows all losses
 ]]
 --- @include "watch_usage"

@@ -9,7 +9,7 @@ local function info_field(section, name)
     return ''
   end
   local first = at + #name + 1
-  return string.match(string.sub(text, first, first + MAX_FIELD_LENGTH), '[%w-]+')
+  return string.match(string.sub(text, first, first + MAX_FIELD_LENGTH), '(%-?%w+)')
 end
 
 local current_run = nil

@@ -1,27 +1,74 @@
--- The search for lost usage, which usage_watch.lua describes. Heartbeats run it, too.
-local DAY_MS = 24 * 60 * 60 * 1000
--- A process that returns after a longer time reports a loss.
-local PROCESS_LIFETIME_MS = 30 * DAY_MS
--- A month is kept for 100 days after its end.
-local LOSS_LIFETIME_MS = 132 * DAY_MS
-local RUN_ID_LENGTH = 40
+-- The losses of usage and the doubt, which usage_watch.lua describes. Heartbeats run this, too.
+--- @include "server_run"
+--- @include "server_time"
 
--- Returns the first characters of a field of INFO, or '' if the field cannot be read.
-local function info_field(section, name, length)
-  local text = redis.pcall('INFO', section)
-  local at = type(text) == 'string' and string.find(text, name .. ':', 1, true)
-  if not at then
-    return ''
+-- A month is kept for 100 days after its end.
+local LOSS_LIFETIME_MS = 132 * 24 * 60 * 60 * 1000
+local RUN_ID_LENGTH = 40
+local WITNESS = 0
+local LEASES_PER_DOUBT = 2
+
+-- Stores the run of the server. Returns the time of the previous call if another server has taken
+-- over since then without continuing its AOF.
+local function store_run(server_key, now)
+  local run = server_run()
+  if run.id == '' then
+    return nil
   end
-  local first = at + #name + 1
-  return string.sub(text, first, first + length - 1)
+
+  local previous = redis.call('ZRANGE', server_key, 0, 0, 'WITHSCORES')
+  redis.call('DEL', server_key)
+  redis.call('ZADD', server_key, now, run.id .. run.aof)
+  if #previous == 0 or string.sub(previous[1], 1, RUN_ID_LENGTH) == run.id then
+    return nil
+  end
+
+  local had_aof = string.sub(previous[1], RUN_ID_LENGTH + 1, RUN_ID_LENGTH + 1) == '1'
+  if had_aof and run.aof == '1' and is_original_primary() then
+    return nil
+  end
+  return tonumber(previous[2])
 end
 
--- Whether the server has loaded its data from its own AOF, as opposed to a snapshot or a primary.
-local function continues_aof(previous_server, aof)
-  local had_aof = string.sub(previous_server, RUN_ID_LENGTH + 1, RUN_ID_LENGTH + 1) == '1'
-  local was_never_promoted = info_field('replication', 'second_repl_offset', 2) == '-1'
-  return had_aof and aof == '1' and was_never_promoted
+-- Raises the doubt, or extends it to another change of the server. Returns the number of witnesses.
+local function raise_doubt(doubt_key, processes_key, from, to, lease_ms)
+  local witnesses = redis.call('ZRANGE', processes_key, 0, -1)
+  for at = 1, #witnesses do
+    redis.call('ZADD', processes_key, WITNESS, witnesses[at])
+  end
+
+  if not redis.call('ZSCORE', doubt_key, 'from') then
+    redis.call('ZADD', doubt_key, from, 'from')
+  end
+  redis.call('ZADD', doubt_key, to, 'to')
+  redis.call('ZADD', doubt_key, server_time() + LEASES_PER_DOUBT * lease_ms, 'deadline')
+  return #witnesses
+end
+
+-- Notes that a process is live or has ended. A witness stays until it vouches for this server.
+local function register(processes_key, process, lease_ms, vouched_run)
+  local is_witness = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == WITNESS
+  if is_witness and vouched_run ~= server_run().id then
+    return
+  end
+
+  if lease_ms == 0 then
+    redis.call('ZREM', processes_key, process)
+    return
+  end
+  local now = server_time()
+  redis.call('ZADD', processes_key, now, process)
+  redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS + 1, now - lease_ms)
+end
+
+-- Returns 'cleared', 'open' or 'unwitnessed' for a doubt that has had witnesses.
+local function state_of_doubt(doubt_key, processes_key)
+  local first = redis.call('ZRANGE', processes_key, 0, 0, 'WITHSCORES')
+  if #first == 0 or tonumber(first[2]) ~= WITNESS then
+    return 'cleared'
+  end
+  local deadline = tonumber(redis.call('ZSCORE', doubt_key, 'deadline'))
+  return server_time() < deadline and 'open' or 'unwitnessed'
 end
 
 -- Takes the KEYS and ARGV of usage_watch.lua, which follow this many other keys and arguments.
@@ -30,11 +77,13 @@ local function watch_usage(keys_before, arguments_before)
   local losses_key = KEYS[keys_before + 2]
   local since_key = KEYS[keys_before + 3]
   local server_key = KEYS[keys_before + 4]
+  local doubt_key = KEYS[keys_before + 5]
   local process = ARGV[arguments_before + 1]
   local now = tonumber(ARGV[arguments_before + 2])
-  local known_call = tonumber(ARGV[arguments_before + 3])
-  local known_since = tonumber(ARGV[arguments_before + 4])
-  local known_losses = tonumber(ARGV[arguments_before + 5])
+  local lease_ms = tonumber(ARGV[arguments_before + 3])
+  local vouched_run = ARGV[arguments_before + 4]
+  local known_since = tonumber(ARGV[arguments_before + 5])
+  local known_losses = tonumber(ARGV[arguments_before + 6])
 
   -- A full Redis accepts this write, and then all other writes of the script.
   redis.call('ZREMRANGEBYSCORE', losses_key, '-inf', now - LOSS_LIFETIME_MS)
@@ -47,48 +96,41 @@ local function watch_usage(keys_before, arguments_before)
   if since ~= stored_since then
     redis.call('SET', since_key, since)
   end
+  local finding = stored_since == 0 and 'new' or ''
 
-  local run_id = info_field('server', 'run_id', RUN_ID_LENGTH)
-  local aof = info_field('persistence', 'aof_enabled', 1)
-  local previous_server = redis.call('GET', server_key)
-  local is_other_server = false
-  if run_id ~= '' and previous_server ~= run_id .. aof then
-    redis.call('SET', server_key, run_id .. aof)
-    is_other_server = previous_server and string.sub(previous_server, 1, RUN_ID_LENGTH) ~= run_id
-  end
-
-  local stored_call = tonumber(redis.call('ZSCORE', processes_key, process) or 0)
-  local finding = ''
-  local intact_until = since
-  if stored_call < known_call then
-    finding = 'rollback'
-    intact_until = math.max(stored_call, since)
-  elseif is_other_server and not continues_aof(previous_server, aof) then
-    finding = 'restart'
-    local latest = redis.call('ZRANGE', processes_key, -1, -1, 'WITHSCORES')
-    intact_until = tonumber(latest[2] or since)
-  elseif stored_since == 0 then
-    finding = 'new'
-  end
-
-  local has_new_loss = finding == 'rollback' or finding == 'restart'
-  if has_new_loss then
-    redis.call('ZADD', losses_key, now, 'between ' .. intact_until .. ' ' .. now)
-  end
-
-  for at = arguments_before + 6, #ARGV, 2 do
+  for at = arguments_before + 7, #ARGV, 2 do
     local noticed_at = tonumber(ARGV[at + 1])
     local stored_at = tonumber(redis.call('ZSCORE', losses_key, ARGV[at]) or noticed_at)
     redis.call('ZADD', losses_key, math.min(noticed_at, stored_at), ARGV[at])
   end
 
-  -- The stored time grows with each call, even if the clock of the process is set back.
-  local call = math.max(now, stored_call + 1)
-  redis.call('ZADD', processes_key, call, process)
-  redis.call('ZREMRANGEBYSCORE', processes_key, '-inf', now - PROCESS_LIFETIME_MS)
-
-  if has_new_loss or redis.call('ZCARD', losses_key) ~= known_losses then
-    return { call, since, finding, aof, redis.call('ZRANGE', losses_key, 0, -1, 'WITHSCORES') }
+  local intact_until = store_run(server_key, now)
+  local has_witness = true
+  if intact_until then
+    has_witness = raise_doubt(doubt_key, processes_key, intact_until, now, lease_ms) > 0
   end
-  return { call, since, finding, aof }
+  register(processes_key, process, lease_ms, vouched_run)
+
+  local doubt = {}
+  local from = redis.call('ZSCORE', doubt_key, 'from')
+  if from then
+    local to = redis.call('ZSCORE', doubt_key, 'to')
+    local state = has_witness and state_of_doubt(doubt_key, processes_key) or 'unwitnessed'
+    if state == 'open' then
+      doubt = { from, to }
+    else
+      redis.call('DEL', doubt_key)
+    end
+    if state == 'unwitnessed' then
+      finding = state
+      redis.call('ZADD', losses_key, to, 'between ' .. from .. ' ' .. to)
+      redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS, WITNESS)
+    end
+  end
+
+  local reply = { since, finding, server_run().aof, doubt }
+  if finding == 'unwitnessed' or redis.call('ZCARD', losses_key) ~= known_losses then
+    reply[#reply + 1] = redis.call('ZRANGE', losses_key, 0, -1, 'WITHSCORES')
+  end
+  return reply
 end

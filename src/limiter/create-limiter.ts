@@ -127,6 +127,7 @@ export class InstanceLimiter {
         ...options,
         runner: redis.runner,
         keys: redis.keys,
+        marks: redis.strategy.marks,
         heartbeat: redis.heartbeat,
         fleet: { random, liveInstances: () => this.sharing.liveInstances },
       });

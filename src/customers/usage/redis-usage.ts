@@ -102,7 +102,7 @@ export class RedisUsage {
 
   #needsCall(): boolean {
     if (this.#options.heartbeat?.isRunning !== true) return true;
-    if (this.#losses.hasUnsaved || this.#isBatchMissing) return true;
+    if (this.#losses.hasNews || this.#isBatchMissing) return true;
     return this.#periods.values().some((usage) => hasUnsentUnits(usage) && !this.#mustWait(usage));
   }
 
@@ -117,7 +117,7 @@ export class RedisUsage {
       onValues: (found) => {
         if (found === undefined) return;
         this.#isBatchMissing = lastBatches.some((batch, index) => Number(found[index]) < batch);
-        if (this.#isBatchMissing) void this.#send();
+        if (this.#isBatchMissing || this.#losses.hasNews) void this.#send();
       },
     };
   }
@@ -162,7 +162,11 @@ export class RedisUsage {
    * @throws StoreError if Redis is unavailable
    */
   async completeness(): Promise<UsageCompleteness> {
-    await this.#losses.check().catch(() => this.#losses.check());
+    const check = async (): Promise<void> => {
+      await this.#losses.checkMark();
+      await this.#losses.check();
+    };
+    await check().catch(check);
     return this.#losses;
   }
 
@@ -174,7 +178,11 @@ export class RedisUsage {
     await this.#sending;
     for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt++) {
       await this.#send();
-      if (!this.#periods.values().some(hasUnsentUnits)) return;
+      if (this.#periods.values().some(hasUnsentUnits)) continue;
+
+      // If this fails, a failover in the next seconds marks the period.
+      await this.#losses.end().catch((error: unknown) => this.#errors.reportIfBug('usage', error));
+      return;
     }
 
     const periods = [...this.#periods].filter(([, usage]) => hasUnsentUnits(usage));
@@ -196,8 +204,11 @@ export class RedisUsage {
   /** Sends the usage of all periods, unless that is in progress already. Never rejects. */
   #send(): Promise<void> {
     const send = async (): Promise<void> => {
+      if (this.#options.heartbeat?.isRunning !== true) await this.#losses.checkMark();
       await this.#losses.check();
-      for (const [name, usage] of this.#periods) await this.#sendUsage(name, usage);
+      await this.#losses.vouchAfter(async () => {
+        for (const [name, usage] of this.#periods) await this.#sendUsage(name, usage);
+      });
       this.#isBatchMissing = false;
     };
     // After an error, the next call retries.

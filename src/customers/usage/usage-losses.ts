@@ -3,16 +3,21 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
+import { registrationLeaseMs } from '../../sharing/redis/fleet-timing.ts';
 import type { QuestionCarrier } from '../../sharing/redis/heartbeat.ts';
 import type { Fleet } from '../../sharing/redis/ioredis-client.ts';
 import type { ScriptCall } from '../../sharing/redis/lua-script.ts';
-import { loadScript } from '../../sharing/redis/lua-script.ts';
+import { loadScript, runCall } from '../../sharing/redis/lua-script.ts';
+import type { Marks } from '../../sharing/redis/marks.ts';
 import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
+import type { Evidence } from '../../sharing/redis/verdict.ts';
+import { verdictOf } from '../../sharing/redis/verdict.ts';
 
 /** What the counting of usage depends on. */
 export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
   readonly logger: Logger;
   readonly telemetry: Pick<Telemetry, 'usageLost'>;
+  readonly marks: Pick<Marks, 'fleetCall' | 'onFleetEvidence'>;
   /** While heartbeats look for losses, a process without new units makes no calls. */
   readonly heartbeat?: QuestionCarrier;
   /** Lets the processes of a large fleet take turns in repeating lost batches. */
@@ -21,16 +26,23 @@ export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys'
 
 /** The reply of `usage_watch.lua`. */
 type WatchReply = [
-  calledAt: number,
   countedSince: number,
-  finding: '' | 'new' | keyof typeof REASONS,
+  finding: '' | 'new' | 'unwitnessed',
   aof: '' | '0' | '1',
+  doubt: [from: string, to: string] | [],
   losses?: string[],
 ];
 
+/** What the log says about a loss. */
+interface LossFields {
+  readonly reason: string;
+  readonly period?: string;
+}
+
 const REASONS = {
-  rollback: 'Redis has lost writes that it had confirmed',
-  restart: 'Redis has restarted without AOF, or another node has taken over',
+  lost: 'Redis has lost writes that it had confirmed',
+  unknown: 'Redis has restarted without AOF, or another node has taken over without a handover',
+  unwitnessed: 'Redis has restarted or failed over, and no instance can confirm all usage',
 };
 /** Units of a period reach Redis shortly after its end, too, and clocks differ. */
 const LATE_WRITES_MS = 60_000;
@@ -38,8 +50,9 @@ const LATE_WRITES_MS = 60_000;
 const LOSS_LIFETIME_MS = 132 * DAY_MS;
 
 /**
- * Notices that Redis may have lost usage, and keeps a list of such losses in Redis. Each process
- * remembers the list, and writes it back if Redis loses the list, too.
+ * Follows the verdict on the slot of `{fleet}`, and keeps a list of losses in Redis. Each process
+ * remembers the list, and writes it back if Redis loses the list, too. `usage_watch.lua` explains
+ * the doubt, which covers the losses of processes that have ended.
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
  * {@link countedSince} shows such a loss.
@@ -49,52 +62,114 @@ export class UsageLosses {
   countedSince: number | undefined;
   readonly #options: UsageOptions;
   readonly #script = loadScript('usage_watch');
+  readonly #markScript = loadScript('mark');
   /** When each loss was noticed, by its member in `usage_watch.lua`. */
   readonly #losses = new Map<string, number>();
   /** The losses that Redis may not have. */
   readonly #unsaved = new Map<string, number>();
-  #calledAt = 0;
+  /** The times between which usage is in doubt. Only Redis keeps them, because a doubt can end. */
+  #doubt: { readonly from: number; readonly to: number } | undefined;
+  /** The ID of the server's run in the last verdict. */
+  #run = '';
+  #vouchedRun = '';
+  #stage: 'unused' | 'watching' | 'ended' = 'unused';
   #hasWarnedOfAof = false;
 
   constructor(options: UsageOptions) {
     this.#options = options;
+    options.marks.onFleetEvidence((evidence) => this.#judge(evidence));
   }
 
-  /** Whether Redis may lack a loss that this process knows. */
-  get hasUnsaved(): boolean {
-    return this.#unsaved.size > 0;
+  /** Whether Redis may lack a loss that this process knows, or waits for it to vouch. */
+  get hasNews(): boolean {
+    return this.#unsaved.size > 0 || this.#run !== this.#vouchedRun;
+  }
+
+  #judge(evidence: Evidence): void {
+    this.#run = evidence.found.run.id;
+    // Other processes may have added usage after the mark, even if this process has not.
+    const verdict = verdictOf({ ...evidence, hasLaterWrites: true });
+    if (verdict.kind === 'unchanged' || this.#stage === 'unused') return;
+
+    // Periods follow the clocks of instances, and marks the clock of Redis.
+    const now = Math.floor(this.#options.clock.now());
+    const markedAt = now - Math.max(0, evidence.now - verdict.since);
+    const from = Math.max(markedAt, this.countedSince ?? now);
+    this.#note(`between ${from} ${now}`, { reason: REASONS[verdict.kind] });
   }
 
   /** Marks the named period as incomplete. The next {@link check} stores the mark. */
   add(name: string, reason: string): void {
-    const member = `period ${name}`;
+    this.#note(`period ${name}`, { reason, period: name });
+  }
+
+  #note(member: string, fields: LossFields): void {
     if (this.#losses.has(member)) return;
 
     const now = this.#options.clock.now();
     this.#losses.set(member, now);
     this.#unsaved.set(member, now);
-    this.#report({ reason, period: name });
+    this.#report(fields);
   }
 
   /** Returns when the first loss in a period was noticed, in Unix milliseconds, if there is one. */
   incompleteSince(name: string, { start, end }: Period): number | undefined {
+    const overlaps = (from: number, to: number): boolean =>
+      start <= to && end + LATE_WRITES_MS > from;
     const affectsPeriod = (member: string): boolean => {
       const [kind, from, to] = member.split(' ');
       if (kind === 'period') return member === `period ${name}`;
-      return start <= Number(to) && end + LATE_WRITES_MS > Number(from);
+      return overlaps(Number(from), Number(to));
     };
+
     const times = [...this.#losses].filter(([member]) => affectsPeriod(member)).map(([, at]) => at);
+    const doubt = this.#doubt;
+    if (doubt !== undefined && overlaps(doubt.from, doubt.to)) times.push(doubt.to);
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
   /**
-   * Looks for a new loss, and exchanges the known losses with Redis.
+   * Gets a new verdict, which heartbeats otherwise do.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  checkMark(): Promise<void> {
+    const { runner, marks } = this.#options;
+    return runCall(runner, this.#markScript, marks.fleetCall());
+  }
+
+  /**
+   * Exchanges the known losses with Redis.
    *
    * @throws StoreError if Redis is unavailable
    */
   async check(): Promise<void> {
     await this.#exchange();
     if (this.#unsaved.size > 0) await this.#exchange();
+  }
+
+  /**
+   * Vouches for the server of the last verdict, after `checkBatches` has added what it lacks.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  async vouchAfter(checkBatches: () => Promise<void>): Promise<void> {
+    const run = this.#run;
+    await checkBatches();
+    if (run === this.#vouchedRun) return;
+
+    this.#vouchedRun = run;
+    if (this.#doubt !== undefined) await this.#exchange();
+  }
+
+  /**
+   * Tells Redis that this process has stored all its usage, so that no later doubt waits for it.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  async end(): Promise<void> {
+    this.#stage = 'ended';
+    await this.#exchange();
   }
 
   async #exchange(): Promise<void> {
@@ -104,13 +179,17 @@ export class UsageLosses {
 
   /** Returns one exchange with `usage_watch.lua`, which the caller sends at once. */
   nextCall(): ScriptCall {
-    const { keys, instance, clock } = this.#options;
+    const { keys, instance, clock, fleet } = this.#options;
+    if (this.#stage === 'unused') this.#stage = 'watching';
+    const leaseMs = this.#stage === 'ended' ? 0 : registrationLeaseMs(fleet?.liveInstances() ?? 1);
     const now = Math.floor(clock.now());
     const since = this.countedSince ?? now;
     const sent = [...this.#unsaved];
+
+    const { usageProcesses, usageLosses, usageSince, usageServer, usageDoubt } = keys;
     return {
-      keys: [keys.usageProcesses, keys.usageLosses, keys.usageSince, keys.usageServer],
-      args: [instance, now, this.#calledAt, since, this.#losses.size, ...sent.flat()],
+      keys: [usageProcesses, usageLosses, usageSince, usageServer, usageDoubt],
+      args: [instance, now, leaseMs, this.#vouchedRun, since, this.#losses.size, ...sent.flat()],
       onReply: (reply) => {
         for (const [member] of sent) this.#unsaved.delete(member);
         this.#replied(reply as WatchReply, now);
@@ -118,13 +197,13 @@ export class UsageLosses {
     };
   }
 
-  #replied([calledAt, countedSince, finding, aof, stored]: WatchReply, now: number): void {
-    this.#calledAt = calledAt;
+  #replied([countedSince, finding, aof, [from, to], stored]: WatchReply, now: number): void {
     this.countedSince = countedSince;
+    this.#doubt = from === undefined ? undefined : { from: Number(from), to: Number(to) };
     if (stored !== undefined) this.#merge(stored, now);
 
     if (finding === 'new') this.#reportFirstUse();
-    else if (finding !== '') this.#report({ reason: REASONS[finding] });
+    if (finding === 'unwitnessed') this.#report({ reason: REASONS.unwitnessed });
     if (aof === '0') this.#warnOfAof();
   }
 
@@ -143,7 +222,7 @@ export class UsageLosses {
     }
   }
 
-  #report(fields: { readonly reason: string; readonly period?: string }): void {
+  #report(fields: LossFields): void {
     const { telemetry, logger } = this.#options;
     const hint = 'check invoices against the access log, see docs/guides/sell-plans.md';
     telemetry.usageLost();

@@ -1,9 +1,10 @@
 /** Reports to Redis regularly that this instance runs, and reads what concerns all instances. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import { heartbeatWaitMs, registrationLeaseMs } from './fleet-timing.ts';
+import { heartbeatIntervalMs, heartbeatWaitMs, registrationLeaseMs } from './fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
-import { loadScript } from './lua-script.ts';
+import { loadScript, runCall } from './lua-script.ts';
+import type { Marks } from './marks.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import type { ResetLog } from './reset-log.ts';
 
@@ -19,10 +20,8 @@ export interface HeartbeatOptions {
   readonly assumed: number;
   /** Gets one page of the log with each heartbeat. */
   readonly resetLog: ResetLog;
-  /** Called after Redis has lost its data, or this instance was disconnected. */
-  readonly onLoss: () => void;
-  /** Called if a node may have gone back in time, as this or another instance has noticed. */
-  readonly onRollbackSuspected?: () => void;
+  /** Each heartbeat renews the mark in the slot of `{fleet}`. */
+  readonly marks: Pick<Marks, 'fleetCall' | 'onVerdict' | 'checkAll'>;
   /** Called when an instance requests the busiest keys of these limits. Must not throw. */
   readonly onTopWanted?: (limits: readonly string[]) => void;
 }
@@ -48,6 +47,8 @@ export type QuestionCarrier = Pick<Heartbeat, 'carry' | 'isRunning' | 'live'>;
 
 /** In `lua/heartbeat.lua`, this name stands for the number of members. */
 const COUNT_MEMBERS = '';
+/** After a silence of this many intervals, the registrations of live instances may have expired. */
+const SILENT_INTERVALS = 3;
 
 /** The reply of `lua/heartbeat.lua`. */
 interface HeartbeatReply {
@@ -58,9 +59,9 @@ interface HeartbeatReply {
   readonly hasJoined: boolean;
   /** The limits whose busiest keys were requested. */
   readonly topWanted: readonly string[];
-  /** The end of the lease by the clock of Redis, in Unix milliseconds. */
-  readonly leaseEnd: number;
-  /** The time at which an instance last reported a rollback or missed its heartbeat, or 0. */
+  /** The reply of `lua/mark.lua`. */
+  readonly mark: unknown;
+  /** The time at which an instance last reported a loss of data, or 0. */
   readonly lastRollback: number;
   /** The values of the readings of all questions. */
   readonly values: readonly number[];
@@ -69,8 +70,11 @@ interface HeartbeatReply {
 
 /**
  * Registers this instance in Redis, and reads the number of live instances, which determines the
- * share of each instance during an outage. After Redis has lost its data, a lower number is ignored
- * for the duration of one lease, until the other instances have registered again.
+ * share of each instance during an outage. After a loss of data or a silence of Redis, a lower
+ * number is ignored for one lease, until the other instances have registered again.
+ *
+ * An idle instance reads no marks on the other nodes. An instance that finds a loss therefore
+ * reports it, and all instances then check all their marks.
  *
  * The heartbeat is the only regular call of an idle instance: records and usage add a
  * {@link Question} to it, and only make calls of their own if the answer shows a change. Its
@@ -84,18 +88,21 @@ export class Heartbeat {
   #timer: Timer | undefined;
   #live: number;
   #isCounted = false;
-  #leaseEnd = 0;
   #lastRollback = 0;
   /** Whether the next heartbeat reports a rollback to the other instances. */
   #hasFoundRollback = false;
   /** Until the monotonic time `#doubtedUntil`, a number below `#liveBeforeLoss` is ignored. */
   #liveBeforeLoss = 1;
   #doubtedUntil = Number.NEGATIVE_INFINITY;
-  #hasReplied = false;
+  /** The monotonic time of the last reply. */
+  #repliedAt: number | undefined;
 
   constructor(options: HeartbeatOptions) {
     this.#options = options;
     this.#live = Math.max(1, options.assumed);
+    options.marks.onVerdict((_node, { kind }) => {
+      if (kind === 'lost') this.#hasFoundRollback = true;
+    });
   }
 
   /** Number of live instances, including this one, as last reported by Redis. At least 1. */
@@ -113,11 +120,6 @@ export class Heartbeat {
   /** Adds a question to each regular heartbeat. Its listeners must not throw. */
   carry(ask: () => Question): void {
     this.#askers.push(ask);
-  }
-
-  /** Lets all instances check their marks, because idle instances may not notice a rollback. */
-  reportRollback(): void {
-    this.#hasFoundRollback = true;
   }
 
   /**
@@ -146,33 +148,30 @@ export class Heartbeat {
   }
 
   #replied(reply: HeartbeatReply): void {
-    const { clock, resetLog, onLoss, onRollbackSuspected, onTopWanted } = this.#options;
-
-    // If the registration was missing, Redis has lost its data, or this instance was disconnected
-    // for longer than its lease.
-    const isFirstReply = !this.#hasReplied;
-    const wasForgotten = !isFirstReply && reply.hasJoined;
-    if (wasForgotten) {
+    const { clock, resetLog, marks, onTopWanted } = this.#options;
+    const isFirstReply = this.#repliedAt === undefined;
+    const silentMs = clock.monotonic() - (this.#repliedAt ?? clock.monotonic());
+    const wasSilent = silentMs > SILENT_INTERVALS * heartbeatIntervalMs(this.live);
+    if (!isFirstReply && (reply.hasJoined || wasSilent)) {
       this.#liveBeforeLoss = this.live;
       this.#doubtedUntil = clock.monotonic() + registrationLeaseMs(this.#liveBeforeLoss);
     }
 
     this.#live = Math.max(1, reply.liveInstances);
-    this.#hasReplied = true;
-    this.#leaseEnd = reply.leaseEnd;
+    this.#repliedAt = clock.monotonic();
 
     resetLog.read(reply.resets);
-    if (wasForgotten) onLoss();
 
     const isReported = reply.lastRollback > 0 && reply.lastRollback !== this.#lastRollback;
     this.#lastRollback = reply.lastRollback;
-    if (!isFirstReply && isReported) onRollbackSuspected?.();
+    if (!isFirstReply && isReported) marks.checkAll();
     if (reply.topWanted.length > 0) onTopWanted?.(reply.topWanted);
   }
 
   /** Resolves with undefined after an error. The checks of requests report such errors. */
   #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
-    const { runner, keys, instance, resetLog } = this.#options;
+    const { runner, keys, instance, resetLog, marks } = this.#options;
+    const mark = marks.fleetCall();
     const readings = questions.flatMap((question) => question.readings);
     const reportsRollback = this.#hasFoundRollback;
     this.#hasFoundRollback = false;
@@ -184,6 +183,7 @@ export class Heartbeat {
       keys.resetTimes,
       keys.topSample,
       keys.lastRollback,
+      ...mark.keys,
       ...readings.map(({ key }) => key),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.keys ?? []),
     ];
@@ -191,18 +191,30 @@ export class Heartbeat {
       instance,
       this.#isCounted ? registrationLeaseMs(this.live) : 0,
       resetLog.cursor,
-      this.#leaseEnd,
       Number(reportsRollback),
       readings.length,
+      ...mark.args,
       ...readings.map(({ member }) => member ?? COUNT_MEMBERS),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.args ?? []),
     ];
 
-    const onError = (): undefined => {
-      this.#hasFoundRollback ||= reportsRollback;
+    let reply: HeartbeatReply | undefined;
+    const call: ScriptCall = {
+      keys: scriptKeys,
+      args,
+      onReply: (values, replyingNode) => {
+        reply = decodeReply(values);
+        mark.onReply(reply?.mark, replyingNode);
+      },
+      onError: (error) => {
+        this.#hasFoundRollback ||= reportsRollback;
+        mark.onError?.(error);
+      },
     };
-    const call = runner.run(this.#script, scriptKeys, args);
-    return call.then(decodeReply, onError);
+    return runCall(runner, this.#script, call).then(
+      () => reply,
+      () => undefined,
+    );
   }
 
   /** Removes this instance, so that the shares of the others grow immediately. */
@@ -227,7 +239,7 @@ function answer(questions: readonly Question[], reply: HeartbeatReply | undefine
 function decodeReply(reply: unknown): HeartbeatReply | undefined {
   if (!Array.isArray(reply)) return undefined;
   const [liveInstances, resets, joined, topWanted, ...rest]: unknown[] = reply;
-  const [leaseEnd, lastRollback, values, usageWatch] = rest;
+  const [mark, lastRollback, values, usageWatch] = rest;
   if (typeof liveInstances !== 'number') return undefined;
 
   return {
@@ -235,7 +247,7 @@ function decodeReply(reply: unknown): HeartbeatReply | undefined {
     resets,
     hasJoined: joined === 1,
     topWanted: textsIn(topWanted),
-    leaseEnd: Number(leaseEnd),
+    mark,
     lastRollback: Number(lastRollback),
     values: textsIn(values).map(Number),
     usageWatch,

@@ -2,6 +2,7 @@
 import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { firstNumberOn } from '../remote/counter-store.ts';
 import { timeoutError } from '../remote/store-errors.ts';
@@ -54,6 +55,7 @@ const SHARD_MARKS = 16;
  */
 export class Marks {
   readonly #options: MarksOptions;
+  readonly #errors: ErrorLog;
   readonly #script = loadScript('mark');
   /** The marks by their key. */
   readonly #marks = new Map<string, ProcessMark>();
@@ -61,20 +63,23 @@ export class Marks {
   readonly #nodes = new Set<string>();
   /** The nodes whose main mark knows of a write since its last renewal. */
   readonly #written = new Set<string>();
+  /** The nodes that have lacked a counter since the last tick. */
+  readonly #suspected = new Set<string>();
   readonly #verdictListeners: ((node: string, verdict: Verdict) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
   #timer: Timer | undefined;
 
   constructor(options: MarksOptions) {
     this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
-  /** Calls `listener` with each verdict, including `unchanged`. It must not throw. */
+  /** Calls `listener` with each verdict, including `unchanged`. */
   onVerdict(listener: (node: string, verdict: Verdict) => void): void {
     this.#verdictListeners.push(listener);
   }
 
-  /** Calls `listener` with each reply about the slot of `{fleet}`. It must not throw. */
+  /** Calls `listener` with each reply about the slot of `{fleet}`. */
   onFleetEvidence(listener: (evidence: Evidence) => void): void {
     this.#fleetListeners.push(listener);
   }
@@ -82,7 +87,11 @@ export class Marks {
   /** Starts to renew the marks regularly. */
   start(): void {
     this.#timer ??= this.#options.clock.every(TICK_MS, () => {
-      for (const node of this.#watchedNodes()) this.#renewIfDue(node);
+      for (const node of this.#watchedNodes()) {
+        if (this.#suspected.has(node)) void this.check(node);
+        else this.#renewIfDue(node);
+      }
+      this.#suspected.clear();
     });
   }
 
@@ -106,12 +115,12 @@ export class Marks {
   }
 
   /**
-   * Renews the mark in the slot of `{fleet}`.
-   *
-   * @throws StoreError if its node does not reply within the timeout
+   * Checks the node of a missing key within a second, because its shard may be empty. A node that
+   * evicts keys thus gets few further calls.
    */
-  checkFleet(): Promise<void> {
-    return this.#send(this.fleetCall());
+  suspect(key: string): void {
+    const node = this.#nodeOf(key);
+    if (node !== undefined) this.#suspected.add(node);
   }
 
   /** Returns a renewal of the mark in the slot of `{fleet}`, which the caller sends at once. */
@@ -183,19 +192,28 @@ export class Marks {
     if (isMain) this.#written.delete(round.node);
 
     return mark.nextCall(round.node, (evidence) => {
-      // The call may have been redirected to a node that has taken over the slot.
-      const node = this.#nodeOf(mark.key) ?? round.node;
-      const verdict = verdictOf(evidence);
-      // The new mark precedes the restores, so that their loss would be noticed, too.
-      if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [mark]);
-
-      this.#deliver(round, node, verdict);
-      if (mark.key !== this.#options.keys.fleetMarks) return;
-
-      for (const listener of this.#fleetListeners) listener(evidence);
-      // Reports of losses on other nodes were lost as well.
-      if (verdict.kind === 'lost') this.checkAll();
+      try {
+        this.#judge(mark, round, evidence);
+      } catch (error) {
+        // The callers of a renewal would take the error for a failure of the node.
+        this.#errors.reportIfBug('redis', error);
+      }
     });
+  }
+
+  #judge(mark: ProcessMark, round: Round, evidence: Evidence): void {
+    // The call may have been redirected to a node that has taken over the slot.
+    const node = this.#nodeOf(mark.key) ?? round.node;
+    const verdict = verdictOf(evidence);
+    // The new mark precedes the restores, so that their loss would be noticed, too.
+    if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [mark]);
+
+    this.#deliver(round, node, verdict);
+    if (mark.key !== this.#options.keys.fleetMarks) return;
+
+    for (const listener of this.#fleetListeners) listener(evidence);
+    // Reports of losses on other nodes were lost as well.
+    if (verdict.kind === 'lost') this.checkAll();
   }
 
   #deliver(round: Round, node: string, verdict: Verdict): void {

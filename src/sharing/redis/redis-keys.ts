@@ -35,11 +35,12 @@ export function redisKeys(prefix: string) {
     usageModels: (name: string) => `${prefix}:{fleet}:usage-models:${name}`,
     /** Sorted set of the periods that have usage, by their expiry. */
     usagePeriods: `${prefix}:{fleet}:usage-periods`,
-    /** The next four keys show whether usage was lost, see `usage_watch.lua`. */
+    /** The next five keys show whether usage was lost, see `usage_watch.lua`. */
     usageProcesses: `${prefix}:{fleet}:usage-processes`,
     usageLosses: `${prefix}:{fleet}:usage-losses`,
     usageSince: `${prefix}:{fleet}:usage-since`,
     usageServer: `${prefix}:{fleet}:usage-server`,
+    usageDoubt: `${prefix}:{fleet}:usage-doubt`,
     /** The busiest keys of a limit on one instance. */
     top: (limit: string, instance: string) => `${prefix}:{fleet}:top:${instance}:${limit}`,
     /** Key of the test counter for probes. Different numbers result in different slots. */

@@ -85,9 +85,6 @@ export class RedisSharing {
       store: new RedisStore(connection, keys),
       timeoutMs,
     });
-    strategy.marks.onVerdict((_, { kind }) => {
-      if (kind === 'lost') this.heartbeat.reportRollback();
-    });
 
     this.#connection = connection;
     this.runner = runner;
@@ -121,8 +118,7 @@ export class RedisSharing {
       instance,
       assumed: config.instances,
       resetLog: new ResetLog(options.logger, (reset) => strategy.forget(reset)),
-      onLoss: () => strategy.marks.checkAll(),
-      onRollbackSuspected: () => strategy.marks.checkAll(),
+      marks: strategy.marks,
       onTopWanted: (limits) => this.fleetTop.publish(limits),
     });
   }

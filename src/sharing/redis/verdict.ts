@@ -59,7 +59,7 @@ export function verdictOf(evidence: Evidence): Verdict {
 }
 
 /** Returns whether another server has taken over, and may not have got the latest writes. */
-export function isReplaced({ confirmed, found, isOriginalPrimary, isHandover }: Evidence): boolean {
+function isReplaced({ confirmed, found, isOriginalPrimary, isHandover }: Evidence): boolean {
   const areRunsKnown = confirmed.run.id !== '' && found.run.id !== '';
   if (!areRunsKnown || found.run.id === confirmed.run.id) return false;
 

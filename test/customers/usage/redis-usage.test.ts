@@ -13,6 +13,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
+import { marksOn, runnerOf } from '../../sharing/redis/marked-redis.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
@@ -34,6 +35,12 @@ function addUp(rows: Iterable<KeyUsage>, sums = new Map<string, KeyUsage>()) {
 
 function withoutModels(rows: Iterable<KeyUsage>): KeyUsage[] {
   return Array.from(rows, (row) => ({ ...row, model: '' }));
+}
+
+/** Returns the options of a process that depend on its name and its connection. */
+function connected(clock: VirtualClock, { run }: Pick<ScriptRunner, 'run'>, instance: string) {
+  const runner = runnerOf(run);
+  return { clock, runner, instance, marks: marksOn({ clock, runner, process: instance }) };
 }
 
 function redis() {
@@ -60,10 +67,8 @@ function redis() {
       const usage = new RedisUsage({
         logger: silentLogger,
         telemetry: silentTelemetry,
-        clock,
-        runner: runner as ScriptRunner,
+        ...connected(clock, runner, instance),
         keys: redisKeys('team'),
-        instance,
       });
       usage.start();
       return usage;
@@ -242,10 +247,8 @@ test('a million invented keys neither fill the memory nor hide the usage of othe
   const usage = new RedisUsage({
     logger: silentLogger,
     telemetry: silentTelemetry,
-    clock: new VirtualClock(),
-    runner: runner as unknown as ScriptRunner,
+    ...connected(new VirtualClock(), runner as unknown as ScriptRunner, 'reader'),
     keys: redisKeys('team'),
-    instance: 'reader',
   });
   assert.equal([...(await usage.read(TOTAL))].length, 200_000);
 });
@@ -265,7 +268,7 @@ test('a large fleet repeats lost usage in turns, with one call for many small ba
   const common = { logger: silentLogger, telemetry: silentTelemetry, keys: redisKeys('team') };
   const fleet = { random: seededRandom(1), liveInstances: () => 5_000 };
   const usages = Array.from({ length: processes }, (_, index) => {
-    const options = { ...common, clock, runner: runner as ScriptRunner, instance: `p${index}` };
+    const options = { ...common, ...connected(clock, runner, `p${index}`) };
     return new RedisUsage({ ...options, fleet });
   });
   const passSecond = async (): Promise<void> => {
@@ -298,12 +301,10 @@ test('a process makes no calls while it waits for its turn to repeat lost usage'
     },
   };
   const usage = new RedisUsage({
-    clock,
-    runner: runner as ScriptRunner,
+    ...connected(clock, runner, 'a'),
     logger: silentLogger,
     telemetry: silentTelemetry,
     keys: redisKeys('team'),
-    instance: 'a',
     heartbeat: { isRunning: true, live: 10_000, carry: () => {} },
     fleet: { random: { ...seededRandom(1), below: (max) => max - 1 }, liveInstances: () => 10_000 },
   });

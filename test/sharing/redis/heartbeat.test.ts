@@ -11,13 +11,13 @@ import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import { gatewayOn } from '../../integration/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
+import { marksOn, noMarks } from './marked-redis.ts';
 
 type Reply = readonly [live: number, resets: number, joined: number];
 
 async function start(assumed: number, first: Reply | undefined) {
   const clock = new VirtualClock();
   let reply = first;
-  let losses = 0;
   const runner: ScriptRunner = {
     slotOf: () => 0,
     nodeOf: () => 'one',
@@ -36,15 +36,12 @@ async function start(assumed: number, first: Reply | undefined) {
     instance: 'a',
     assumed,
     resetLog: new ResetLog(silentLogger, () => {}),
-    onLoss: () => {
-      losses += 1;
-    },
+    marks: noMarks(),
   });
   await heartbeat.start();
   return {
     clock,
     heartbeat,
-    losses: () => losses,
     /** The result of the next heartbeat. */
     beat: async (next: Reply | undefined) => {
       reply = next;
@@ -66,16 +63,23 @@ describe('live instances', () => {
   });
 
   it('do not decrease after a loss of data until all could register again', async () => {
-    const { heartbeat, beat, losses } = await start(1, [5, 0, 1]);
+    const { heartbeat, beat } = await start(1, [5, 0, 1]);
     await beat([5, 0, 0]);
     await beat([1, 0, 1]);
-    assert.deepEqual([heartbeat.live, losses()], [5, 1]);
+    assert.equal(heartbeat.live, 5);
     await beat([6, 0, 0]);
     assert.equal(heartbeat.live, 6, 'an increase applies immediately');
     await beat([4, 0, 0]);
     assert.equal(heartbeat.live, 5);
     for (let i = 0; i < 3; i++) await beat([4, 0, 0]);
     assert.equal(heartbeat.live, 4);
+  });
+
+  it('do not decrease after a stall in which the registrations have expired', async () => {
+    const { heartbeat, beat } = await start(1, [5, 0, 1]);
+    for (let i = 0; i < 5; i++) await beat(undefined);
+    await beat([1, 0, 0]);
+    assert.equal(heartbeat.live, 5);
   });
 
   it('decrease immediately when an instance leaves', async () => {
@@ -101,7 +105,7 @@ describe('heartbeats in Redis', () => {
         ...options,
         random: seededRandom(1),
         resetLog: new ResetLog(silentLogger, () => {}),
-        onLoss: () => {},
+        marks: marksOn({ ...options, process: instance }),
       });
       await heartbeat.start();
       return heartbeat;

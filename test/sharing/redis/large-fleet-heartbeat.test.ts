@@ -12,13 +12,14 @@ import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import { gatewayOn } from '../../integration/redis-gateways.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
+import { marksOn, noMarks } from './marked-redis.ts';
 
 const KEYS = redisKeys('team');
 const LARGE = 10_000;
 const STEP_MS = 100;
 const HOUR_MS = 3_600_000;
 
-function heartbeatOn(runner: ScriptRunner, clock: VirtualClock): Heartbeat {
+function heartbeatOn(runner: ScriptRunner, clock: VirtualClock, marks = noMarks()): Heartbeat {
   return new Heartbeat({
     clock,
     random: seededRandom(1),
@@ -27,7 +28,7 @@ function heartbeatOn(runner: ScriptRunner, clock: VirtualClock): Heartbeat {
     instance: 'instance',
     assumed: 1,
     resetLog: new ResetLog(silentLogger, () => {}),
-    onLoss: () => {},
+    marks,
   });
 }
 
@@ -109,7 +110,9 @@ describe('the heartbeats of a fleet', () => {
     await using gateway = await gatewayOn(address, { timeoutMs: 5_000 });
     await register(redis, LARGE);
 
-    const heartbeat = heartbeatOn(gateway.connection, new VirtualClock());
+    const clock = new VirtualClock();
+    const marks = marksOn({ clock, runner: gateway.connection, process: 'instance' });
+    const heartbeat = heartbeatOn(gateway.connection, clock, marks);
     await heartbeat.start();
     assert.equal(heartbeat.live, LARGE + 1);
     assert.ok(Number(await redis.cli('PTTL', KEYS.instances)) > HOUR_MS / 2);

@@ -15,6 +15,7 @@ import { SpaceSaving } from '../../../src/telemetry/space-saving.ts';
 import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { marksOn } from './marked-redis.ts';
 
 const NONE = new SpaceSaving(1).summary();
 const keys = redisKeys('team');
@@ -56,7 +57,7 @@ async function join(
     instance,
     assumed: 1,
     resetLog: new ResetLog(silentLogger, () => {}),
-    onLoss: () => {},
+    marks: marksOn({ clock: systemClock, runner, process: instance }),
     onTopWanted: (limits) => fleetTop.publish(limits),
   });
   await heartbeat.start();

@@ -11,6 +11,7 @@ import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import type { CounterReset } from '../../../src/sharing/remote/counter-store.ts';
 import { gatewayOn } from '../../integration/redis-gateways.ts';
 import { startRedis } from '../../support/redis.ts';
+import { marksOn } from './marked-redis.ts';
 
 const PAGE_SIZE = 500;
 const LOG_SIZE = 10_000;
@@ -34,15 +35,16 @@ it('an instance reads each reset since its start, page by page', async () => {
   const warn = (): void => {
     warnings += 1;
   };
+  const clock = new VirtualClock();
   const heartbeat = new Heartbeat({
-    clock: new VirtualClock(),
+    clock,
     random: seededRandom(1),
     runner,
     keys,
     instance: 'a',
     assumed: 1,
     resetLog: new ResetLog({ ...silentLogger, warn }, (reset) => void heard.push(reset)),
-    onLoss: () => {},
+    marks: marksOn({ clock, runner, process: 'instance' }),
   });
   const nextPage = async (): Promise<readonly CounterReset[]> => {
     await heartbeat.check();

@@ -31,6 +31,8 @@ const compiled = new Map<string, CompiledScript>();
 export class RedisData {
   /** The clock of the node, in Unix milliseconds. */
   readonly now: () => number;
+  /** The reply to INFO, for any section. By default, the command is not permitted. */
+  info: LuaValue = { $err: 'ERR the simulated Redis has no INFO' };
   readonly #entries = new Map<string, StoredValue>();
   #writes: {
     readonly at: number;
@@ -95,7 +97,7 @@ export class RedisData {
         String(Math.floor((now % 1_000) * 1_000)),
       ];
     }
-    if (name === 'INFO') return { $err: 'ERR the simulated Redis has no INFO' };
+    if (name === 'INFO') return this.info;
     if (name === 'MGET') {
       const values = args.map((each) => this.#read(String(each))?.value);
       return [undefined, ...values.map((value) => (typeof value === 'string' ? value : false))];
