@@ -262,10 +262,10 @@ describe('after a failure', () => {
     cluster.frozen.delete('a');
     await allowAlone();
     await pass(1_500);
-    assert.deepEqual(
-      callsOf('restore').map(({ args }) => args.at(-5)),
-      [1, 1],
-    );
+    // Restores without units only ask for a reply about the counter.
+    const units = callsOf('restore').map(({ args }) => args.at(-5));
+    const charges = units.filter((count) => count !== 0);
+    assert.deepEqual(charges, [1, 1]);
   });
 
   it('the release of a permit is retried until it succeeds, because it is idempotent', async () => {
