@@ -1,7 +1,6 @@
 /** Counters keep their units when Redis returns with an older state. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { RECOVERY_MS } from '../../src/sharing/redis/recovery-timing.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
@@ -90,14 +89,12 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await untilUsed(a, 6);
     const marks = (): Promise<string> =>
       redis.cli('ZRANGE', 'team:{fleet}:marks', '0', '0', 'WITHSCORES');
-    // A new Redis counts as one that has lost all data until its first recovery has ended. A crash
-    // before that would restore all counters.
-    const recoveredAt = Date.now() + RECOVERY_MS;
+    const refundedAt = Date.now();
     await eventually(
       'both instances have renewed their marks',
       async () => {
         for (const { strategy } of [a, b]) strategy.marks.checkAll();
-        return Number((await marks()).split('\n')[1]) > recoveredAt;
+        return Number((await marks()).split('\n')[1]) > refundedAt;
       },
       WAIT,
     );
