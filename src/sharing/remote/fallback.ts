@@ -17,11 +17,8 @@ export class Fallback {
   unsent: Delivery;
   /** The time of the newest unsent unit. A further charge has the time of its decision. */
   chargedAt = 0;
-  /**
-   * When units were last sent without a reply, in monotonic milliseconds. The outage may last until
-   * the node has replied to something after this time.
-   */
-  unansweredAt: number | undefined = undefined;
+  /** Whether units were sent since the last reply to a restore. The outage may then continue. */
+  isUnanswered = false;
 
   constructor(id: number, instances: number, state: WindowedState | undefined) {
     this.id = id;

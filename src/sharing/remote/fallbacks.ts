@@ -155,7 +155,7 @@ export class Fallbacks {
 
   #send(fallback: Fallback, delivery: Delivery, units: number, now: number): void {
     delivery.send(units, now);
-    fallback.unansweredAt = this.#clock.monotonic();
+    fallback.isUnanswered = true;
     this.#sent.set(delivery.id, delivery);
   }
 

@@ -115,7 +115,7 @@ export class RemoteStrategy implements Strategy {
       slotOf: (counter) => store.slotOf(counter),
       refill: (check, request) => this.#refill(check, request),
     });
-    const repair = new Repair({ ...options, nodes, accounts, queue });
+    const repair = new Repair({ ...options, nodes, accounts, queue, uncertain });
     const decisions = new Decisions({ accounts, permits, repair, uncertain });
 
     this.#nodes = nodes;

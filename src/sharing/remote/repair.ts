@@ -13,12 +13,14 @@ import {
   wasNotExecuted,
 } from './store-errors.ts';
 import type { StoreNodes } from './store-nodes.ts';
+import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link Repair}. */
 export interface RepairOptions extends TimedStore {
   readonly nodes: StoreNodes;
   readonly accounts: Accounts;
   readonly queue: SettleQueue;
+  readonly uncertain: UncertainCharges;
 }
 
 const SEND_INTERVAL_MS = 1_000;
@@ -151,12 +153,12 @@ export class Repair {
    * followed by another one, with a new share.
    */
   #isUnfinished(account: Account): boolean {
-    return this.#needsRepair(account) || account.fallback?.unansweredAt !== undefined;
+    return this.#needsRepair(account) || account.fallback?.isUnanswered === true;
   }
 
   /** Resolves with whether the store has received the counters, and their units if `charges`. */
   async #restore(accounts: readonly Account[], charges: boolean): Promise<boolean> {
-    const { store, accounts: allAccounts } = this.#options;
+    const { store, uncertain, accounts: allAccounts } = this.#options;
     const restores = accounts.map((account) => allAccounts.startRestore(account, charges));
     let hasTimedOut = false;
     // These handlers also run after the timeout.
@@ -173,6 +175,8 @@ export class Repair {
         const mayBeCharged = isTimeout(error) || error instanceof MalformedReplyError;
         if (!mayBeCharged && (!hasTimedOut || wasNotExecuted(error))) {
           for (const restore of restores) restore.putBack();
+        } else {
+          uncertain.report('no_reply', restores.filter(({ request }) => request.units > 0).length);
         }
         throw error;
       },

@@ -55,7 +55,7 @@ export class Restore {
     account.believedAt = at;
     if (account.isLost) telemetry.counterRestored();
     account.isLost = false;
-    if (account.fallback !== undefined) account.fallback.unansweredAt = undefined;
+    if (account.fallback !== undefined) account.fallback.isUnanswered = false;
     if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, chargedAt);
   }
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import { sleep } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
@@ -27,6 +28,7 @@ class Scene {
   delayMs = 0;
   /** Matches the scripts whose calls Redis neither runs nor answers. */
   swallowed: RegExp | undefined;
+  uncertainCharges = 0;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
 
@@ -38,7 +40,10 @@ class Scene {
       together: (send) => send(),
       run: async (script, keys, args) => {
         if (this.isDown) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected');
-        if (this.swallowed?.test(script.name) === true) return new Promise(() => {});
+        if (this.swallowed?.test(script.name) === true) {
+          await sleep(this.clock, 1_500);
+          throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: the connection was silent');
+        }
         if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
         const reply = this.#data.run(script, keys, args);
         if (this.delayMs > 0)
@@ -54,7 +59,12 @@ class Scene {
       instance: `i${live}`,
       liveInstances: () => live,
       timeoutMs: 50,
-      telemetry: silentTelemetry,
+      telemetry: {
+        ...silentTelemetry,
+        uncertainCharges: (_reason, count) => {
+          this.uncertainCharges += count;
+        },
+      },
       logger: silentLogger,
     });
     await strategy.start();
@@ -525,16 +535,18 @@ describe('a reservation that was allowed without Redis', () => {
     assert.equal(await charged(), 150);
   });
 
-  it('is neither sent again nor refunded if Redis never ran its restore', async () => {
+  it('is reported, and neither sent again nor refunded, if Redis never ran its restore', async () => {
     const { scene, other, reserve, settle, charged } = await fleet();
     await reserve(150, other);
     scene.isDown = true;
     const decision = await reserve(100);
     scene.isDown = false;
+    scene.uncertainCharges = 0;
     scene.swallowed = /^restore/;
     await scene.pass(3_000);
     settle(decision, 100, 10);
     assert.equal(await charged(), 150);
+    assert.equal(scene.uncertainCharges, 1);
   });
 
   it('is refunded after the late reply to its restore', async () => {
