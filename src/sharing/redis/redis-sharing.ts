@@ -12,6 +12,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
+import { Evictions } from './evictions.ts';
 import { Heartbeat } from './heartbeat.ts';
 import type { Login, ServerAccess } from './ioredis-client.ts';
 import { defined } from './ioredis-client.ts';
@@ -70,6 +71,7 @@ export class RedisSharing {
   readonly credentials: RedisCredentials;
   readonly #inheritedCredentials: RedisConfig | undefined;
   readonly #connection: Connection;
+  readonly #evictions: Evictions;
   readonly #stopListeners: (() => void)[] = [];
 
   constructor(config: RedisConfig, options: RedisSharingOptions) {
@@ -80,10 +82,16 @@ export class RedisSharing {
     const connection = options.connect?.(config) ?? connect(config, options, onFailure);
     const runner = new TimedRunner(connection, clock, timeoutMs);
     const keys = redisKeys(config.keyPrefix);
+    this.#evictions = new Evictions({ ...options, runner, keys });
     const strategy = new RedisStrategy({
       ...options,
       store: new RedisStore(connection, keys),
       timeoutMs,
+      onMissing: (counter) => {
+        // The counter was evicted, or its shard has lost data.
+        this.#evictions.addMissing(counter);
+        this.strategy.marks.suspect(keys.counters + counter);
+      },
     });
 
     this.#connection = connection;
@@ -150,6 +158,7 @@ export class RedisSharing {
 
   /** Closes the connection. Call it after {@link stop}, when its other users have finished. */
   disconnect(): void {
+    this.#evictions.close();
     this.credentials.close();
     this.#connection.close();
   }

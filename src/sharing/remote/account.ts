@@ -43,6 +43,11 @@ export class Account implements CounterEntry {
   learnedAt = 0;
   /** The time of the last reply that `state` has followed, by the clock of the store. */
   believedAt = 0;
+  /**
+   * Until when the store should have the counter, by its last reply and by its clock. `state` can
+   * last longer, because it also has units that the store may never have received.
+   */
+  storedUntil = 0;
   /** The last denial by the store, which is repeated for a short time. */
   denial: Denial | undefined = undefined;
   /** The units that the store has charged ahead of demand. */

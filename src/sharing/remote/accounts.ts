@@ -41,6 +41,8 @@ export interface AccountsOptions extends AccountTableOptions {
   readonly seed: number;
   /** Requests units for the lease of a busy counter. */
   readonly refill: (check: Check, request: LeaseRequest) => void;
+  /** Is called when a reply shows that the store lacks a counter before its expiry. */
+  readonly onMissing?: (counter: string) => void;
 }
 
 /** The number of accounts that one sweep examines for expiry. */

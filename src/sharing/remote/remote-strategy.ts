@@ -31,6 +31,8 @@ export interface RemoteStrategyOptions extends StoreNodeOptions {
   /** The maximum number of counters of which this instance keeps an account. */
   readonly maxKeys?: number;
   readonly memory?: CounterMemory | undefined;
+  /** Is called when a reply shows that the store lacks a counter before its expiry. */
+  readonly onMissing?: (counter: string) => void;
 }
 
 /** The parts that a store needs to bring its nodes up to date. */

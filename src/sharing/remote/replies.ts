@@ -24,6 +24,8 @@ export interface RepliesOptions {
   readonly leases: Leases;
   readonly fallbacks: Fallbacks;
   readonly corrections: Corrections;
+  /** Is called when a reply shows that the store lacks a counter before its expiry. */
+  readonly onMissing?: (counter: string) => void;
 }
 
 /** An account follows each reply, unless the reply is about a counter that the store has lost. */
@@ -126,9 +128,14 @@ export class Replies {
   /** Starts the repair of a lost counter, and returns what the store should have decided. */
   #observeLoss(
     account: Account,
-    { leased, at }: CheckReply,
+    { leased, at, isNew }: CheckReply,
     expected: CounterDecision<WindowedState>,
   ): Decision {
+    if (isNew && at < account.storedUntil) {
+      account.storedUntil = 0;
+      this.#options.onMissing?.(account.counter);
+    }
+
     if (expected.allowed) account.state = expected.next;
     account.learnedAt = at;
     if (leased > 0) this.#options.queue.refund(account, leased, at);
@@ -143,7 +150,7 @@ export class Replies {
     account: Account,
     policy: WindowedPolicy,
     afterCheck: WindowedState,
-    { leased, at }: CheckReply,
+    { leased, at, remaining, resetMs }: CheckReply,
     now: number,
   ): void {
     const algorithm = algorithmOf(policy);
@@ -156,6 +163,7 @@ export class Replies {
     account.state = state;
     account.learnedAt = at;
     account.believedAt = at;
+    account.storedUntil = remaining < algorithm.capacity(policy) ? at + resetMs : 0;
     account.isLost = false;
 
     const storeAheadMs = at - now;

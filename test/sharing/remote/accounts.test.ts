@@ -31,6 +31,8 @@ class Scene {
   uncertainCharges = 0;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
+  /** The counters that were reported as missing. */
+  readonly missing: string[] = [];
 
   async start(live = 1): Promise<RemoteStrategy> {
     const runner: ScriptRunner = {
@@ -65,10 +67,15 @@ class Scene {
           this.uncertainCharges += count;
         },
       },
+      onMissing: (counter) => void this.missing.push(counter),
       logger: silentLogger,
     });
     await strategy.start();
     return strategy;
+  }
+
+  evictCounters(): void {
+    this.#data.delete(':c:');
   }
 
   async pass(ms: number): Promise<void> {
@@ -626,5 +633,37 @@ describe('a reservation that was allowed without Redis', () => {
     settle(await reserve(500), 500, 0);
     scene.isDown = true;
     assert.equal((await reserve(1)).remaining, 499);
+  });
+});
+
+describe('a missing counter', () => {
+  const SLIDING: Policy = { algorithm: 'sliding-window', limit: 9, windowMs: 1_000, buckets: 10 };
+
+  it('is reported before its expiry, but not after it', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    await scene.pass(3_000);
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(scene.missing, []);
+
+    scene.evictCounters();
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(scene.missing, ['k']);
+  });
+
+  it('is not reported if its first charge is still on the way', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const free = check(WINDOW, { cost: 0 });
+    const [decision] = (await scene.reserve(strategy, free)).decisions;
+    assert.ok(decision);
+
+    scene.isDown = true;
+    strategy.settle(free, decision, 1);
+    await scene.pass(10);
+    scene.isDown = false;
+    await scene.reserve(strategy, free);
+    assert.deepEqual(scene.missing, []);
   });
 });
