@@ -67,11 +67,6 @@ export function wasNotExecuted(error: unknown): boolean {
   );
 }
 
-/** Returns whether the node has replied that it executes no operations at the moment. */
-export function isRejection(error: unknown): boolean {
-  return error instanceof NotExecutedError && error.code === 'SLUICE_STORE_REPLY';
-}
-
 /** Returns whether the operation may have reached its node, but no reply has arrived. */
 export function isUnanswered(error: unknown): boolean {
   const isDisconnected = error instanceof StoreError && error.code === 'SLUICE_STORE_CONNECTION';
