@@ -64,6 +64,9 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     }
     await load.stop();
     t.diagnostic(summary(load.seen, from, POLICY.limit));
+    gateways.forEach(({ logs }, i) => {
+      assert.deepEqual(logs.slice(logsBefore[i]), []);
+    });
     assert.deepEqual(
       load.seen.filter(({ outcome }) => outcome !== 'allowed'),
       [],
@@ -71,9 +74,6 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     assert.deepEqual(compareCounts(load.seen, await stored(gateway, COUNTERS, POLICY)), {
       lost: 0,
       extra: 0,
-    });
-    gateways.forEach(({ logs }, i) => {
-      assert.deepEqual(logs.slice(logsBefore[i]), []);
     });
   });
 
@@ -135,7 +135,10 @@ describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, ()
     await load.stop();
     t.diagnostic(summary(load.seen, from, POLICY.limit, healedAt));
     assertDocumentedOutcomes(load.seen);
-    assert.equal((await reserveIn(gateway, checkOf('found', POLICY))).allowed, true);
+    // A node decides until its mark has shown the loss, and again after the restore.
+    const isAllowed = async (): Promise<boolean> =>
+      (await reserveIn(gateway, checkOf('found', POLICY))).allowed;
+    await eventually('a new key is allowed', isAllowed, SOON);
   });
 
   it('by a node that the slot map does not name yet (ASK): no loss is reported', async () => {

@@ -30,7 +30,7 @@ interface MarkReply extends Pick<Evidence, 'found' | 'now' | 'isOriginalPrimary'
 }
 
 const NO_MARK: Mark = { at: 0, run: { id: '', hasAof: false } };
-/** A node that was not asked for longer may have failed and been replaced in the meantime. */
+/** A node that was not asked for this long plus a timeout may have failed and been replaced. */
 const MAX_HANDOVER_GAP_MS = 3_000;
 
 /**
@@ -127,8 +127,9 @@ export class ProcessMark {
   #isHandover({ sentAt }: Renewal, replyingNode: string): boolean {
     if (this.#answeringNode === undefined || this.#answeringNode === replyingNode) return false;
 
-    const isOverdue = (call: Renewal): boolean => sentAt - call.sentAt > this.#options.timeoutMs;
-    const wasWatched = sentAt - this.#answeredAt <= MAX_HANDOVER_GAP_MS;
+    const { timeoutMs } = this.#options;
+    const isOverdue = (call: Renewal): boolean => sentAt - call.sentAt > timeoutMs;
+    const wasWatched = sentAt - this.#answeredAt <= MAX_HANDOVER_GAP_MS + timeoutMs;
     return wasWatched && !this.#pending.values().some(isOverdue);
   }
 }
