@@ -18,7 +18,8 @@ export interface ReplicationOptions extends LeaderContext {
 /**
  * A leader sends all counters to a new backup, which confirms each page, and then the changes of
  * each tick, unconfirmed. A backup that misses a sequence number asks for everything again. Checks
- * never wait for the backup, so a crash loses the changes since the last tick.
+ * never wait for the backup, so a crash loses the changes since the last tick. It also loses those
+ * of a lost message that no later change of the partition has revealed.
  */
 export class Replication {
   readonly #options: ReplicationOptions;
