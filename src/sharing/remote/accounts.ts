@@ -196,18 +196,19 @@ export class Accounts {
 
   /**
    * Discards what was known about a counter before its reset. What the account has learned since
-   * stays, so the news may be late, or arrive twice. The store ignores older corrections by itself.
+   * stays, so the news may be late, out of order, or arrive twice. The store ignores older
+   * corrections by itself.
    */
   forget({ counter, at }: CounterReset): void {
     const account = this.#table.get(counter);
     if (account === undefined) return;
 
     const { lease, fallback } = account;
-    account.reset = { heardAt: this.#clock.monotonic(), time: at };
+    if (at >= account.reset.time) account.reset = { heardAt: this.#clock.monotonic(), time: at };
     if (lease !== undefined && lease.chargedAt <= at) this.#leases.discard(account);
     if (account.believedAt > at) return;
 
-    if (fallback === undefined || fallback.chargedAt < at) this.#fallbacks.discard(account);
+    if (fallback === undefined || fallback.unsent.newestAt < at) this.#fallbacks.discard(account);
     account.state = undefined;
     account.denial = undefined;
     account.isLost = false;

@@ -30,6 +30,8 @@ export class Delivery {
   status = UNSENT;
   /** The units that have not been refunded. */
   units = 0;
+  /** When the newest unit was allowed. The store ignores all units if it was reset since. */
+  newestAt = 0;
   /** The refunds that wait for the reply of the store. */
   heldRefunds = 0;
   /** Whether the account has counted the units before any reply, as it does those of a check. */
@@ -45,6 +47,12 @@ export class Delivery {
     let delivery: Delivery = this;
     while (delivery.status.kind === 'returned') delivery = delivery.status.to;
     return delivery;
+  }
+
+  /** Adds units that were allowed at `at`. A further charge has the time of its decision. */
+  add(units: number, at: number): void {
+    this.units += units;
+    this.newestAt = Math.max(this.newestAt, at);
   }
 
   /** Records that the store gets `units` at its time `sentAt`. Any other units have expired. */
@@ -64,7 +72,7 @@ export class Delivery {
   /** Adds the units, which the store has not charged, to a delivery that is still unsent. */
   returnTo(later: Delivery): void {
     assert(this.status.kind === 'unanswered', 'only units that were sent can return');
-    later.units += this.units;
+    later.add(this.units, this.newestAt);
     this.status = { kind: 'returned', to: later };
   }
 }

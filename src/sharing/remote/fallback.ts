@@ -15,8 +15,6 @@ export class Fallback {
   readonly instances: number;
   state: WindowedState | undefined;
   unsent: Delivery;
-  /** The time of the newest unsent unit. A further charge has the time of its decision. */
-  chargedAt = 0;
   /** Whether units were sent since the last reply to a restore. The outage may then continue. */
   isUnanswered = false;
 

@@ -75,8 +75,9 @@ export class Fallbacks {
     if (allowed) {
       fallback.state = decision.next;
       this.#keep(account, decision.next, now);
-      if (isLate) delivery = this.#addTimedOut(account, fallback, cost, at);
-      else delivery = addUnsent(fallback, cost, at);
+      delivery = isLate ? this.#newDelivery(fallback) : fallback.unsent;
+      delivery.add(cost, at);
+      if (isLate) this.#assumeCharged(account, fallback, delivery);
     }
 
     return {
@@ -92,15 +93,14 @@ export class Fallbacks {
   }
 
   /** Records the units of a check that has timed out, which the store has probably charged. */
-  #addTimedOut(account: Account, fallback: Fallback, units: number, at: number): Delivery {
+  #assumeCharged(account: Account, fallback: Fallback, delivery: Delivery): void {
     const { policy, state } = account;
+    const { units, newestAt: at } = delivery;
     account.state = algorithmOf(policy).decide(policy, state, units, at, at).next;
     account.learnedAt = at;
 
-    const delivery = this.#newDelivery(fallback);
     delivery.isAssumed = true;
     this.#send(fallback, delivery, units, at);
-    return delivery;
   }
 
   /** Adds unsent units to the decision that was made at `at`, and returns their delivery. */
@@ -108,7 +108,8 @@ export class Fallbacks {
     const now = this.#options.nodes.timeIn(account.slot);
     const fallback = this.#start(account);
     this.#keep(account, fallback.charge(account.policy, units, at, now), now);
-    return addUnsent(fallback, units, at);
+    fallback.unsent.add(units, at);
+    return fallback.unsent;
   }
 
   /** Returns the delivery of a decision, or undefined if it has no units or they expired unsent. */
@@ -136,8 +137,8 @@ export class Fallbacks {
 
   /** Makes units unsent again that the store has not charged, unless a reset has ended them. */
   putBack(account: Account, delivery: Delivery): void {
-    const { status, units } = delivery;
-    if (status.kind !== 'unanswered' || status.sentAt <= account.reset.time) return;
+    const { status, units, newestAt } = delivery;
+    if (status.kind !== 'unanswered' || newestAt < account.reset.time) return;
 
     const fallback = this.#start(account);
     if (fallback.id !== delivery.fallbackId) {
@@ -145,7 +146,6 @@ export class Fallbacks {
       this.#keep(account, fallback.charge(account.policy, units, status.sentAt, now), now);
     }
     delivery.returnTo(fallback.unsent);
-    if (fallback.chargedAt === 0) fallback.chargedAt = status.sentAt;
   }
 
   #newDelivery(fallback: Fallback): Delivery {
@@ -216,10 +216,4 @@ export class Fallbacks {
     const lifetimeMs = algorithmOf(policy).expiresAt(policy, state) - now;
     account.keepUntil(this.#clock.monotonic() + lifetimeMs);
   }
-}
-
-function addUnsent(fallback: Fallback, units: number, at: number): Delivery {
-  fallback.unsent.units += units;
-  fallback.chargedAt = Math.max(fallback.chargedAt, at);
-  return fallback.unsent;
 }

@@ -166,17 +166,21 @@ export class RemoteStrategy implements Strategy {
     if (known !== undefined) return known;
 
     const lease = this.#accounts.pendingLease(checks);
-    if (lease !== undefined) return this.#reserveAfter(lease, checks);
+    if (lease !== undefined) return this.#reserveAfter(lease, checks, deadline);
     return this.#reserveInStore(checks, deadline);
   }
 
   /**
    * Waits for the lease of another request. If it does not suffice, both replies arrive within one
-   * timeout.
+   * timeout, and by the deadline of the caller.
    */
-  async #reserveAfter(lease: Promise<void>, checks: readonly Check[]): Promise<Reservation> {
+  async #reserveAfter(
+    lease: Promise<void>,
+    checks: readonly Check[],
+    callerDeadline = Number.POSITIVE_INFINITY,
+  ): Promise<Reservation> {
     const { clock, timeoutMs } = this.#options;
-    const deadline = clock.monotonic() + timeoutMs;
+    const deadline = Math.min(callerDeadline, clock.monotonic() + timeoutMs);
     await lease;
     return this.#accounts.reserve(checks) ?? this.#reserveInStore(checks, deadline);
   }

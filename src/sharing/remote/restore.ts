@@ -25,11 +25,13 @@ export class Restore {
   readonly #options: RestoreOptions;
   readonly #account: Account;
   readonly #delivery: Delivery | undefined;
+  readonly #wasLost: boolean;
 
   /** @param charges whether the restore takes the unsent units of the account */
   constructor(options: RestoreOptions, account: Account, charges: boolean) {
     this.#options = options;
     this.#account = account;
+    this.#wasLost = account.isLost;
     this.#delivery = charges ? options.fallbacks.take(account) : undefined;
 
     const { counter, policy, state, slot } = account;
@@ -38,7 +40,7 @@ export class Restore {
     const now = options.nodes.timeIn(slot);
     const { remaining } = algorithmOf(policy).decide(policy, expected, 0, now);
     const units = this.#delivery?.units ?? 0;
-    const unitsAt = Math.floor(account.fallback?.chargedAt ?? 0);
+    const unitsAt = Math.floor(this.#delivery?.newestAt ?? 0);
     const stateAt = account.believedAt;
     this.request = { counter, policy, state, stateAt, maxRemaining: remaining, units, unitsAt };
   }
@@ -50,11 +52,18 @@ export class Restore {
     const { policy, state } = account;
     if (at < account.reset.time) return;
 
-    account.state = algorithmOf(policy).observe(policy, state, remaining, resetMs, at, false);
+    const algorithm = algorithmOf(policy);
+    if (account.isLost && !this.#wasLost) {
+      // The loss was noticed after this request, so the reply may lack what only the account knows.
+      account.state = algorithm.decide(policy, state, this.request.units, at, chargedAt).next;
+    } else {
+      account.state = algorithm.observe(policy, state, remaining, resetMs, at, false);
+      account.believedAt = at;
+      if (account.isLost) telemetry.counterRestored();
+      account.isLost = false;
+    }
+
     account.learnedAt = at;
-    account.believedAt = at;
-    if (account.isLost) telemetry.counterRestored();
-    account.isLost = false;
     if (account.fallback !== undefined) account.fallback.isUnanswered = false;
     if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, chargedAt);
   }

@@ -12,6 +12,7 @@ import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import { NotExecutedError } from '../../../src/sharing/remote/store-errors.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../conformance/strategy.ts';
@@ -28,6 +29,8 @@ class Scene {
   delayMs = 0;
   /** Matches the scripts whose calls Redis neither runs nor answers. */
   swallowed: RegExp | undefined;
+  /** Matches the scripts whose calls Redis refuses after 20 ms, without running them. */
+  refused: RegExp | undefined;
   uncertainCharges = 0;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
@@ -47,6 +50,10 @@ class Scene {
           throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: the connection was silent');
         }
         if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
+        if (this.refused?.test(script.name) === true) {
+          await sleep(this.clock, 20);
+          throw new NotExecutedError('SLUICE_STORE_REPLY', 'redis: LOADING');
+        }
         const reply = this.#data.run(script, keys, args);
         if (this.delayMs > 0)
           await new Promise<void>((resolve) => this.clock.after(this.delayMs, resolve));
@@ -195,6 +202,25 @@ describe('a key that Redis has denied', () => {
     assert.ok(!scene.calls.includes('settle'));
   });
 
+  it('gets no refund from before a reset, also after the news of an older reset', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const older = { counter: c.counter, at: scene.clock.now() };
+    await scene.pass(10);
+    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    assert.ok(decision);
+    await scene.pass(10);
+    await strategy.reset(c);
+    await scene.pass(10);
+    await scene.reserve(strategy, { ...c, cost: 3 });
+
+    strategy.forget(older);
+    strategy.settle(c, decision, 0);
+    scene.isDown = true;
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  });
+
   it('charges no other limit, unless it is in shadow mode', async () => {
     const { strategy, c } = await denied();
     const other = check(WINDOW);
@@ -336,6 +362,19 @@ describe('a new instance', () => {
 
 describe('a check whose reply is late', () => {
   const WIDE: Policy = { ...WINDOW, limit: 100 };
+
+  it('is decided by the deadline of its caller, also after waiting for a lease', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check({ ...WINDOW, limit: 1_000 }, { lease: true });
+    await scene.reserve(strategy, c);
+    scene.swallowed = /^check/;
+    for (let i = 0; i < 5; i++) void strategy.reserve([c]);
+
+    const reserved = strategy.reserve([c], scene.clock.monotonic() + 30);
+    await scene.pass(40);
+    assert.equal((await Promise.race([reserved, undefined]))?.decisions[0]?.by, 'local');
+  });
 
   for (const [when, ms] of [
     ['before', 0],
@@ -506,7 +545,9 @@ describe('a reservation that was allowed without Redis', () => {
 
     return {
       scene,
+      strategy,
       other,
+      c,
       reserve,
       settle: (decision: Decision, cost: number, units: number, instance = strategy) =>
         instance.settle({ ...c, cost }, decision, units),
@@ -612,6 +653,57 @@ describe('a reservation that was allowed without Redis', () => {
     await scene.pass(30);
     settle(large, 950, 0, other);
     assert.equal(await charged(), 100);
+  });
+
+  it('is charged after a late denial, although older units were reset', async () => {
+    const { scene, other, c, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    settle(await reserve(10), 10, 0);
+    scene.isDown = false;
+    await scene.pass(10);
+    await other.reset(c);
+    await scene.pass(10);
+
+    const large = await reserve(950, other);
+    scene.delayMs = 70;
+    await reserve(100);
+    scene.delayMs = 0;
+    await scene.pass(30);
+    settle(large, 950, 0, other);
+    assert.equal(await charged(), 100);
+  });
+
+  it('does not undo a reset of which it hears while Redis refuses its restore', async () => {
+    const { scene, strategy, other, c, reserve, charged } = await fleet();
+    scene.isDown = true;
+    await reserve(100);
+    scene.isDown = false;
+    await scene.pass(10);
+    const reset = { counter: c.counter, at: scene.clock.now() };
+    await other.reset(c);
+
+    scene.refused = /^restore/;
+    while (!scene.calls.includes('restore')) await scene.pass(10);
+    strategy.forget(reset);
+    scene.refused = undefined;
+    assert.equal(await charged(), 0);
+  });
+
+  it('is added to a counter whose loss is noticed while it is on its way', async () => {
+    const { scene, strategy, c, reserve, charged } = await fleet();
+    await reserve(300);
+    scene.isDown = true;
+    await reserve(100);
+    scene.isDown = false;
+    scene.evictCounters();
+
+    scene.delayMs = 20;
+    const createsCounter = strategy.reserve([c]);
+    await scene.pass(10);
+    strategy.resend();
+    await scene.pass(30);
+    await createsCounter;
+    assert.equal(await charged(), 300 + 100 + 1);
   });
 
   it('returns a raise completely, although Redis never ran its check', async () => {
