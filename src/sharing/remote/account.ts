@@ -25,8 +25,7 @@ export const NEVER_RESET: Reset = {
 
 /**
  * The denial, the lease and the fallback of a counter are kept in one place, because separate
- * records would disagree in rare moments. Times are monotonic milliseconds, except in states, which
- * use the clock of the store.
+ * records would disagree in rare moments. Times are those of the store, except for `expiresAt`.
  */
 export class Account implements CounterEntry {
   expiresAt = 0;
@@ -39,9 +38,9 @@ export class Account implements CounterEntry {
   policy: WindowedPolicy;
   /** The counter after the last reply, with later corrections that the store probably has. */
   state: WindowedState | undefined = undefined;
-  /** When `state` last learned of units, by the clock of the store. */
+  /** When `state` last learned of units. It is only restored after a loss that began by then. */
   learnedAt = 0;
-  /** The time of the last reply that `state` has followed, by the clock of the store. */
+  /** The time of the last reply that `state` has followed. A later reset makes `state` invalid. */
   believedAt = 0;
   /**
    * Until when the store should have the counter, by its last reply and by its clock. `state` can

@@ -39,6 +39,7 @@ export class Decisions {
   byReply(group: RequestGroup, reply: GroupReply, sentAt: number, sentWall: number): Reservation {
     const { accounts, permits, repair } = this.#options;
     const reservation = accounts.observe(group.checks, reply, sentAt, sentWall);
+    // The accounts only replace a reply that is about a lost counter.
     const lacksCounters = reservation !== reply;
     if (lacksCounters) void repair.send();
     if (group.permits === undefined || !reply.allowed) return reservation;

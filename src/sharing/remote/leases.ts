@@ -1,4 +1,5 @@
 /** Acquires, spends and returns the leased units of all accounts. */
+import assert from 'node:assert/strict';
 import type { WindowedPolicy } from '../../algorithms/algorithm.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock } from '../../core/clock.ts';
@@ -246,11 +247,10 @@ export class Leases {
     const wall = this.#clock.now();
     for (const account of this.#leased) {
       const { lease } = account;
-      if (lease !== undefined) {
-        if (lease.isUsable(now, wall)) continue;
-        this.end(account);
-        if (!lease.isIdle(now)) continue;
-      }
+      assert(lease !== undefined, 'an account keeps its lease until this sweep removes it');
+      if (lease.isUsable(now, wall)) continue;
+      this.end(account);
+      if (!lease.isIdle(now)) continue;
 
       account.lease = undefined;
       account.pinned = false;

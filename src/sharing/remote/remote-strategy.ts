@@ -71,6 +71,8 @@ const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shuttin
  *     SettleQueue          sends refunds, further charges and releases
  *     StoreNodes           the phase and the time of each slot
  *
+ * The one call upwards is `refill`, by which a lease that runs low adds a check to the queue.
+ *
  * A request with counters in several slots is charged in all slots at the same time, and refunded
  * if one slot denies it. This never exceeds a limit, but other requests may be denied until the
  * refund arrives.

@@ -171,9 +171,10 @@ export class Repair {
         }
       },
       (error: unknown) => {
-        // Units that the store may have charged count as sent, so that none is charged twice.
-        const mayBeCharged = isTimeout(error) || error instanceof MalformedReplyError;
-        if (!mayBeCharged && (!hasTimedOut || wasNotExecuted(error))) {
+        // Units that the store has probably charged count as sent. If the connection breaks before
+        // the timeout, they are sent again: a counter should rather be too high than too low.
+        const isProbablyCharged = isTimeout(error) || error instanceof MalformedReplyError;
+        if (!isProbablyCharged && (!hasTimedOut || wasNotExecuted(error))) {
           for (const restore of restores) restore.putBack();
         } else {
           uncertain.report('no_reply', restores.filter(({ request }) => request.units > 0).length);

@@ -71,7 +71,7 @@ export class SettleQueue {
   }
 
   /** Drops the corrections of the counters on a node: their charges may be gone. */
-  forgetAll(node: string): void {
+  dropCorrectionsOn(node: string): void {
     const { store, uncertain } = this.#options;
     const dropped = this.#drop(({ counter }) => store.nodeOf(store.slotOf(counter)) === node);
     uncertain.report('data_lost', dropped);

@@ -53,7 +53,7 @@ export function unexpectedReply(operation: string): StoreError {
   return new MalformedReplyError('SLUICE_STORE_REPLY', `unexpected reply to a ${operation}`);
 }
 
-/** Returns whether the node may have executed the operation that failed with this error. */
+/** Returns whether the reply was not in time. The node may still execute the operation. */
 export function isTimeout(error: unknown): boolean {
   return error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
 }
