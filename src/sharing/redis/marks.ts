@@ -232,10 +232,12 @@ export class Marks {
     const { logger, telemetry } = this.#options;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
-    const hint = 'repeat the resets of keys that you have made since then';
+    // An empty node has no old counts. They only return from instances that have missed a reset.
+    const resets = since > 0 ? 'since then' : 'in the last seconds before the loss';
+    const hint = `repeat the resets of keys that you have made ${resets}`;
     telemetry.storeRollback();
     logger.warn(
-      { node, since: since > 0 ? new Date(since).toISOString() : undefined, hint },
+      { node, ...(since > 0 && { since: new Date(since).toISOString() }), hint },
       `redis: node ${event}; restoring the counters that this instance knows`,
     );
   }

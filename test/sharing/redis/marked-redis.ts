@@ -13,9 +13,18 @@ export const KEYS = redisKeys('team');
 const RUN_ID_LENGTH = 40;
 
 /** Returns the marks of a process, which nothing renews until they are started. */
-export function marksOn(options: Pick<MarksOptions, 'clock' | 'runner' | 'process'>): Marks {
-  const silent = { logger: silentLogger, telemetry: silentTelemetry };
-  return new Marks({ ...options, ...silent, keys: KEYS, timeoutMs: 250, liveInstances: () => 1 });
+export function marksOn(
+  options: Pick<MarksOptions, 'clock' | 'runner' | 'process'>,
+  logger = silentLogger,
+): Marks {
+  const reporters = { logger, telemetry: silentTelemetry };
+  return new Marks({
+    ...options,
+    ...reporters,
+    keys: KEYS,
+    timeoutMs: 250,
+    liveInstances: () => 1,
+  });
 }
 
 /** Returns the runner for a single server that executes calls with `run`. */

@@ -87,6 +87,35 @@ describe('a loss', () => {
     assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
   });
 
+  it('is logged with the resets to repeat, also if no mark is left to tell a time', async () => {
+    const redis = new MarkedRedis();
+    const warnings: object[] = [];
+    const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
+    const marks = marksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
+    await marks.check(redis.node);
+    const since = redis.clock.now();
+    await redis.pass(2);
+    await marks.check(redis.node);
+
+    redis.data.undoSince(since + 1);
+    await marks.check(redis.node);
+    await redis.pass(0);
+    redis.data.delete();
+    await marks.check(redis.node);
+
+    assert.deepEqual(warnings, [
+      {
+        node: redis.node,
+        since: new Date(since).toISOString(),
+        hint: 'repeat the resets of keys that you have made since then',
+      },
+      {
+        node: redis.node,
+        hint: 'repeat the resets of keys that you have made in the last seconds before the loss',
+      },
+    ]);
+  });
+
   it('is reported by a heartbeat before the next reply is handled', async () => {
     const redis = new MarkedRedis();
     const { marks, verdicts } = await watch(redis);
