@@ -56,10 +56,10 @@ const SET: LuaScript = {
   source: "return redis.call('SET', KEYS[1], ARGV[1])",
 };
 /**
- * Reads the time from a key, and lets no key expire, because real time would pass meanwhile. Denies
+ * Precedes each script. It lets no key expire, because real time would pass meanwhile, and denies
  * INFO, as the simulated Redis does.
  */
-const SERVER_TIME = `
+const PRELUDE = `
 local real = redis
 local function run(name, ...)
   if name == 'INFO' then return { err = 'NOPERM' } end
@@ -69,6 +69,9 @@ local function run(name, ...)
   return real.pcall(name, unpack(args))
 end
 local redis = { call = run, pcall = run }
+`;
+/** Reads the time from a key. */
+const SERVER_TIME = `
 local function server_time() return tonumber(real.call('GET', '${TIME_KEY}')) end
 `;
 
@@ -77,7 +80,10 @@ function timelessScripts(names: readonly string[]): ReadonlyMap<string, LuaScrip
   try {
     cpSync(LUA_DIRECTORY, directory, { recursive: true });
     writeFileSync(join(directory, 'include', 'server_time.lua'), SERVER_TIME);
-    return new Map(names.map((name) => [name, loadScript(name, directory)]));
+    const scripts = names.map((name) => loadScript(name, directory));
+    return new Map(
+      scripts.map((script) => [script.name, { ...script, source: PRELUDE + script.source }]),
+    );
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
