@@ -182,21 +182,25 @@ export class NodeRecovery {
     // Permits also expire on a node that has lost nothing. They are sent at the end of this turn.
     permits.renewAll();
 
+    const chargesAt = endsAt - Math.round(timer.durationMs * CHARGE_FRACTION);
+    const ownChargesAt = this.#randomMoment(chargesAt, endsAt - CHARGE_MS);
     if (timer.hasRestores) {
-      const chargesAt = endsAt - Math.round(timer.durationMs * CHARGE_FRACTION);
       store.phases.enter(node, 'restoring');
       await this.#waitUntil(round, this.#randomMoment(clock.monotonic(), chargesAt - RESTORE_MS));
       await this.#markLost(node);
       if (round.isInterrupted) return;
 
       this.#lostSince.delete(node);
-      await this.#waitUntil(round, this.#randomMoment(chargesAt, endsAt - CHARGE_MS));
+      await this.#waitUntil(round, ownChargesAt);
       if (round.isInterrupted) return;
     }
     assert(!this.#lostSince.has(node), 'a loss is restored before units are charged');
 
     if (timer.leftMs > 0) {
       store.phases.enter(node, 'charging');
+      void repair.send();
+      // Units count from their arrival. If many waited for the end, they would deny for too long.
+      await this.#waitUntil(round, ownChargesAt);
       void repair.send();
       await this.#waitUntil(round, endsAt);
       await repair.send();
