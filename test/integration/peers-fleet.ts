@@ -284,9 +284,10 @@ export function allowedPerWindow(
   windowMs: number,
 ): readonly AllowedInWindow[] {
   const allowed = seen.filter(({ status }) => status === 200);
-  // Ordered by response, so both bounds are accurate to one response time.
+  // The list is ordered by response, so its last entry may not be the request that was sent last.
+  const lastSentAt = seen.reduce((latest, { sentAt }) => Math.max(latest, sentAt), 0);
   const first = Math.floor((seen[0]?.at ?? 0) / windowMs);
-  const last = Math.floor((seen.at(-1)?.sentAt ?? 0) / windowMs);
+  const last = Math.floor(lastSentAt / windowMs);
   return Array.from({ length: Math.max(0, last - first - 1) }, (_, i) => {
     const start = (first + 1 + i) * windowMs;
     const end = start + windowMs;
