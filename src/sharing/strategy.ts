@@ -85,7 +85,7 @@ export interface Reservation {
 export interface CounterView {
   readonly remaining: number;
   readonly resetMs: number;
-  /** False if the counter was never charged or has expired. */
+  /** Whether the counter has units. With `mesh` and `gossip`, refunded units count, too. */
   readonly present: boolean;
 }
 

@@ -266,13 +266,14 @@ export class LocalStrategy implements Strategy {
     const now = this.#clock.now();
     const state = entry !== undefined && entry.expiresAt > now ? entry.state : undefined;
     const { remaining, resetMs } = algorithmOf(policy).decide(policy, state, 0, now);
-    return { present: state !== undefined, remaining, resetMs: state === undefined ? 0 : resetMs };
+    const present = state !== undefined && resetMs > 0;
+    return { present, remaining, resetMs: present ? resetMs : 0 };
   }
 
   async reset(check: Check): Promise<boolean> {
     const { present } = await this.peek(check);
     const entry = this.#counters.get(check.counter);
-    if (present && entry !== undefined) {
+    if (entry !== undefined) {
       entry.state = undefined;
       entry.permits?.clear();
       entry.since = this.#clock.now() + 1;

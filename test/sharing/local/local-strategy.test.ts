@@ -48,6 +48,15 @@ describe('the local strategy', () => {
     assert.equal(allowed(), true);
   });
 
+  it('shows a counter whose units were all refunded as absent, like Redis', async () => {
+    const { strategy } = setup(10);
+    const c = check(PER_MINUTE);
+    const [decision] = send(strategy, c).decisions;
+    assert.ok(decision);
+    strategy.settle(c, decision, 0);
+    assert.deepEqual(await strategy.peek(c), { present: false, remaining: 3, resetMs: 0 });
+  });
+
   it('removes expired counters', async () => {
     const { clock, strategy } = setup(100_000);
     await strategy.start();
