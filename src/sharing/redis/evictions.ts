@@ -1,4 +1,4 @@
-/** Tells the operator that Redis evicts the counters of Sluice. */
+/** Reports that Redis evicts the counters of Sluice. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';

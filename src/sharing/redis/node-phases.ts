@@ -14,7 +14,7 @@ const NEXT_PHASES: Readonly<Record<Phase, readonly Phase[]>> = {
   serving: [],
 };
 
-/** `NodeRecovery` writes the phases, and `RedisStore` tells them to the strategy. */
+/** `NodeRecovery` writes the phases, and the strategy reads them through `RedisStore`. */
 export class NodePhases {
   /** Has no entry for a node that is serving, so a healthy Redis costs a request no lookup. */
   readonly #phases = new Map<string, Phase>();

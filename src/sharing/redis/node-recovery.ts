@@ -64,13 +64,13 @@ interface Round {
   timer: Timer | undefined;
 }
 
-/** Leads each node through its phases, and tells the parts of the strategy what to send. */
+/** Leads each node through its phases, and starts the transfers of the strategy. */
 export class NodeRecovery {
   readonly #options: NodeRecoveryOptions;
   /** The rounds in progress, by node. */
   readonly #rounds = new Map<string, Round>();
   /**
-   * The losses that `Repair` has not been told yet, by node: the time of the node since which it
+   * The losses whose restore has not started yet, by node: the time of the node since which it
    * may lack writes. A loss outlasts an interrupted round, because its verdict is given only once.
    */
   readonly #lostSince = new Map<string, number>();

@@ -61,7 +61,7 @@ export interface CounterStore {
    */
   reset(request: CounterWithPolicy): Promise<ResetReply>;
 
-  /** Tells the other instances to discard what they knew about a counter before its reset. */
+  /** Publishes a reset, so that other instances discard what they knew about the counter. */
   announceReset(reset: CounterReset): Promise<void>;
 }
 
