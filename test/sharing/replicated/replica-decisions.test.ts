@@ -110,7 +110,12 @@ describe('a key that one instance uses', () => {
           last = undefined;
         };
         const reset = async (): Promise<void> => {
-          if (await local.reset(c)) instance.counts.reset(c);
+          // Only a replica remembers the reset of an unused key, because its peers may know units.
+          const reference = { ...c, policy: localPolicy };
+          if (!(await local.peek(reference)).present) return;
+
+          await local.reset(reference);
+          instance.counts.reset(c);
           last = undefined;
         };
 
