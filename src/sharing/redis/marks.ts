@@ -38,6 +38,13 @@ const TICK_MS = 1_000;
 const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
 /** With four shards behind one address, a given shard has none of these marks in 1% of setups. */
 const SHARD_MARKS = 16;
+/**
+ * A node without the mark has a snapshot from before the start of this process, or is empty. Old
+ * counts only return to an empty node from instances that have not heard of a reset yet.
+ */
+const RESETS_WITHOUT_MARK =
+  'since the snapshot that Redis has loaded, ' +
+  'or in the last seconds before the loss if it was empty';
 
 /**
  * Leaves a mark with the time on each node, and concludes a {@link Verdict} from the mark that the
@@ -232,8 +239,7 @@ export class Marks {
     const { logger, telemetry } = this.#options;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
-    // An empty node has no old counts. They only return from instances that have missed a reset.
-    const resets = since > 0 ? 'since then' : 'in the last seconds before the loss';
+    const resets = since > 0 ? 'since then' : RESETS_WITHOUT_MARK;
     const hint = `repeat the resets of keys that you have made ${resets}`;
     telemetry.storeRollback();
     logger.warn(

@@ -126,7 +126,7 @@ export class NodeRecovery {
 
   #onLoss(node: string, since: number): void {
     if (this.#isClosed) return;
-    // An empty node has no charge to correct, and the restored counters contain the corrections.
+    // A node without the mark has no charge of this process. Restores contain the corrections.
     if (since === 0) this.#options.queue.dropCorrectionsOn(node);
     this.#lostSince.set(node, Math.min(since, this.#lostSince.get(node) ?? since));
     void this.#ask(node);

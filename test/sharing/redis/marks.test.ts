@@ -16,6 +16,9 @@ import { KEYS, MarkedRedis, marksOn } from './marked-redis.ts';
 
 const COUNTER = [`${KEYS.counters}any`];
 const EMPTY: Verdict = { kind: 'lost', since: 0 };
+const HINT_WITHOUT_MARK =
+  'repeat the resets of keys that you have made since the snapshot that Redis has loaded, ' +
+  'or in the last seconds before the loss if it was empty';
 
 /** Returns the marks of a process that has just started, and its verdicts except `unchanged`. */
 async function watch(redis: MarkedRedis, process = 'a', runner: ScriptRunner = redis) {
@@ -87,7 +90,7 @@ describe('a loss', () => {
     assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
   });
 
-  it('is logged with the resets to repeat, also if no mark is left to tell a time', async () => {
+  it('is logged with the resets to repeat, also if no mark is left to show a time', async () => {
     const redis = new MarkedRedis();
     const warnings: object[] = [];
     const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
@@ -109,11 +112,23 @@ describe('a loss', () => {
         since: new Date(since).toISOString(),
         hint: 'repeat the resets of keys that you have made since then',
       },
-      {
-        node: redis.node,
-        hint: 'repeat the resets of keys that you have made in the last seconds before the loss',
-      },
+      { node: redis.node, hint: HINT_WITHOUT_MARK },
     ]);
+  });
+
+  it('names the resets since a snapshot that is older than the process', async () => {
+    const redis = new MarkedRedis();
+    const savedAt = redis.clock.now();
+    await redis.pass(60_000);
+    const warnings: object[] = [];
+    const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
+    const marks = marksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
+    await marks.check(redis.node);
+
+    redis.data.undoSince(savedAt);
+    await marks.check(redis.node);
+
+    assert.deepEqual(warnings, [{ node: redis.node, hint: HINT_WITHOUT_MARK }]);
   });
 
   it('is reported by a heartbeat before the next reply is handled', async () => {
