@@ -167,8 +167,9 @@ export class SettleQueue {
     }
 
     this.#options.uncertain.report('no_reply', corrections.length);
-    // A counter should rather be too high than too low, so further charges are repeated. After a
-    // timeout they are not, because a silent store usually executes them.
+    // A counter should rather be too high than too low, so further charges are repeated, even if
+    // the connection broke long after our deadline. They are not if the store itself reports a
+    // timeout, because a silent node usually executes them.
     if (!isTimeout(error)) this.#postpone(corrections.filter(({ kind }) => kind === 'charge'));
   }
 
