@@ -1,5 +1,5 @@
 --[[
-The log of resets, which announce_reset.lua writes. It tells instances to discard what they knew
+The log of resets, which announce_reset.lua writes. Its readers discard what they knew
 about a counter before its reset. An instance that misses an entry cannot undo the reset, but is too
 strict with that counter during an outage. Reading an entry twice has no effect.
 ]]

@@ -1,6 +1,6 @@
 /**
  * Decides which blocks a token with the scope `block` may set and remove. The scope is meant for
- * scripts and people on call, so no single request with it may lock everybody out.
+ * scripts and people on call, so no single request with it may lock out all clients.
  */
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';

@@ -13,7 +13,7 @@ export interface ClientShare {
   readonly client: string;
   /** Slots in use. */
   held: number;
-  /** Slots that the client's WebSockets and event streams have given back while they go on. */
+  /** Slots that the client's WebSockets and event streams have returned while they go on. */
   returned: number;
 }
 

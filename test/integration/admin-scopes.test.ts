@@ -128,7 +128,7 @@ describe('the scopes of admin tokens', () => {
     }
   });
 
-  it('do not let block set, replace or remove a block that can hit everybody', async () => {
+  it('do not let block set, replace or remove a block that can hit all clients', async () => {
     for (const client of [
       '0.0.0.0/0',
       'ip=203.0.0.0/015',

@@ -212,7 +212,7 @@ export class AcceptedConnection {
 
   #reject(reason: PeerRejection): void {
     this.#options.telemetry.peerMessageRejected(reason);
-    // Here, `unauthenticated` means that no greeting came in time, which is no mismatch of secrets.
+    // Here, `unauthenticated` means that no greeting came in time, not that the secrets differ.
     if (reason === 'version') this.#refuse(reason);
     else this.close();
   }

@@ -163,7 +163,7 @@ export class UsageLosses {
   }
 
   /**
-   * Tells Redis that this process has stored all its usage, so that no later doubt waits for it.
+   * Reports that this process has stored all its usage, so that no later doubt waits for it.
    *
    * @throws StoreError if Redis is unavailable
    */

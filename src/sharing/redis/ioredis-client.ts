@@ -118,7 +118,7 @@ export function runScript(
 
 /**
  * Returns the milliseconds without a reply after which a connection with pending calls is replaced.
- * That loses the late replies, which alone tell what Redis has charged, so it is the last resort:
+ * That loses the late replies, which alone show what Redis has charged, so it is the last resort:
  * callers have their own deadlines, and failovers are learned from sentinels and the slot map.
  */
 export function maxSilenceMs(timeoutMs: number): number {

@@ -130,7 +130,7 @@ export class RedisClusterConnection implements ScriptRunner {
     this.#cluster.on('node error', (error: unknown) => this.#nodeFailed(error));
     this.#cluster.on('+node', (node: Redis) => this.#addNode(node));
     this.#cluster.on('-node', (node: Redis) => {
-      // A demoted primary leaves the slot map for a moment, and its next promotion is no reconnect.
+      // A demoted primary leaves the slot map for a moment. Its promotion is not a reconnect.
       const hasSlots = this.#cluster.slots.some(([primary]) => primary === nameOf(node));
       if (hasSlots) this.#lost.add(nameOf(node));
       if (this.#nodes.get(nameOf(node)) === node) this.#nodes.delete(nameOf(node));
