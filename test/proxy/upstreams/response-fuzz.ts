@@ -267,12 +267,13 @@ const script = fc
   });
 
 /**
- * Valid or common, but rejected by Node.js: framing fields in trailers, which Sluice removes, and
- * unusual text after the size of a chunk.
+ * Valid or common, but rejected by Node.js: framing fields in trailers, which Sluice removes,
+ * unusual text after the size of a chunk, and a header whose lines all end with LF.
  */
 const REJECTED_BY_NODE = [
   /\r\n0+\r\n(.+\r\n)*(Content-Length|Transfer-Encoding):/i,
   /^[\da-f]+(?!;x\r|;a="<token>_"\r)[ \t;]/im,
+  /^HTTP\/1\.\d [^\r]*\n\n/m,
 ];
 
 /** Clients get what Node.js reads from the same bytes, or an error. */
@@ -568,6 +569,8 @@ setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
 function usedBytes(): number {
+  // V8 frees dead buffers in the background, and counts them until the next collection begins.
+  collectGarbage();
   collectGarbage();
   const { heapUsed, external } = process.memoryUsage();
   return heapUsed + external;
@@ -647,11 +650,14 @@ export async function fuzzFloods(
       while (gateway.inFlight === 1 && sent < FLOOD_BYTES && performance.now() < end)
         await sleep(10);
       const grown = usedBytes() - before;
-      assert.ok(grown < MAX_GROWTH, `${grown} bytes more after ${sent}`);
+      const details = `${grown} bytes more after ${sent}`;
+
+      // A flood that outlived a failure would also fail the runs that shrink it.
       client.socket.destroy();
       for (const socket of sockets) socket.destroy();
       await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of the request');
       await read();
+      assert.ok(grown < MAX_GROWTH, details);
     },
   );
   await fc.assert(property, parameters);
