@@ -45,11 +45,40 @@ const NONE: JsonField = {
   value: undefined,
 };
 
-/** A field, and the wanted fields in it, by folded name. */
+/** A wanted field, and the wanted fields in it, by folded name. */
+interface WantedField {
+  readonly members: Map<string, WantedField>;
+}
+
+/** The wanted fields of any number of texts. Building it takes longer than reading a short text. */
+export class JsonPaths {
+  readonly root: WantedField = { members: new Map() };
+  readonly #fields = new Map<string, WantedField>();
+
+  /** @param paths the wanted fields, such as `usage.total_tokens` */
+  constructor(paths: readonly string[]) {
+    for (const path of paths) {
+      let field = this.root;
+      for (const name of path.split('.').map(foldedName)) {
+        const member = field.members.get(name) ?? { members: new Map() };
+        field.members.set(name, member);
+        field = member;
+      }
+      this.#fields.set(path, field);
+    }
+  }
+
+  /** Returns the field at one of the paths that the constructor has received. */
+  at(path: string): WantedField | undefined {
+    return this.#fields.get(path);
+  }
+}
+
+/** What the text has at a wanted field. */
 interface Place extends JsonField {
+  readonly wanted: WantedField;
   /** The name as the text has last spelled it. */
   spelling?: string;
-  readonly members: Map<string, Place>;
 }
 
 /** An object or array that has begun. Without a place, it contains no wanted field. */
@@ -63,15 +92,17 @@ interface Container {
  * spelling that servers could accept. Of the syntax, it checks only what could change the result.
  */
 export class JsonFields {
-  readonly #root: Place = { ...NONE, members: new Map() };
-  readonly #fields = new Map<string, Place>();
+  readonly #paths: JsonPaths;
+  readonly #root: Place;
+  /** The wanted fields that the current object has named so far. */
+  readonly #places = new Map<WantedField | undefined, Place>();
   readonly #onObject: (() => void) | undefined;
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
   /** The open objects and arrays. */
   readonly #open: Container[] = [];
   /** Where the next value belongs. It is undefined if no wanted field lies there. */
-  #place: Place | undefined = this.#root;
+  #place: Place | undefined;
   /** The number of names that were compared with the wanted ones. */
   #compared = 0;
   /** The incomplete token at the end. */
@@ -82,26 +113,19 @@ export class JsonFields {
   /**
    * Creates a reader for one JSON object, or for several if `onObject` is given.
    *
-   * @param paths the wanted fields, such as `usage.total_tokens`
    * @param onObject is called to read the fields after each object. Other text may lie between the
    *   objects, as in server-sent events.
    */
-  constructor(paths: readonly string[], onObject?: () => void) {
+  constructor(paths: JsonPaths, onObject?: () => void) {
+    this.#paths = paths;
     this.#onObject = onObject;
-    for (const path of paths) {
-      let place = this.#root;
-      for (const name of path.split('.').map(foldedName)) {
-        const member = place.members.get(name) ?? { ...NONE, members: new Map() };
-        place.members.set(name, member);
-        place = member;
-      }
-      this.#fields.set(path, place);
-    }
+    this.#root = emptyPlace(paths.root);
+    this.#place = this.#root;
   }
 
-  /** Returns what was found at one of the paths that the constructor has received. */
+  /** Returns what was found at one of the wanted paths. */
   field(path: string): Readonly<JsonField> {
-    return this.#fields.get(path) ?? NONE;
+    return this.#places.get(this.#paths.at(path)) ?? NONE;
   }
 
   /**
@@ -111,7 +135,7 @@ export class JsonFields {
   exactValue(path: string): JsonField['value'] {
     let place = this.#root;
     for (const name of path.split('.')) {
-      const member = place.members.get(foldedName(name));
+      const member = this.#places.get(place.wanted.members.get(foldedName(name)));
       if (member?.names !== 1 || member.spelling !== name || member.arrays > 0) return undefined;
       place = member;
     }
@@ -204,7 +228,7 @@ export class JsonFields {
   /** An object is complete, and others can follow. */
   #finish(onObject: () => void): void {
     onObject();
-    for (const field of this.#fields.values()) if (field.names > 0) Object.assign(field, NONE);
+    this.#places.clear();
     this.state = 'start';
     this.#place = this.#root;
   }
@@ -221,9 +245,11 @@ export class JsonFields {
       this.state = 'invalid';
       return;
     }
-    this.#place = parent.members.get(foldedName(String(name)));
-    if (this.#place === undefined) return;
+    const wanted = parent.wanted.members.get(foldedName(String(name)));
+    if (wanted === undefined) return;
 
+    this.#place = this.#places.get(wanted) ?? emptyPlace(wanted);
+    this.#places.set(wanted, this.#place);
     this.#place.names++;
     this.#place.spelling = String(name);
   }
@@ -247,6 +273,10 @@ export class JsonFields {
       return undefined;
     }
   }
+}
+
+function emptyPlace(wanted: WantedField): Place {
+  return { wanted, ...NONE };
 }
 
 /**

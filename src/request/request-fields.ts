@@ -12,7 +12,7 @@ import { STEP_BYTES } from '../core/steps.ts';
 import { findFiles } from './embedded-files.ts';
 import { joinedValues } from './flat-fields.ts';
 import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
-import { JsonFields } from './json-fields.ts';
+import { JsonFields, JsonPaths } from './json-fields.ts';
 import type { LimitedRequest, RequestFields } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { Boundary } from './multipart-fields.ts';
@@ -84,7 +84,7 @@ function* readJson(
   content: Buffer,
   { paths, keyPaths, needsFiles }: NeededBody,
 ): Steps<RequestFields | undefined> {
-  const json = new JsonFields(paths);
+  const json = new JsonFields(new JsonPaths(paths));
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
     json.write(content.subarray(at, at + STEP_BYTES));
     yield;

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { JsonFields } from '../../src/request/json-fields.ts';
+import { JsonFields, JsonPaths } from '../../src/request/json-fields.ts';
 import { randomRuns } from '../support/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
-  const fields = new JsonFields(paths);
+  const fields = new JsonFields(new JsonPaths(paths));
   const bytes = Buffer.from(text);
   for (let i = 0; i < bytes.length; i += size) fields.write(bytes.subarray(i, i + size));
   return fields;
@@ -158,7 +158,9 @@ test('reads several objects with other text between them', () => {
     'event: a\ndata: {"a":{"b":1}}\n\n: comment\n\ndata:{"a":{}}{"a":{"b":2}}\n\ndata: [DONE]\n\n';
   for (const size of [1, 5, 1_000]) {
     const values: unknown[] = [];
-    const fields = new JsonFields(['a.b'], () => values.push(fields.field('a.b').value));
+    const fields = new JsonFields(new JsonPaths(['a.b']), () =>
+      values.push(fields.field('a.b').value),
+    );
     for (let i = 0; i < text.length; i += size) fields.write(Buffer.from(text.slice(i, i + size)));
     assert.deepEqual(values, [1, undefined, 2]);
     assert.equal(fields.state, 'start');

@@ -3,7 +3,7 @@
  * JSON, because a search for its name would also find text of the model or the client.
  */
 import type { Buffer } from 'node:buffer';
-import { JsonFields } from '../../request/json-fields.ts';
+import { JsonFields, JsonPaths } from '../../request/json-fields.ts';
 import { MAX_COST } from '../request-cost.ts';
 import { BodyDecoder } from './body-decoder.ts';
 
@@ -29,7 +29,7 @@ export class ResponseFields {
   constructor(paths: readonly string[], header: readonly string[]) {
     this.#paths = paths;
     this.#names = [...new Set(paths.map((path) => path.slice(path.lastIndexOf('.') + 1)))];
-    this.#json = new JsonFields(paths, () => this.#keep());
+    this.#json = new JsonFields(new JsonPaths(paths), () => this.#keep());
     this.#decoder = new BodyDecoder(header, (chunk) => this.#read(chunk));
   }
 

@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../core/http.ts';
-import { JsonFields } from '../../../request/json-fields.ts';
+import { JsonFields, JsonPaths } from '../../../request/json-fields.ts';
 import { BodyDecoder } from '../body-decoder.ts';
 import {
   AUDIO_EVENTS,
@@ -21,17 +21,15 @@ const BYTES_PER_TOKEN = 4;
 /** The types of bodies that have no JSON, and are not worth searching. */
 const BINARY_TYPE = /^(?:audio\/|image\/|video\/|application\/vnd\.amazon\.eventstream)/i;
 
-const PATHS = [
-  ...new Set([
-    ...USAGE_PATHS,
-    ...TEXT_FIELDS,
-    ...MODEL_FIELDS,
-    ...LAST_EVENTS.map(([path]) => path),
-    'choices',
-    'error',
-    'type',
-  ]),
-];
+const PATHS = new JsonPaths([
+  ...USAGE_PATHS,
+  ...TEXT_FIELDS,
+  ...MODEL_FIELDS,
+  ...LAST_EVENTS.map(([path]) => path),
+  'choices',
+  'error',
+  'type',
+]);
 
 /** What a response has reported so far. */
 export interface UsageReport {
