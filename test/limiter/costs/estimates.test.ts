@@ -57,5 +57,7 @@ describe('estimates of sizes', () => {
 
 it('50 concurrent streams of unknown length use a limit, and do not exceed it much', async () => {
   const used = await playStreams({ rate: `${LIMIT}/1m` }, 3);
-  for (const tokens of used) assert(tokens > LIMIT * 0.85 && tokens < LIMIT * 1.07, `${used}`);
+  // A single window depends on a few long responses. The long test checks their distribution.
+  const mean = used.reduce((sum, tokens) => sum + tokens) / used.length;
+  assert(mean > LIMIT * 0.95 && mean < LIMIT * 1.07, `${used}`);
 });

@@ -3,7 +3,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
-import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
 import { Instance } from '../../../tools/lab/simulation/instance.ts';
 import { World } from '../../../tools/lab/simulation/world.ts';
@@ -13,6 +13,9 @@ const CLIENTS = 50;
 const INSTANCES = 3;
 const WINDOW_MS = 60_000;
 const TOKENS_PER_SECOND = 50;
+
+/** Sends the request of a client to its instance. */
+type Decide = () => RequestDecision | Promise<RequestDecision>;
 
 /**
  * Plays 50 clients of an LLM API who always want more, behind three instances with one Redis, in
@@ -42,20 +45,20 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
   // Instances need up to a second until they use Redis.
   const start = Math.ceil(clock.now() / WINDOW_MS + 0.1) * WINDOW_MS;
 
-  const ask = async (limits: LimitSet): Promise<void> => {
+  const ask = async (decide: Decide): Promise<void> => {
     const window = Math.floor((clock.now() - start) / WINDOW_MS);
     const sum = used[window];
     if (sum === undefined) return;
-    const decision = await limits.decide(post(limits, { stream: true }));
+    const decision = await decide();
     const { response, headers } = decision;
     if (response === undefined) {
       const length = drawLength(random);
       used[window] = sum + length;
-      respond(decision, length, TOKENS_PER_SECOND * (0.5 + random.next()), () => void ask(limits));
+      respond(decision, length, TOKENS_PER_SECOND * (0.5 + random.next()), () => void ask(decide));
     } else
       clock.after(
         Number(headers[headers.indexOf('Retry-After') + 1]) * 1_000,
-        () => void ask(limits),
+        () => void ask(decide),
       );
   };
   const respond = (
@@ -97,8 +100,10 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
           });
           void instance.start();
           const limits = instance.limiter.limits.set([...config.limits.values()]);
+          const request = post(limits, { stream: true });
+          const decide: Decide = () => limits.decide(request);
           for (let client = on; client < CLIENTS; client += INSTANCES)
-            clock.after(start - clock.now() + client, () => void ask(limits));
+            clock.after(start - clock.now() + client, () => void ask(decide));
           return instance;
         });
         world.run(clock.monotonic() + start - clock.now() + (windows + 3) * WINDOW_MS);
