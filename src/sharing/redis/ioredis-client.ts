@@ -9,11 +9,15 @@ import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
+import { reoptimizeStringMethods } from '../../core/string-methods.ts';
 import type { LuaScript } from './lua-script.ts';
 import { retryPauseMs } from './recovery-timing.ts';
 import { failureOf, replyIn } from './redis-errors.ts';
 import { ServerConnector } from './server-connector.ts';
 import { maxWaitMs } from './timed-runner.ts';
+
+// Loading ioredis has slowed down every string method of the process.
+reoptimizeStringMethods();
 
 /** The settings and dependencies of a connection to Redis. */
 export interface ConnectionOptions {
