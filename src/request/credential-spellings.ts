@@ -172,6 +172,12 @@ function splitCookies(value: string): string[] {
   return value.split(COOKIE_END);
 }
 
+/** Returns the last word of a cookie's name: servers ignore different characters around it. */
+function bareName(given: string): string {
+  if (!NOT_IN_NAMES.test(given)) return given;
+  return given.split(NOT_IN_NAMES).findLast((part) => part !== '') ?? '';
+}
+
 /**
  * Returns a Cookie field without the repetitions and other spellings of the cookies in `names`.
  * `seen` collects the cookies that were kept, because a request can have several such fields.
@@ -183,8 +189,7 @@ function firstCookies(value: string, names: readonly string[], seen: Set<string>
     const cookie = nameAt(pieces, i);
     const equals = cookie.indexOf('=');
     const given = (equals === -1 ? cookie : cookie.slice(0, equals)).trim();
-    // Servers ignore different characters around a name.
-    const bare = given.split(NOT_IN_NAMES).findLast((part) => part !== '') ?? '';
+    const bare = bareName(given);
     if (names.some((name) => isReadAs(percentDecoded(given), name) || isReadAs(bare, name))) {
       if (equals === -1 || !names.includes(given) || seen.has(given)) continue;
       seen.add(given);
