@@ -211,12 +211,18 @@ export function connectionOptions(
  * and Rack ignores brackets.
  */
 export function isReadAs(given: string, name: string): boolean {
+  if (given.length < name.length) return false;
+
   let at = 0;
-  while (at < given.length && ' ?[]'.includes(given.charAt(at))) at++;
+  while (at < given.length && BEFORE_NAME[given.charCodeAt(at)] === 1) at++;
   const end = at + name.length;
-  if (!startsLike(given, name, at)) return false;
-  return end === given.length || '[]\0'.includes(given.charAt(end));
+  if (end < given.length && NAME_END[given.charCodeAt(end)] !== 1) return false;
+  return startsLike(given, name, at);
 }
+
+/** What some frameworks skip before a name, and where they stop reading it. */
+const BEFORE_NAME = table(' ?[]');
+const NAME_END = table('[]\0');
 
 /** Whether `text` has `start` at `at`. Ignores case, and treats all punctuation as equal. */
 function startsLike(text: string, start: string, at = 0): boolean {
@@ -248,10 +254,9 @@ export function fieldNames(flat: readonly string[]): string {
  * @param token in lower case
  */
 export function listHas(list: string, token: string): boolean {
-  return list
-    .toLowerCase()
-    .split(',')
-    .some((part) => part.trim() === token);
+  const lower = list.toLowerCase();
+  if (lower === token) return true;
+  return lower.includes(token) && lower.split(',').some((part) => part.trim() === token);
 }
 
 /**
@@ -309,6 +314,21 @@ export function isToken(text: string): boolean {
   if (text.length === 0) return false;
   for (let i = 0; i < text.length; i++) if (TOKEN[text.charCodeAt(i)] !== 1) return false;
   return true;
+}
+
+/** The characters of `isFieldChar`. It matches at every index, and so never backtracks. */
+const FIELD_CHARACTERS = /[\t -~\x80-\xff]*/y;
+
+/**
+ * Returns the index of the first character from `at` on that a field value must not contain, or the
+ * length of the text. For long values, this is about twice as fast as a loop.
+ *
+ * @param text Latin-1, of at least `at` characters
+ */
+export function fieldValueEnd(text: string, at: number): number {
+  FIELD_CHARACTERS.lastIndex = at;
+  FIELD_CHARACTERS.test(text);
+  return FIELD_CHARACTERS.lastIndex;
 }
 
 /** Whether a text can be a request target: neither whitespace nor control characters. */

@@ -21,7 +21,7 @@ import {
 import type { HttpError } from '../http-errors.ts';
 import { HTTP_ERRORS } from '../http-errors.ts';
 import type { BodyFraming, HttpVersion, RequestHead } from '../http-message.ts';
-import { isTarget, TOKEN } from '../http-syntax.ts';
+import { fieldValueEnd, isTarget, TOKEN } from '../http-syntax.ts';
 
 const MAX_METHOD_LENGTH = 32;
 /** The length of a version number, such as `1.1`. */
@@ -146,33 +146,33 @@ export function requestFraming(head: RequestHead, version: HttpVersion): BodyFra
 }
 
 /**
- * Reads the field lines from `at` to the CRLF at `end`, and appends each name and its trimmed value
- * to `out`. Returns false at the first line that is malformed or uses obsolete line folding.
+ * Reads the field lines of Latin-1 text from `at` to the CRLF at `end`, and appends each name and
+ * its trimmed value to `out`. Returns false at the first line that is malformed or uses obsolete
+ * line folding.
  */
 export function parseFields(text: string, at: number, end: number, out: string[]): boolean {
   let start = at;
   while (start < end) {
-    let lineEnd = text.indexOf(CRLF, start);
-    if (lineEnd === -1 || lineEnd > end) lineEnd = end;
-    if (!parseField(text, start, lineEnd, out)) return false;
+    // Names and values both end at a CR, so neither passes the CRLF at `end`.
+    let colon = start;
+    while (TOKEN[text.charCodeAt(colon)] === 1) colon++;
+    if (colon === start || text.charCodeAt(colon) !== COLON) return false;
+
+    const lineEnd = fieldValueEnd(text, colon + 1);
+    if (text.charCodeAt(lineEnd) !== CR || text.charCodeAt(lineEnd + 1) !== LF) return false;
+
+    out.push(text.slice(start, colon), withoutBlanks(text, colon + 1, lineEnd));
     start = lineEnd + CRLF.length;
   }
   return true;
 }
 
-function parseField(text: string, start: number, end: number, out: string[]): boolean {
-  let colon = start;
-  while (colon < end && TOKEN[text.charCodeAt(colon)] === 1) colon++;
-  if (colon === start || text.charCodeAt(colon) !== COLON) return false;
+/** Returns a part of a text without the blanks around it. `trim` would also remove 0xA0. */
+function withoutBlanks(text: string, from: number, to: number): string {
+  let start = from;
+  while (start < to && isBlank(text.charCodeAt(start))) start++;
 
-  let valueStart = colon + 1;
-  while (valueStart < end && isBlank(text.charCodeAt(valueStart))) valueStart++;
-  let valueEnd = end;
-  while (valueEnd > valueStart && isBlank(text.charCodeAt(valueEnd - 1))) valueEnd--;
-
-  for (let i = valueStart; i < valueEnd; i++) {
-    if (!isFieldChar(text.charCodeAt(i))) return false;
-  }
-  out.push(text.slice(start, colon), text.slice(valueStart, valueEnd));
-  return true;
+  let end = to;
+  while (end > start && isBlank(text.charCodeAt(end - 1))) end--;
+  return text.slice(start, end);
 }

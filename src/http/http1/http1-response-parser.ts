@@ -2,8 +2,8 @@
  * Parses the headers of HTTP/1.x responses (RFC 9112). Tolerates what real servers send, unless it
  * makes the end of the body ambiguous.
  */
-import { CRLF, HEAD_END, isFieldChar, LF, SPACE } from '../characters.ts';
-import { decimal, listHas } from '../http-syntax.ts';
+import { CRLF, HEAD_END, LF, SPACE } from '../characters.ts';
+import { decimal, fieldValueEnd, listHas } from '../http-syntax.ts';
 import { parseFields, versionAt } from './http1-parser.ts';
 
 /** The `length` of a chunked body. */
@@ -179,9 +179,7 @@ function parseStatusLine(text: string, end: number): number | undefined {
   if (text.charCodeAt(STATUS_AT - 1) !== SPACE) return undefined;
 
   if (end > STATUS_END && text.charCodeAt(STATUS_END) !== SPACE) return undefined;
-  for (let i = STATUS_END; i < end; i++) {
-    if (!isFieldChar(text.charCodeAt(i))) return undefined;
-  }
+  if (fieldValueEnd(text, STATUS_END) !== end) return undefined;
 
   const status = decimal(text.slice(STATUS_AT, STATUS_END));
   return status >= MIN_STATUS ? status : undefined;

@@ -1,7 +1,7 @@
 /** Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. */
-import { isBlank, isFieldChar, isUpperCase } from '../characters.ts';
+import { isBlank, isUpperCase } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
-import { decimal, isTarget, isToken, TOKEN } from '../http-syntax.ts';
+import { decimal, fieldValueEnd, isTarget, isToken, TOKEN } from '../http-syntax.ts';
 import type { HeaderField } from './hpack.ts';
 
 /** A request header as HTTP/1.1 would send it. */
@@ -197,9 +197,7 @@ function isPseudoValue(kind: number, value: string): boolean {
 
 /** No control characters, and no whitespace around the value (RFC 9113, 8.2.1). */
 function isFieldValue(value: string): boolean {
-  for (let i = 0; i < value.length; i++) {
-    if (!isFieldChar(value.charCodeAt(i))) return false;
-  }
+  if (fieldValueEnd(value, 0) < value.length) return false;
   if (value === '') return true;
   return !isBlank(value.charCodeAt(0)) && !isBlank(value.charCodeAt(value.length - 1));
 }
