@@ -1,8 +1,8 @@
 -- The load of wrk. Arguments: a file of URLs that are requested in turn, with the API key after the
 -- question mark; the mean delay before a request in milliseconds, or 0: many connections with
--- delays result in an even load; the number of connections; the size of each request's body. With a
--- delay, all connections are open before the first request. Prints one line at the end: BENCH and
--- the results, with latencies in microseconds.
+-- delays result in an even load; the number of connections; a file with the text of a request, in
+-- which {path} and {client} are replaced. With a delay, all connections are open before the first
+-- request. Prints one line at the end: BENCH and the results, with latencies in microseconds.
 local requests, at = {}, 0
 local CONNECT_MS = 1000
 
@@ -16,11 +16,12 @@ function init(args)
       return math.random(0, 2 * pause) + (opening >= 0 and CONNECT_MS or 0)
     end
   end
-  local size = tonumber(args[4])
-  local method, body = size > 0 and "POST" or "GET", size > 0 and string.rep("x", size) or nil
+  local file = assert(io.open(args[4], "rb"))
+  local template = file:read("*a")
+  file:close()
   for url in io.lines(args[1]) do
     local path, key = url:match("^%w+://[^/]+(.*%?(.*))")
-    requests[#requests + 1] = wrk.format(method, path, { ["x-api-key"] = key, ["Accept"] = "*/*" }, body)
+    requests[#requests + 1] = template:gsub("{(%l+)}", { path = path, client = key })
   end
 end
 

@@ -5,7 +5,8 @@ import type { KeyPair } from '../../test/support/certificates.ts';
 import type { Redis } from '../../test/support/redis.ts';
 import type { StartProxy, Upstream } from './contestant.ts';
 import { assertNegotiated } from './negotiation.ts';
-import { cpuMicroseconds } from './process.ts';
+import { cpuMicroseconds, residentMegabytes } from './process.ts';
+import { TINY_REQUEST } from './request-shapes.ts';
 import { runLoad } from './run-load.ts';
 import type { Scenario } from './scenarios.ts';
 
@@ -26,6 +27,8 @@ export interface Sample {
   readonly requestsPerSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  /** Resident memory of the proxy at the end, in MB of 2^20 bytes. */
+  readonly residentMb: number;
 }
 
 /** Compilers optimize after a number of requests, so a warm-up takes longer on a busy machine. */
@@ -75,7 +78,8 @@ export async function prepare(
     connections = 64,
     rate,
     throttled = false,
-    upload = false,
+    request = TINY_REQUEST,
+    accessLog = false,
   } = scenario;
   const dir = join(bench.dir, String(++started));
   mkdirSync(dir);
@@ -89,6 +93,7 @@ export async function prepare(
     limit,
     http2,
     tls,
+    accessLog,
   };
   const proxy = await start(setting);
   try {
@@ -103,7 +108,7 @@ export async function prepare(
     urls: paths(scenario).map((path) => proxy.origin + path),
     http2,
     connections,
-    bodyBytes: upload ? 60_000 : 0,
+    request,
   };
   let warmUps = 0;
   for (let i = 0; i < MAX_WARM_UPS && warmUps < WARM_UP_REQUESTS; i++) {
@@ -131,6 +136,7 @@ export async function prepare(
         requestsPerSecond: requests / result.seconds,
         p50Ms: result.p50Ms,
         p99Ms: result.p99Ms,
+        residentMb: residentMegabytes(proxy),
       };
     },
     stop: () => proxy.stop(),

@@ -74,6 +74,16 @@ export function cpuMicroseconds(pid: number): number {
   return ticks * MICROSECONDS_PER_TICK;
 }
 
+/** Returns the sum of the resident set sizes of a proxy's processes, in MB of 2^20 bytes. */
+export function residentMegabytes(proxy: Running): number {
+  let kilobytes = 0;
+  for (const pid of proxy.pids.flatMap(processTree)) {
+    const status = readFileSync(`/proc/${pid}/status`, 'latin1');
+    kilobytes += Number(/^VmRSS:\s*(\d+) kB$/m.exec(status)?.[1]);
+  }
+  return kilobytes / 1_024;
+}
+
 /** The process and its descendants, parents first; empty if it has ended. */
 export function processTree(pid: number): number[] {
   try {

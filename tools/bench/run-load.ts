@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { requireServer } from '../../test/support/servers.ts';
 import { TLS } from './negotiation.ts';
+import type { RequestShape } from './request-shapes.ts';
+import { formatTemplate, TINY_REQUEST } from './request-shapes.ts';
 
 /** wrk has no options for TLS, but its OpenSSL reads this file, and then accepts nothing else. */
 const OPENSSL_CONFIG = `openssl_conf = init
@@ -29,8 +31,8 @@ export interface Load {
   readonly urls: readonly string[];
   readonly http2: boolean;
   readonly connections: number;
-  /** Size of each request's body, over HTTP/1.1. */
-  readonly bodyBytes?: number;
+  /** The method, header and body over HTTP/1.1. By default, requests are tiny. */
+  readonly request?: RequestShape;
   /** Requests per second over HTTP/1.1. By default, as many as possible are sent. */
   readonly rate: number | undefined;
 }
@@ -57,7 +59,7 @@ export async function runLoad(load: Load, seconds: number): Promise<LoadResult> 
 }
 
 async function runWrk(
-  { dir, urls, connections, rate, bodyBytes = 0 }: Load,
+  { dir, urls, connections, rate, request = TINY_REQUEST }: Load,
   list: string,
   duration: number,
 ): Promise<LoadResult> {
@@ -66,17 +68,21 @@ async function runWrk(
   writeFileSync(opensslConfig, OPENSSL_CONFIG);
   const env = { ...process.env, OPENSSL_CONF: opensslConfig };
 
+  const [url = ''] = urls;
+  const template = join(dir, 'request');
+  writeFileSync(template, formatTemplate(request, new URL(url).host));
+
   const args = [
     '--threads=1',
     `--connections=${connections}`,
     `--duration=${duration}s`,
     `--script=${join(import.meta.dirname, 'load.lua')}`,
-    urls[0] ?? '',
+    url,
     '--',
     list,
     String(pauseMs),
     String(connections),
-    String(bodyBytes),
+    template,
   ];
   const { stdout } = await promisify(execFile)(requireServer('wrk'), args, { env });
   const numbers = /^BENCH (.*)$/m.exec(stdout)?.[1]?.split(' ').map(Number) ?? [];

@@ -118,10 +118,11 @@ async function runScenario(
           const sample = await proxy.sample();
           const samples = result.proxies[name];
           if (samples !== undefined) samples[round] = sample;
-          const { proxyMicros, redisMicros, requestsPerSecond, p99Ms } = sample;
+          const { proxyMicros, redisMicros, requestsPerSecond, p99Ms, residentMb } = sample;
           say(
             `${scenario.id}, ${name}: ${proxyMicros.toFixed(1)} + ${redisMicros.toFixed(1)} µs, ` +
-              `${Math.round(requestsPerSecond)}/s, p99 ${p99Ms.toFixed(1)} ms`,
+              `${Math.round(requestsPerSecond)}/s, p99 ${p99Ms.toFixed(1)} ms, ` +
+              `${Math.round(residentMb)} MB`,
           );
         });
       }

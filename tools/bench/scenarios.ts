@@ -7,9 +7,12 @@ import { startHaproxy } from './contestants/haproxy.ts';
 import { startHttpProxy } from './contestants/http-proxy.ts';
 import { startNginx } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
+import type { RequestShape } from './request-shapes.ts';
+import { API_REQUEST, BROWSER_REQUEST, UPLOAD_REQUEST } from './request-shapes.ts';
 
 /** A kind of traffic, and the proxies that are compared under it. */
-export interface Scenario extends Partial<Pick<Setting, 'counters' | 'http2' | 'tls'>> {
+export interface Scenario
+  extends Partial<Pick<Setting, 'counters' | 'http2' | 'tls' | 'accessLog'>> {
   readonly id: string;
   readonly title: string;
   /** By name. The others are compared with the first one. */
@@ -20,8 +23,8 @@ export interface Scenario extends Partial<Pick<Setting, 'counters' | 'http2' | '
   readonly rate?: number;
   /** Responses have 64 KiB instead of 20 bytes. */
   readonly large?: boolean;
-  /** Requests have a body of 60 KB. */
-  readonly upload?: boolean;
+  /** The method, header and body, only over HTTP/1.1. Default: a tiny request. */
+  readonly request?: RequestShape;
   /** Ten clients reach their limit during the warm-up, and then send 90% of the requests. */
   readonly throttled?: boolean;
 }
@@ -37,7 +40,7 @@ const startSluiceWithHttp2Upstream: StartProxy = (setting) =>
 export const SCENARIOS: readonly Scenario[] = [
   {
     id: 'redis',
-    title: 'Limit in Redis',
+    title: 'Limit in Redis, tiny request',
     counters: 'redis',
     proxies: {
       'nginx + Lua': startNginx,
@@ -45,6 +48,28 @@ export const SCENARIOS: readonly Scenario[] = [
       'Envoy + ratelimit': startEnvoy,
       'fastify + http-proxy': startHttpProxy,
     },
+  },
+  {
+    id: 'redis-browser',
+    title: "Limit in Redis, browser's header",
+    counters: 'redis',
+    request: BROWSER_REQUEST,
+    proxies: { 'nginx + Lua': startNginx, Sluice: startSluice },
+  },
+  {
+    id: 'redis-api',
+    title: 'Limit in Redis, API call with 1 kB of JSON',
+    counters: 'redis',
+    request: API_REQUEST,
+    proxies: { 'nginx + Lua': startNginx, Sluice: startSluice },
+  },
+  {
+    id: 'redis-log',
+    title: "Limit in Redis, browser's header, access log",
+    counters: 'redis',
+    request: BROWSER_REQUEST,
+    accessLog: true,
+    proxies: { 'nginx + Lua': startNginx, Sluice: startSluice },
   },
   {
     id: 'redis-http2',
@@ -153,7 +178,7 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     id: 'upload',
     title: 'No limit, requests of 60 KB',
-    upload: true,
+    request: UPLOAD_REQUEST,
     proxies: { nginx: startNginx, Sluice: startSluice },
   },
 ];

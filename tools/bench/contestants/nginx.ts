@@ -19,7 +19,10 @@ const LOG_FORMAT = JSON.stringify({
   status: '$status',
   outcome: '$limit_req_status',
   client: '$remote_addr',
+  clientKey: '$http_x_api_key',
+  upstream: '$proxy_host',
   durationMs: '$request_time',
+  upstreamMs: '$upstream_response_time',
   bytesIn: '$request_length',
   bytesOut: '$bytes_sent',
   msg: 'request',
@@ -170,6 +173,8 @@ async function runNginx(dir: string, port: number, http: string, modules = ''): 
     http {
       access_log off;
       tcp_nodelay on;
+      # With the default, 1 KiB, the header of a browser needs a second buffer.
+      client_header_buffer_size 4k;
       keepalive_timeout 300s;
       keepalive_requests 1000000000;
       ${temporary.join(' ')}

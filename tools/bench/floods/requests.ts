@@ -1,7 +1,6 @@
 /** The scenarios that send requests with wrk: denials, allowed requests, and resident memory. */
-import { readFileSync } from 'node:fs';
 import type { Running } from '../contestant.ts';
-import { processTree } from '../process.ts';
+import { residentMegabytes } from '../process.ts';
 import type { Load, LoadResult } from '../run-load.ts';
 import { runLoad } from '../run-load.ts';
 import type { FloodScenario, Measure } from './scenario.ts';
@@ -126,14 +125,4 @@ function checkOutcome({ requests, denied, failed }: LoadResult, outcome: Outcome
   if (unexpected / requests > MAX_UNEXPECTED_SHARE || failed / requests > MAX_FAILED_SHARE) {
     throw new Error(`of ${requests} requests, ${denied} were denied and ${failed} failed`);
   }
-}
-
-/** Returns the sum of the resident set sizes of a proxy's processes, in MB of 2^20 bytes. */
-function residentMegabytes(proxy: Running): number {
-  let kilobytes = 0;
-  for (const pid of proxy.pids.flatMap(processTree)) {
-    const status = readFileSync(`/proc/${pid}/status`, 'latin1');
-    kilobytes += Number(/^VmRSS:\s*(\d+) kB$/m.exec(status)?.[1]);
-  }
-  return kilobytes / 1_024;
 }
