@@ -75,7 +75,8 @@ export const TopSchema = Type.Object({
     Type.Array(Key, {
       description:
         'In milliseconds that upstreams have spent, also on requests that are still running. ' +
-        'Absent if no request was forwarded.',
+        'Above 10,000 requests per minute in one process, fast requests are sampled, which ' +
+        '`error` does not include. Absent if no request was forwarded.',
     }),
   ),
 });

@@ -88,7 +88,7 @@ export class Gateway {
   readonly #active = new ActiveList();
   readonly #connections = new Set<ClientConnection>();
   readonly #usageWaits = new Set<UsageWait>();
-  readonly #upstreamClients = new UpstreamClients();
+  readonly #upstreamClients: UpstreamClients;
   readonly #memory: ConnectionMemory;
   readonly #limits: ConnectionLimits;
   readonly #handshakes: HandshakeQueue;
@@ -121,6 +121,7 @@ export class Gateway {
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
+    this.#upstreamClients = new UpstreamClients(deps.random);
     this.#ticketKeys = deps.ticketKeys ?? createTicketKeys();
     this.#upstreamDeps = { ...deps, streams: new StreamLimits(deps.server, deps.maxOpenFiles) };
     this.#snapshot = new Snapshot(deps.snapshot, this.#upstreamDeps, undefined);

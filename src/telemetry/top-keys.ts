@@ -1,8 +1,11 @@
 /** Tracks the busiest and most throttled keys of each limit, for `GET /v1/top`. */
 import type { Clock } from '../core/clock.ts';
+import type { Random } from '../core/random.ts';
+import { systemRandom } from '../core/random.ts';
 import type { KeyNamer } from './known-names.ts';
 import { KnownNames } from './known-names.ts';
 import { SpaceSaving } from './space-saving.ts';
+import { TimeRanking } from './time-ranking.ts';
 import type { Summary, TopSummary } from './top-summary.ts';
 import { MAX_ROUTES, mergeSummaries, mergeUpstreamTimes, mostFirst } from './top-summary.ts';
 
@@ -26,11 +29,13 @@ export class TopKeys {
   /** Limits whose requests do not cost one unit each. */
   readonly inUnits = new Set<string>();
   readonly #clock: Clock;
+  readonly #random: Random;
   readonly #limits = new Map<string, LimitCounts>();
   readonly #names = new Map<string, KnownNames>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, random: Random = systemRandom) {
     this.#clock = clock;
+    this.#random = random;
   }
 
   /** Drops the counts of all other limits. */
@@ -122,7 +127,7 @@ export class TopKeys {
       denied: merged(periods.map(({ denied }) => denied)),
       used: merged(periods.map(({ used }) => used)),
       ...mergeUpstreamTimes(
-        periods.map(({ upstreamMs }) => this.#named(limit, upstreamMs.summary())),
+        periods.map(({ upstreamMs }) => this.#named(limit, upstreamMs.keys.summary())),
       ),
     };
   }
@@ -148,7 +153,8 @@ export class TopKeys {
   #countsOf(limit: string, now = this.#clock.monotonic()): LimitCounts {
     let counts = this.#limits.get(limit);
     if (counts === undefined) {
-      counts = { startedAt: now, current: new Period(), previous: undefined, hasNewTime: false };
+      const current = new Period(this.#random);
+      counts = { startedAt: now, current, previous: undefined, hasNewTime: false };
       this.#limits.set(limit, counts);
       return counts;
     }
@@ -157,7 +163,7 @@ export class TopKeys {
     if (elapsed >= PERIOD_MS) {
       const isNext = elapsed < 2 * PERIOD_MS;
       counts.previous = isNext ? counts.current : undefined;
-      counts.current = new Period();
+      counts.current = new Period(this.#random);
       counts.startedAt = isNext ? counts.startedAt + PERIOD_MS : now;
     }
     return counts;
@@ -178,11 +184,15 @@ class Period {
   readonly requested = new SpaceSaving(CAPACITY);
   readonly denied = new SpaceSaving(CAPACITY);
   readonly used = new SpaceSaving(CAPACITY);
-  readonly upstreamMs = new SpaceSaving(CAPACITY);
+  readonly upstreamMs: TimeRanking;
+
+  constructor(random: Random) {
+    this.upstreamMs = new TimeRanking(CAPACITY, random);
+  }
 
   /** Returns whether any list has the key. */
   includes(key: string): boolean {
-    const lists = [this.requested, this.denied, this.used, this.upstreamMs];
+    const lists = [this.requested, this.denied, this.used, this.upstreamMs.keys];
     return lists.some((list) => list.get(key) !== undefined);
   }
 }

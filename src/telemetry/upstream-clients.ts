@@ -1,17 +1,10 @@
 /** Counts how much time each upstream spends on each of its clients. */
-import { SpaceSaving } from './space-saving.ts';
+import type { Random } from '../core/random.ts';
+import { TimeRanking } from './time-ranking.ts';
 import { CAPACITY, PERIOD_MS } from './top-keys.ts';
 
 /** The number of clients that are reported for each upstream and limit. */
 const REPORTED_CLIENTS = 8;
-/** After this many requests to an upstream in one period, its ordinary requests are sampled. */
-const UNSAMPLED_REQUESTS = 10_000;
-/** One of this many ordinary requests is then counted, with this weight. */
-const SAMPLE_WEIGHT = 8;
-/** A request is ordinary if it takes less than this many times the mean. */
-const ORDINARY_FACTOR = 4;
-/** The fractions of its multiples are spread evenly, even for clients that take turns. */
-const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** The recent work of an upstream: in total, and for the clients that take the most time. */
 export interface UpstreamLoad extends Work {
@@ -42,7 +35,7 @@ interface Counts {
   ms: number;
   requests: number;
   /** The milliseconds of each client, by the limit that identifies it. */
-  readonly byLimit: Map<string | undefined, SpaceSaving>;
+  readonly byLimit: Map<string | undefined, TimeRanking>;
 }
 
 /**
@@ -53,10 +46,15 @@ interface Counts {
  * exactly one client.
  */
 export class UpstreamClients {
+  readonly #random: Random;
   #current = new Map<string, Counts>();
   #previous = new Map<string, Counts>();
   /** The start of the current period on the monotonic clock. */
   #startedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
 
   /**
    * Adds milliseconds of work for a request. `now` is in monotonic milliseconds.
@@ -73,16 +71,12 @@ export class UpstreamClients {
     counts.ms += ms;
     counts.requests += requests;
 
-    const weight = requests === 0 ? 1 : weightOf(ms, counts);
-    if (weight === 0) return;
-
     let clients = counts.byLimit.get(limit);
     if (clients === undefined) {
-      clients = new SpaceSaving(CAPACITY);
+      clients = new TimeRanking(CAPACITY, this.#random);
       counts.byLimit.set(limit, clients);
     }
-    const client = clients.add(key, weight * ms);
-    if (client !== undefined) client.requests += weight * requests;
+    clients.add(key, ms, requests);
   }
 
   /** Returns the load of each upstream that has worked recently. */
@@ -103,21 +97,9 @@ export class UpstreamClients {
   }
 }
 
-/**
- * Returns for how many requests the latest one counts, or 0 to skip it. Sampling saves time on a
- * busy instance. Expensive requests always count, because their client may send only a few.
- */
-function weightOf(ms: number, all: Work): number {
-  const isOrdinary = ms < (ORDINARY_FACTOR * all.ms) / all.requests;
-  if (all.requests <= UNSAMPLED_REQUESTS || !isOrdinary) return 1;
-
-  const position = all.requests * GOLDEN_RATIO;
-  return position - Math.floor(position) < 1 / SAMPLE_WEIGHT ? SAMPLE_WEIGHT : 0;
-}
-
 function loadOf(upstream: string, { ms, requests, byLimit }: Counts): UpstreamLoad {
   const clients = [...byLimit].flatMap(([limit, counted]) =>
-    counted.highest(REPORTED_CLIENTS).map((client) => {
+    counted.keys.highest(REPORTED_CLIENTS).map((client) => {
       return { limit, key: client.key, ms: client.count - client.error, requests: client.requests };
     }),
   );

@@ -1,6 +1,7 @@
 /** Who stands out among the clients of an upstream, and who is only a victim. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { seededRandom } from '../../src/core/random.ts';
 import { LeadingClients, REMEMBER_MS } from '../../src/telemetry/leading-clients.ts';
 import { mergeLoads, UpstreamClients } from '../../src/telemetry/upstream-clients.ts';
 
@@ -11,7 +12,7 @@ const STEPS_PER_MINUTE = 60_000 / REMEMBER_MS;
 
 /** Creates an instance whose two workers get the requests in turn. */
 function instance() {
-  const workers = [new UpstreamClients(), new UpstreamClients()];
+  const workers = [1, 2].map((seed) => new UpstreamClients(seededRandom(seed)));
   let now = 0;
   const leading = new LeadingClients(() => mergeLoads(workers.flatMap((each) => each.loads(now))));
 
