@@ -1,8 +1,8 @@
 -- The load of wrk. Arguments: a file of URLs that are requested in turn, with the API key after the
 -- question mark; the mean delay before a request in milliseconds, or 0: many connections with
 -- delays result in an even load; the number of connections; a file with the text of a request, in
--- which {path} and {client} are replaced. With a delay, all connections are open before the first
--- request. Prints one line at the end: BENCH and the results, with latencies in microseconds.
+-- whose header {path} and {client} are replaced. With a delay, all connections are open before the
+-- first request. Prints one line at the end: BENCH and the results, with latencies in microseconds.
 local requests, at = {}, 0
 local CONNECT_MS = 1000
 
@@ -17,11 +17,11 @@ function init(args)
     end
   end
   local file = assert(io.open(args[4], "rb"))
-  local template = file:read("*a")
+  local header, body = file:read("*a"):match("^(.-\r\n\r\n)(.*)$")
   file:close()
   for url in io.lines(args[1]) do
     local path, key = url:match("^%w+://[^/]+(.*%?(.*))")
-    requests[#requests + 1] = template:gsub("{(%l+)}", { path = path, client = key })
+    requests[#requests + 1] = header:gsub("{(%l+)}", { path = path, client = key }) .. body
   end
 end
 
