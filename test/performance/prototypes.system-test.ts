@@ -1,0 +1,105 @@
+/**
+ * Tests that no dependency leaves a built-in prototype slow, as `core/string-methods.ts` describes.
+ * Each case needs a new process, because the test runner may itself make a prototype fast or slow.
+ */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
+import { buildBundles } from '../../tools/build.ts';
+import { eventually } from '../support/eventually.ts';
+import { startGateway } from '../support/gateway-process.ts';
+import type { Redis } from '../support/redis.ts';
+import { startRedis } from '../support/redis.ts';
+import { sourceImports } from '../support/source-imports.ts';
+
+const ROOT = join(import.meta.dirname, '../..');
+const PROBE_URL = import.meta.resolve('./slow-prototypes.ts');
+const IMPORT_PROBE = `import { slowPrototypes } from '${PROBE_URL}';`;
+
+/** Runs a module in a new process, and returns the classes whose prototypes are slow at its end. */
+async function slowPrototypesAfter(source: string): Promise<string[]> {
+  const program = `${IMPORT_PROBE} ${source}; console.log(JSON.stringify(slowPrototypes()));`;
+  const args = ['--allow-natives-syntax', '--input-type=module', '--eval', program];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: ROOT });
+  return JSON.parse(stdout);
+}
+
+describe('the built-in prototypes', () => {
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-prototypes-'));
+  const dist = join(dir, 'dist');
+  let redis: Redis;
+
+  before(async () => {
+    redis = await startRedis();
+    await buildBundles(dist);
+    // The library does not contain ioredis.
+    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'), 'junction');
+  });
+  after(async () => {
+    await redis.stop();
+    rmSync(dir, { recursive: true, force: true });
+  });
+
+  // This shows that the other cases can fail. If ioredis changes, delete core/string-methods.ts.
+  it('are slowed down by ioredis alone', async () => {
+    assert.deepEqual(await slowPrototypesAfter("await import('ioredis')"), ['String']);
+  });
+
+  it('stay fast with all other dependencies, also those that load on demand', async () => {
+    const packages = sourceImports()
+      .filter(({ isFile, target }) => !isFile && !target.startsWith('node:'))
+      .map(({ target }) => target);
+    const others = [...new Set(packages)].filter((name) => name !== 'ioredis');
+    assert.ok(others.includes('jose'));
+
+    // A later package could hide what an earlier package has done.
+    const source = `
+      for (const name of ${JSON.stringify(others)}) {
+        await import(name);
+        if (slowPrototypes().length > 0) throw new Error(name + ' slows down ' + slowPrototypes());
+      }`;
+    assert.deepEqual(await slowPrototypesAfter(source), []);
+  });
+
+  const programs = { sources: join(ROOT, 'src/main.ts'), bundle: join(dist, 'main.js') };
+  for (const [name, main] of Object.entries(programs)) {
+    it(`are fast in a gateway with Redis that runs from the ${name}`, async () => {
+      const probe = `${IMPORT_PROBE}
+        process.on('SIGUSR2', () => console.log('slow', JSON.stringify(slowPrototypes())));`;
+      const preload = `--import=data:text/javascript,${encodeURIComponent(probe)}`;
+      await using gateway = await startGateway({
+        program: [process.execPath, '--allow-natives-syntax', preload, main],
+        args: ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--redis', redis.url],
+      });
+
+      gateway.signal('SIGUSR2');
+      const answer = () => /^slow (.*)\n/m.exec(gateway.stdout())?.[1];
+      assert.equal(await eventually('the probe answers', answer), '[]');
+    });
+  }
+
+  const libraryUrl = pathToFileURL(join(dist, 'index.mjs'));
+  const importLibrary = `const { createLimiter } = await import('${libraryUrl}');`;
+  const importIoredis = "const { Redis } = await import('ioredis');";
+  const useLimiter = (redisOption: string): string => `
+    const limiter = createLimiter({ name: 'a', rate: '100/1s', redis: ${redisOption} });
+    await limiter.take('a');
+    await limiter.close();`;
+
+  it('are fast in an application whose limiter loads ioredis', async () => {
+    assert.deepEqual(await slowPrototypesAfter(importLibrary + useLimiter(`'${redis.url}'`)), []);
+  });
+
+  const orders = { before: importIoredis + importLibrary, after: importLibrary + importIoredis };
+  for (const [order, imports] of Object.entries(orders)) {
+    it(`are fast in an application that loads ioredis ${order} the library`, async () => {
+      const client = `new Redis('${redis.url}', { lazyConnect: true })`;
+      assert.deepEqual(await slowPrototypesAfter(imports + useLimiter(client)), []);
+    });
+  }
+});
