@@ -1,0 +1,63 @@
+/**
+ * Counts the work of the process that loads this module with `--import`. At each SIGUSR2, it prints
+ * a line with `cost`, a space, and the {@link Cost} since the previous signal as JSON.
+ */
+import { Session } from 'node:inspector/promises';
+import { GCProfiler, getHeapStatistics } from 'node:v8';
+import { isMainThread } from 'node:worker_threads';
+import { systemRandom } from '../../src/core/random.ts';
+
+export interface Cost {
+  /** Calls of the functions of Sluice and its dependencies, without those of Node.js. */
+  readonly calls: number;
+  /** Bytes allocated on the JavaScript heap, also by Node.js, and including garbage. */
+  readonly bytes: number;
+}
+
+const session = new Session();
+const collections = new GCProfiler();
+let usedBytesAtStart = 0;
+
+function startCountingBytes(): void {
+  collections.start();
+  usedBytesAtStart = getHeapStatistics().used_heap_size;
+}
+
+/** Returns the growth of the heap, plus what the garbage collector has freed meanwhile. */
+function stopCountingBytes(): number {
+  let bytes = getHeapStatistics().used_heap_size - usedBytesAtStart;
+  for (const { beforeGC, afterGC } of collections.stop().statistics) {
+    bytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
+  }
+  return bytes;
+}
+
+/** Returns the number of calls, and resets it. */
+async function takeCalls(): Promise<number> {
+  const { result } = await session.post('Profiler.takePreciseCoverage');
+  return result
+    .filter(({ url }) => url.startsWith('file:') && url !== import.meta.url)
+    .flatMap(({ functions }) => functions)
+    .reduce((sum, { ranges }) => sum + (ranges[0]?.count ?? 0), 0);
+}
+
+async function report(): Promise<void> {
+  // Reading the calls allocates memory, which must not count.
+  const bytes = stopCountingBytes();
+  const cost: Cost = { calls: await takeCalls(), bytes };
+  process.stdout.write(`cost ${JSON.stringify(cost)}\n`);
+  startCountingBytes();
+}
+
+// Threads inherit `--import`.
+if (isMainThread) {
+  // The share of requests that diagnosis samples depends on their rate, and so on the speed of the
+  // machine. With this number, every request is in the sample, as in a gateway with little traffic.
+  systemRandom.next = () => 0;
+
+  session.connect();
+  await session.post('Profiler.enable');
+  await session.post('Profiler.startPreciseCoverage', { callCount: true });
+  startCountingBytes();
+  process.on('SIGUSR2', () => void report());
+}

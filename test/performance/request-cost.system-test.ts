@@ -1,0 +1,151 @@
+/**
+ * Holds the budgets of the request path, in numbers that do not depend on the speed of the machine.
+ *
+ * The gateway runs without optimizing compilers, and gets one request at a time. V8 then makes
+ * every call and every allocation that the source asks for. Timers add work in some rounds, and
+ * more often on a busy machine, so the cheapest of many short rounds counts. Requests
+ * are few, so the savings of sampling under heavy traffic are not part of the numbers.
+ */
+import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
+import { describe, it } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import manifest from '../../package.json' with { type: 'json' };
+import type { RequestShape } from '../../tools/bench/request-shapes.ts';
+import { BROWSER_REQUEST, formatTemplate, TINY_REQUEST } from '../../tools/bench/request-shapes.ts';
+import { startGateway } from '../support/gateway-process.ts';
+import { Connection, startUpstream } from '../support/http.ts';
+import { metric } from '../support/metrics.ts';
+import { startRedis } from '../support/redis.ts';
+import type { Cost } from './cost-probe.ts';
+
+/**
+ * The most that one request may cost: 3% more than it did when the budgets were first set.
+ *
+ * An exceeded budget is a reason to measure, not a goal: never inline a function or merge objects
+ * to meet it. To raise a budget, compare the CPU time with the commit that set the first budgets
+ * (`npm run bench -- --before`), and put the result into the commit message. All changes since that
+ * commit together may cost at most 3% of the time. Lower a budget after a gain.
+ */
+const BUDGETS = {
+  'without a limit': { calls: 359, bytes: 15_400 },
+  'with a limit in Redis': { calls: 758, bytes: 36_900 },
+  'from a browser, with a limit in Redis': { calls: 969, bytes: 47_000 },
+  'that is denied': { calls: 353, bytes: 16_000 },
+} satisfies Record<string, Cost>;
+
+interface Scenario {
+  /** The only limit, which counts by `X-Api-Key`. */
+  readonly limit?: { readonly rate: string; readonly sharing: 'local' | 'redis' };
+  readonly request: RequestShape;
+  readonly status: number;
+}
+
+const REDIS_LIMIT = { rate: '1000000/1h', sharing: 'redis' } as const;
+
+const SCENARIOS: Record<keyof typeof BUDGETS, Scenario> = {
+  'without a limit': { request: TINY_REQUEST, status: 200 },
+  'with a limit in Redis': { limit: REDIS_LIMIT, request: TINY_REQUEST, status: 200 },
+  'from a browser, with a limit in Redis': {
+    limit: REDIS_LIMIT,
+    request: BROWSER_REQUEST,
+    status: 200,
+  },
+  'that is denied': {
+    limit: { rate: '1/1h', sharing: 'local' },
+    request: TINY_REQUEST,
+    status: 429,
+  },
+};
+
+/** Each request of a round has a key of its own. */
+const REQUESTS_PER_ROUND = 20;
+/** V8 compiles the functions in these rounds, and each key gets its counter. */
+const WARM_UP_ROUNDS = 10;
+const MEASURED_ROUNDS = 30;
+
+const PROGRAM = [
+  process.execPath,
+  '--max-opt=1',
+  `--import=${import.meta.resolve('./cost-probe.ts')}`,
+  fileURLToPath(new URL('../../src/main.ts', import.meta.url)),
+];
+/** The sizes of objects, and the allocations of Node.js itself, change with its version. */
+const IS_PINNED_NODE = process.versions.node === manifest.devDependencies.node;
+
+function configOf({ limit }: Scenario, upstreamUrl: string, redisUrl: string | undefined): object {
+  return {
+    listen: '127.0.0.1:0',
+    admin: { listen: '127.0.0.1:0' },
+    log: { level: 'warn', access: 'off' },
+    upstreams: { backend: { servers: [upstreamUrl] } },
+    routes: [{ upstream: 'backend', limits: limit ? ['per-key'] : [] }],
+    limits: limit && { 'per-key': { key: ['header:x-api-key'], ...limit } },
+    // A late reply on a busy machine must not lead to a decision without Redis.
+    redis: redisUrl && { url: redisUrl, timeout: '5s' },
+  };
+}
+
+/** Starts a gateway for a scenario, and returns the cost of one request. */
+async function measure(scenario: Scenario): Promise<Cost> {
+  await using upstream = await startUpstream();
+  await using redis = scenario.limit?.sharing === 'redis' ? await startRedis() : undefined;
+  const probe = new EventEmitter<{ cost: [Cost] }>();
+  await using gateway = await startGateway({
+    program: PROGRAM,
+    config: configOf(scenario, upstream.url, redis?.url),
+    onLogLine: (line) => {
+      if (line.startsWith('cost ')) probe.emit('cost', JSON.parse(line.slice('cost '.length)));
+    },
+  });
+  await using connection = await Connection.open(gateway.port);
+
+  const rounds: Cost[] = [];
+  for (let round = 0; round < WARM_UP_ROUNDS + MEASURED_ROUNDS; round++) {
+    const statuses = await sendRound(connection, scenario);
+    gateway.signal('SIGUSR2');
+    const [cost] = await once(probe, 'cost');
+    if (round < WARM_UP_ROUNDS) continue;
+
+    assert.deepEqual(statuses, new Set([scenario.status]));
+    rounds.push(cost);
+  }
+
+  if (redis !== undefined) {
+    assert.equal(await metric(gateway.adminUrl, /^sluice_fallback_decisions_total/), 0);
+    assert.ok(Number(await redis.cli('DBSIZE')) >= REQUESTS_PER_ROUND, 'Redis has the counters');
+  }
+
+  const least = (unit: keyof Cost): number =>
+    Math.round(Math.min(...rounds.map((cost) => cost[unit])) / REQUESTS_PER_ROUND);
+  return { calls: least('calls'), bytes: least('bytes') };
+}
+
+/** Sends the requests of one round, one after the other, and returns their statuses. */
+async function sendRound(connection: Connection, scenario: Scenario): Promise<Set<number>> {
+  const template = formatTemplate(scenario.request, 'example.com').replace('{path}', '/products');
+  const statuses = new Set<number>();
+  for (let i = 0; i < REQUESTS_PER_ROUND; i++) {
+    connection.write(template.replaceAll('{client}', `key-${i}`));
+    statuses.add((await connection.readReply('GET')).status);
+  }
+  return statuses;
+}
+
+describe('the cost of a request', { skip: process.platform === 'win32' }, () => {
+  for (const name of Object.keys(BUDGETS) as (keyof typeof BUDGETS)[]) {
+    it(`${name} stays within its budget`, async (t) => {
+      const { calls, bytes } = await measure(SCENARIOS[name]);
+
+      const budget = BUDGETS[name];
+      const summary = `${calls} of ${budget.calls} calls, ${bytes} of ${budget.bytes} bytes`;
+      t.diagnostic(`${name}: ${summary}`);
+      assert.ok(calls > 0 && bytes > 0, `the probe does not count: ${summary}`);
+
+      const advice = `${summary} (read the comment of BUDGETS before you change anything)`;
+      assert.ok(calls <= budget.calls, advice);
+      if (IS_PINNED_NODE) assert.ok(bytes <= budget.bytes, advice);
+      else t.diagnostic('the budget of bytes applies only to the Node.js of package.json');
+    });
+  }
+});
