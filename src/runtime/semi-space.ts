@@ -1,6 +1,8 @@
 /**
  * Limits the semi-space, the part of the heap in which V8 creates objects. Under load, Node.js 24
- * lets each of its two halves grow to 64 MiB, which saves a gateway no CPU time.
+ * lets each of its two halves grow to 64 MiB. The limit trades CPU time for memory: compared with
+ * 16 MiB, 32 MiB saved up to 11% on one machine, but 1 to 4% on another, where it took 25 to 45 MB
+ * more in each process.
  *
  * V8 reads the limit only when a process starts. Its growth factor can be changed later, but that
  * gives no bound: the semi-space can double several times before a callback sees its size.
