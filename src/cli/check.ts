@@ -1,7 +1,7 @@
 /** `sluice check`: validates a configuration file without running it. */
-import { waits } from '../config/check-waiting.ts';
+import { waits } from '../config/checks/check-waiting.ts';
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
-import type { Env } from '../config/env-references.ts';
+import type { Env } from '../config/reading/env-references.ts';
 import { loadFromFile } from '../runtime/config-source.ts';
 import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';

@@ -3,7 +3,7 @@
  * The errors of these files are then reported by `sluice check`, at the start and by reloads, like
  * errors in settings.
  */
-import type { Subject } from './subject.ts';
+import type { Subject } from './checks/subject.ts';
 
 export interface ConfigExtension {
   /**

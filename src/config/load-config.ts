@@ -7,20 +7,20 @@ import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { formatSize } from '../core/units.ts';
-import { checkSemantics } from './check-config.ts';
+import { checkSemantics } from './checks/check-config.ts';
 import type { Address, Config } from './config.ts';
 import { buildConfig } from './config.ts';
 import type { ConfigError, ErrorDescription } from './config-errors.ts';
 import { ConfigErrorList } from './config-errors.ts';
-import { readSettings } from './config-reader.ts';
-import type { Env } from './env-references.ts';
 import type { ConfigExtension } from './extension.ts';
 import { loadExtensions } from './extension.ts';
-import { objectSource } from './object-source.ts';
 import { PemFiles, unreadableReason } from './pem-files.ts';
+import { readSettings } from './reading/config-reader.ts';
+import type { Env } from './reading/env-references.ts';
+import { objectSource } from './reading/object-source.ts';
+import type { SettingsSource } from './reading/settings-source.ts';
+import { yamlSource } from './reading/yaml-source.ts';
 import { fileSettings } from './schema.ts';
-import type { SettingsSource } from './settings-source.ts';
-import { yamlSource } from './yaml-source.ts';
 
 /**
  * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set

@@ -6,9 +6,9 @@
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
 import { formatConfigError, withHint } from './config-errors.ts';
-import type { Env } from './env-references.ts';
 import type { ConfigExtension } from './extension.ts';
 import { loadConfigFile, validateConfig } from './load-config.ts';
+import type { Env } from './reading/env-references.ts';
 
 /** Flags of the command line. Several values are a list, or separated by commas. */
 export interface QuickFlags {

@@ -3,12 +3,12 @@
  * Commands and reloads use these functions, so that all of them report the same errors.
  */
 
-import type { Env } from '../config/env-references.ts';
 import type { ConfigExtension } from '../config/extension.ts';
 import type { ListenerFlags } from '../config/load-config.ts';
 import { loadConfigFile } from '../config/load-config.ts';
 import type { QuickFlags, QuickResult } from '../config/quick-config.ts';
 import { quickConfig } from '../config/quick-config.ts';
+import type { Env } from '../config/reading/env-references.ts';
 import { DOMAINS_EXTENSION } from '../envoy/config/domains-extension.ts';
 import { configFromEnv } from '../envoy/config/ratelimit-env.ts';
 

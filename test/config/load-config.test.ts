@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
-import { defaultsOf } from '../../src/config/config-reader.ts';
 import { loadConfig, loadConfigFile, MAX_CONFIG_BYTES } from '../../src/config/load-config.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { upstreamSettings } from '../../src/config/schema.ts';
 import { SMALL } from './fixtures.ts';
 

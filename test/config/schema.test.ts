@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
-import { EnvMask } from '../../src/config/env-references.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
+import { EnvMask } from '../../src/config/reading/env-references.ts';
 import { configJsonSchema, printedSchema } from '../../src/config/schema.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 

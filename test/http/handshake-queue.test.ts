@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
-import { defaultsOf } from '../../src/config/config-reader.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema.ts';
 import { HandshakeQueue } from '../../src/http/handshake-queue.ts';
 import type { GatewayOptions } from '../proxy/helpers.ts';

@@ -6,7 +6,7 @@ import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import { connect, createServer as createNetServer } from 'node:net';
 import type { TestContext } from 'node:test';
 import type { ListenerTls, ServerConfig, UpstreamConfig } from '../../src/config/config.ts';
-import { defaultsOf } from '../../src/config/config-reader.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { serverSettings, upstreamSettings } from '../../src/config/schema.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';

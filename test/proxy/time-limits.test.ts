@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { defaultsOf } from '../../src/config/config-reader.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { serverSettings, upstreamSettings } from '../../src/config/schema.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';

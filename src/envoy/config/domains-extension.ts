@@ -2,10 +2,11 @@
  * Makes the limits of Envoy's service a part of the configuration, so that they are checked,
  * reloaded and sent to workers together with the settings. Limits are grouped by domain.
  */
+
+import type { Subject } from '../../config/checks/subject.ts';
+import { reporter } from '../../config/checks/subject.ts';
 import type { Config } from '../../config/config.ts';
 import type { ConfigExtension } from '../../config/extension.ts';
-import type { Subject } from '../../config/subject.ts';
-import { reporter } from '../../config/subject.ts';
 import { isBug, reasonOf } from '../../core/errors.ts';
 import type { DomainConfig } from './limit-tree.ts';
 import { readDomainFiles } from './rate-limit-domains.ts';

@@ -5,9 +5,9 @@
 
 import { resolve } from 'node:path';
 import type { ConfigError } from '../../config/config-errors.ts';
-import type { Env } from '../../config/env-references.ts';
 import { validateConfig } from '../../config/load-config.ts';
 import type { QuickResult } from '../../config/quick-config.ts';
+import type { Env } from '../../config/reading/env-references.ts';
 import { DOMAINS_EXTENSION } from './domains-extension.ts';
 
 /** These variables are errors, because ignoring them would change limits or access. */

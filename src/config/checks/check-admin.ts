@@ -1,0 +1,126 @@
+/** Checks that clients and other programs cannot get around the authentication of the admin API. */
+import { MAIN_TOKEN_NAME } from '../../core/admin-scopes.ts';
+import { canonicalIp } from '../../core/ip-address.ts';
+import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
+import type { Address } from '../config.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
+
+/** The routes of the admin listener that never need a token. */
+const PUBLIC_PATHS: ReadonlySet<string | undefined> = new Set(['/healthz', '/readyz', '/metrics']);
+
+/** Reports listeners without a token that other machines, routes or peers could reach. */
+export function checkAdmin(subject: Subject): void {
+  const { admin, forwardAuth } = subject.file;
+  if (admin.token !== undefined || admin.tokens.size > 0) {
+    checkScopes(subject);
+    checkPeerSecret(subject);
+  } else {
+    requireLoopback(
+      admin.listen,
+      'admin/listen',
+      'the admin listener',
+      'SLUICE_ADMIN_TOKEN',
+      subject,
+    );
+    checkRoutesToAdmin(subject);
+  }
+
+  if (forwardAuth !== undefined && (forwardAuth.token ?? admin.token) === undefined) {
+    requireLoopback(
+      forwardAuth.listen,
+      'forwardAuth/listen',
+      'forward auth',
+      'SLUICE_FORWARD_AUTH_TOKEN',
+      subject,
+    );
+  }
+}
+
+/** Reports named tokens that would have other scopes than the file seems to give them. */
+function checkScopes(subject: Subject): void {
+  const { admin } = subject.file;
+  const seen = new Map<string, { readonly setting: string; readonly scopes: string }>();
+  if (admin.token !== undefined) seen.set(admin.token, { setting: 'admin.token', scopes: 'all' });
+
+  for (const { name, token, may } of admin.tokens.values()) {
+    const path = `admin/tokens/${name}`;
+    if (name === MAIN_TOKEN_NAME && admin.token !== undefined) {
+      const message = 'the setting admin.token already has this name';
+      reporter(subject, 'duplicate-token').atKey(path, message, 'choose another name');
+    }
+
+    const scopes = may?.toSorted().join() ?? 'all';
+    const twin = seen.get(token);
+    if (twin === undefined) {
+      seen.set(token, { setting: `admin.tokens.${name}`, scopes });
+    } else if (twin.scopes !== scopes) {
+      const message = `${twin.setting} is the same token, with other scopes`;
+      const hint = 'generate another one with openssl rand -hex 32';
+      reporter(subject, 'duplicate-token').atValue(`${path}/token`, message, hint);
+    }
+  }
+}
+
+/** Reports a listener without a token if other machines can reach it. */
+function requireLoopback(
+  listen: Address,
+  path: string,
+  what: string,
+  variable: string,
+  subject: Subject,
+): void {
+  if (isLoopback(listen.host)) return;
+  const message = `${what} is reachable from other machines, but has no token`;
+  const hint = `add token: \${${variable}}, or listen on 127.0.0.1`;
+  reporter(subject, 'open-admin').atValue(path, message, hint);
+}
+
+/** Peers exchange records, so a program that acts as a peer needs no admin token to write them. */
+function checkPeerSecret(subject: Subject): void {
+  const { peers } = subject.file;
+  // On other addresses than loopback, checkPeers reports the missing secret.
+  if (peers === undefined || peers.secrets !== undefined || !isLoopback(peers.listen.host)) return;
+  reporter(subject, 'unsigned-peers').atKey(
+    'peers',
+    'without peers.secret, any program on this machine ' +
+      'can write exemptions without the admin token',
+    `add secret: \${SLUICE_PEER_SECRET} to peers, the same on all instances`,
+  );
+}
+
+/** Warns of routes that publish an admin listener without a token. */
+function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
+  for (const [i, { upstream, match, replacePrefix }] of file.routes.entries()) {
+    if (upstream === undefined) continue;
+    if (replacePrefix === undefined && PUBLIC_PATHS.has(match.path)) continue;
+
+    const servers = file.upstreams.get(upstream)?.servers;
+    if (!servers?.some((server) => leadsTo(server, file.admin.listen))) continue;
+
+    const path = `routes/${i}/upstream`;
+    warnings.add(places.valueAt(path), path, {
+      code: 'route-to-admin',
+      message: 'this route leads to the admin listener, which has no token',
+      hint:
+        'set admin.token; without it, forwarded requests get a 403, ' +
+        'except for probes, metrics and forward auth',
+    });
+  }
+}
+
+/** Whether the URL of a server can lead to a listener on loopback. */
+function leadsTo(server: string, listen: Address): boolean {
+  const url = new URL(server);
+  if (portOfUrl(url) !== listen.port) return false;
+
+  const listening = loopbackAddressesOf(listen.host);
+  return loopbackAddressesOf(url.hostname).some((address) => listening.includes(address));
+}
+
+/** The addresses that a host can stand for. A connection to a wildcard address goes to loopback. */
+function loopbackAddressesOf(host: string): readonly string[] {
+  if (isWildcard(host) || /(?:^|\.)localhost\.?$/i.test(host)) return ['127.0.0.1', '::1'];
+  const address = canonicalIp(canonicalHost(host));
+  return address === undefined ? [] : [address];
+}

@@ -1,0 +1,112 @@
+/** Checks what requests cost, by the limits and by the routes that charge them differently. */
+import { ALGORITHMS } from '../../algorithms/registry.ts';
+import { formatRate } from '../../core/units.ts';
+import type { LimitShape } from '../schema.ts';
+import { checkMoney } from './check-money.ts';
+import type { Subject } from './subject.ts';
+import { reporter, warner } from './subject.ts';
+
+type Cost = LimitShape['cost'];
+
+/** Reports costs that a limit cannot charge, and warns of costs that have no effect. */
+export function checkCosts(subject: Subject): void {
+  const { limits, routes } = subject.file;
+  /** For each limit with a cost that depends on the response, the path of that cost. */
+  const lateCostPaths = new Map<string, string>();
+
+  for (const [routeIndex, route] of routes.entries()) {
+    for (const [limitIndex, { name, cost }] of route.limits.entries()) {
+      if (cost === undefined) continue;
+
+      const path = `routes/${routeIndex}/limits/${limitIndex}/cost`;
+      if (dependsOnResponse(cost)) lateCostPaths.set(name, path);
+      checkCost(cost, limits.get(name), path, subject);
+      checkCostOfRoute(cost, limits.get(name), path, subject);
+    }
+  }
+
+  for (const [name, limit] of limits) {
+    const path = `limits/${name}`;
+    if (dependsOnResponse(limit.cost)) lateCostPaths.set(name, `${path}/cost`);
+    checkCost(limit.cost, limit, `${path}/cost`, subject);
+
+    const correctionPath = lateCostPaths.get(name) ?? (limit.charge && `${path}/charge`);
+    if (correctionPath !== undefined) {
+      checkCorrection(limit, correctionPath, subject);
+      warnIfForwardAuthIgnores(correctionPath, subject);
+    } else if (limit.key.flat().some(({ kind }) => kind === 'body')) {
+      warnIfForwardAuthIgnores(`${path}/key`, subject);
+    } else if (limit.fair?.flat().some(({ kind }) => kind === 'body')) {
+      warnIfForwardAuthIgnores(`${path}/fair`, subject);
+    }
+  }
+
+  checkMoney(subject);
+}
+
+function dependsOnResponse({ response, llmTokens, llmPrice }: Cost): boolean {
+  return (response ?? llmTokens ?? llmPrice) !== undefined;
+}
+
+/** Reports the first problem of a cost. `limit` is undefined if a route names an unknown limit. */
+function checkCost(
+  cost: Cost,
+  limit: LimitShape | undefined,
+  path: string,
+  subject: Subject,
+): void {
+  const { request, response, llmTokens, llmPrice } = cost;
+  const header = typeof request === 'object' && 'header' in request ? request.header : undefined;
+
+  if (limit?.algorithm === 'concurrency' && request !== undefined && request !== 1) {
+    const message = 'a concurrency limit cannot have a cost';
+    const hint = 'every request holds one permit; remove cost';
+    reporter(subject, 'concurrency-cost').atValue(path, message, hint);
+  } else if (llmTokens !== undefined && (request !== undefined || response !== undefined)) {
+    const message = 'llm-tokens cannot be combined with other costs';
+    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+  } else if (llmPrice !== undefined && (request ?? response ?? llmTokens) !== undefined) {
+    const message = 'llm-price cannot be combined with other costs';
+    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+  } else if (limit?.reserve === 'max' && response !== undefined) {
+    const hint = 'remove reserve: max; only llm-tokens have a maximum';
+    reporter(subject, 'idle-reserve').atValue(path, 'the maximum of this cost is unknown', hint);
+  } else if (header !== undefined && subject.file.trustedProxies.length === 0) {
+    const message = `${header} is ignored and the cost is 1, because clients could choose it`;
+    const hint =
+      'add the proxy that sets it to trustedProxies, ' +
+      `or let the upstream set it: cost: { response: header:${header} }`;
+    warner(subject, 'untrusted-cost').atValue(path, message, hint);
+  }
+}
+
+/** Reports a fixed cost of a route that its limit can never allow. */
+function checkCostOfRoute(
+  { request }: Cost,
+  limit: LimitShape | undefined,
+  path: string,
+  subject: Subject,
+): void {
+  if (limit === undefined || typeof request !== 'number') return;
+  const exceeded = limit.rates?.find(({ count }) => request > (limit.burst ?? count));
+  if (exceeded === undefined) return;
+
+  const message = `every request would be denied: its cost exceeds ${formatRate(exceeded)}`;
+  reporter(subject, 'cost-too-high').atValue(path, message, 'lower it, or raise the limit');
+}
+
+/** A charge can be corrected only if the algorithm keeps it in a bucket of time. */
+function checkCorrection({ algorithm }: LimitShape, path: string, subject: Subject): void {
+  if ('bucketMs' in ALGORITHMS[algorithm]) return;
+
+  const message = `${algorithm} cannot correct a charge after the response`;
+  reporter(subject, 'other-algorithm').atValue(path, message, 'use algorithm: sliding-window');
+}
+
+function warnIfForwardAuthIgnores(path: string, subject: Subject): void {
+  if (subject.file.forwardAuth === undefined) return;
+
+  const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
+  const hint = 'send these requests through Sluice, or add a limit that it can apply';
+  warner(subject, 'idle-check').atValue(path, message, hint);
+}

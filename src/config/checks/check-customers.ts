@@ -1,0 +1,155 @@
+/** Checks what identifies customers and blocked clients, and whether their plans have an effect. */
+import { isDeepStrictEqual } from 'node:util';
+import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
+import type { Rate } from '../../core/types.ts';
+import { formatRate } from '../../core/units.ts';
+import type { ClientPattern } from '../config.ts';
+import { customersOf } from '../config.ts';
+import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
+import { checkIssuers } from './check-issuers.ts';
+import { checkPresence } from './check-tls.ts';
+import type { Subject } from './subject.ts';
+import { reporter, warner } from './subject.ts';
+
+/** An override or a plan: the numbers that some clients get instead of those of the limit. */
+type Exception = Pick<PlanShape, 'unlimited' | 'rates'>;
+
+/** Checks `jwt`, `customers`, `block` and `exempt`, and how each limit finds the plan. */
+export function checkCustomers(subject: Subject): void {
+  const { limits, customers = [], block, exempt } = subject.file;
+  checkIssuers(subject);
+  checkPresence(customers, 'customers', subject);
+  for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, subject);
+  for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, subject);
+
+  const canIdentifyCustomers = customersOf(subject.file) !== undefined;
+  for (const [name, limit] of limits) {
+    const path = `limits/${name}`;
+    if (!canIdentifyCustomers && needsCustomers(limit)) {
+      const message = 'it is unclear what identifies a customer';
+      const hint = 'set it, for example customers: jwt:sub';
+      reporter(subject, 'no-customers').atKey(path, message, hint);
+    }
+    checkPlanSource(limit, `${path}/plan`, subject);
+  }
+}
+
+function needsCustomers({ plans, key, fair = [] }: LimitShape): boolean {
+  return plans.size > 0 || [...key, ...fair].flat().some(({ kind }) => kind === 'customer');
+}
+
+function checkPlanSource({ plan = [] }: LimitShape, path: string, subject: Subject): void {
+  checkPresence(plan, path, subject);
+  if (plan.every(({ kind }) => kind === 'jwt' || kind === 'header')) return;
+
+  const hint = 'use jwt:<claim>, or header:<name> of a trusted proxy';
+  reporter(subject, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
+}
+
+function checkBlock(client: ClientPattern, path: string, subject: Subject): void {
+  checkPresence([client.source], path, subject);
+  if (!matchesAllAddresses(client)) return;
+
+  warner(subject, 'blocked-all').atValue(path, `${client.value} blocks all clients`, 'remove it');
+}
+
+function matchesAllAddresses({ source, value }: ClientPattern): boolean {
+  return source.kind === 'ip' && value.endsWith('/0');
+}
+
+/**
+ * Warns of an exemption that any client can claim. Messages omit its value, which may be a secret.
+ */
+function checkExemption(client: ClientPattern, path: string, subject: Subject): void {
+  const { source, value } = client;
+  const warn = (message: string, hint: string): void =>
+    warner(subject, 'open-exemption').atValue(path, message, hint);
+
+  checkPresence([source], path, subject);
+  if (matchesAllAddresses(client)) {
+    warn(`${value} exempts all clients`, 'remove it');
+  }
+
+  const isSentByClient =
+    source.kind === 'header' || source.kind === 'query' || source.kind === 'cookie';
+  if (!isSentByClient || CREDENTIAL_NAMES.includes(source.name)) return;
+
+  const field = `${source.kind}:${source.name}`;
+  const alternatives = 'exempt an address, an API key or a claim of a token';
+  const risk = `any client can send ${field}`;
+  if (subject.file.trustedProxies.length === 0) {
+    warn(`${risk}, so this exempt entry has no effect without trustedProxies`, alternatives);
+  } else if (field === 'header:user-agent') {
+    warn(`${risk}, so it exempts only the requests of trusted proxies themselves`, alternatives);
+  } else {
+    const hint = `${alternatives}, or let the proxy remove it from the requests of clients`;
+    warn(`${risk} through a trusted proxy, and is then exempt`, hint);
+  }
+}
+
+/**
+ * Warns of overrides and plans without effect, because another limit of a route allows the same
+ * client less. A limit with overrides or plans of its own probably covers these clients, too.
+ */
+export function checkLowerLimits(subject: Subject): void {
+  for (const limit of subject.file.limits.values()) {
+    const exceptions = exceptionsByPath(limit);
+    if (exceptions.size === 0 || limit.mode === 'shadow') continue;
+
+    for (const other of limitsOnRoutesOf(limit, subject.file)) {
+      if (appliesToAll(other, limit)) warnIfLower(other, exceptions, subject);
+    }
+  }
+}
+
+/** Lists the overrides and the plans of a limit, by the path of their setting. */
+function exceptionsByPath(limit: LimitShape): ReadonlyMap<string, Exception> {
+  const path = `limits/${limit.name}`;
+  const exceptions = new Map<string, Exception>();
+  for (const [i, override] of limit.overrides.entries()) {
+    exceptions.set(`${path}/overrides/${i}`, override);
+  }
+  for (const [name, plan] of limit.plans) exceptions.set(`${path}/plans/${name}`, plan);
+  return exceptions;
+}
+
+/** Lists all limits of the routes that have the given limit. */
+function limitsOnRoutesOf(limit: LimitShape, file: FileShape): ReadonlySet<LimitShape> {
+  const routes = file.routes.filter(({ limits }) => limits.some(({ name }) => name === limit.name));
+  const uses = routes.flatMap(({ limits }) => limits);
+  return new Set(uses.flatMap(({ name }) => file.limits.get(name) ?? []));
+}
+
+function warnIfLower(
+  other: LimitShape,
+  exceptions: ReadonlyMap<string, Exception>,
+  subject: Subject,
+): void {
+  for (const [path, exception] of exceptions) {
+    const lower = other.rates?.find((rate) => allowsLess(rate, exception));
+    if (lower === undefined) continue;
+
+    const message = `limit "${other.name}" allows these clients only ${formatRate(lower)}`;
+    warner(subject, 'lower-limit').atKey(path, message, 'raise it, or add plans to it');
+  }
+}
+
+/** Whether a rate keeps a client from using up a rate of its override or plan. */
+function allowsLess(rate: Rate, { unlimited, rates = [] }: Exception): boolean {
+  if (unlimited) return true;
+
+  return rates.some((granted) => {
+    // Money cannot be compared with requests or tokens.
+    if (granted.isMoney !== rate.isMoney) return false;
+
+    const windows = Math.max(1, granted.windowMs / rate.windowMs);
+    return rate.count * windows < granted.count;
+  });
+}
+
+/** Whether `other` counts all requests of a client of `limit` together, without exceptions. */
+function appliesToAll(other: LimitShape, limit: LimitShape): boolean {
+  if (other.mode === 'shadow' || other.overrides.length > 0 || other.plans.size > 0) return false;
+  if (isDeepStrictEqual(other.key, limit.key)) return true;
+  return other.key.flat().every(({ kind }) => kind === 'ip' || kind === 'global');
+}

@@ -1,0 +1,51 @@
+/** Checks that long quotas survive a restart. */
+import { isReplicated } from '../../core/sharings.ts';
+import type { Rate, SharingName } from '../../core/types.ts';
+import { DAY_MS, formatRate } from '../../core/units.ts';
+import { sharingOf } from '../config.ts';
+import type { LimitShape } from '../schema.ts';
+import type { Subject } from './subject.ts';
+
+/** Deployments restart instances about this often, so longer quotas would rarely be enforced. */
+const MIN_DURABLE_WINDOW_MS = DAY_MS;
+
+/** Warns once for a limit that has a window of a day or more, and its counters only in memory. */
+export function checkDurability(limit: LimitShape, path: string, subject: Subject): void {
+  const { file, places, warnings } = subject;
+  const sharing = sharingOf(limit, file);
+  const isSaved = file.data !== undefined && !isReplicated(sharing);
+  if (sharing === 'redis' || isSaved) return;
+
+  for (const [ratePath, rates] of ratesByPath(limit, path)) {
+    const long = rates.find(({ windowMs }) => windowMs >= MIN_DURABLE_WINDOW_MS);
+    if (long === undefined) continue;
+
+    const restart = sharing === 'local' ? 'a restart' : 'a restart of all instances';
+    warnings.add(places.valueAt(ratePath), ratePath, {
+      code: 'forgotten-quota',
+      message: `${restart} resets the quota of ${formatRate(long)}, which is only in memory`,
+      hint: hintFor(sharing, file.redis !== undefined),
+    });
+    return;
+  }
+}
+
+/** Lists the rates of a limit, of its plans and of its overrides, by the path of their setting. */
+function ratesByPath(limit: LimitShape, path: string): ReadonlyMap<string, readonly Rate[]> {
+  const found = new Map([[`${path}/rate`, limit.rates ?? []]]);
+  for (const [name, { rates = [] }] of limit.plans) {
+    found.set(`${path}/plans/${name}/rate`, rates);
+  }
+  for (const [i, { rates = [] }] of limit.overrides.entries()) {
+    found.set(`${path}/overrides/${i}/rate`, rates);
+  }
+  return found;
+}
+
+function hintFor(sharing: SharingName, hasRedis: boolean): string {
+  if (isReplicated(sharing)) {
+    return `${sharing} cannot save counters; use sharing: redis, or random-leaders with data`;
+  }
+  const useRedis = hasRedis ? 'set sharing: redis' : 'use redis';
+  return `add data: <directory> to save the counters, or ${useRedis}`;
+}

@@ -1,0 +1,108 @@
+/** Checks the settings that refine the key of a limit: `showKey`, `ipv4Prefix` and `ipv6Prefix`. */
+import { readCidr } from '../addresses.ts';
+import type { KeySource } from '../config.ts';
+import { formatSource } from '../key-sources.ts';
+import type { LimitShape } from '../schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
+
+/**
+ * Match the usual names of credentials, in lower case and with `-` between words. Short words must
+ * stand alone, so that `author` and `keyword` pass. Unlike `CREDENTIAL_NAMES`, these patterns have
+ * no influence on the IDs of counters, so they can grow.
+ */
+const SECRET_WORD =
+  /(^|-)(o?auth[nz]?|keys?|pass|pwd?|pin|s?sid|sess|sig|otp|totp|creds?|hmac|sas|pat)(-|$)/;
+const SECRET_TEXT = new RegExp(
+  'authori[sz]ation|authentic|token|secret|passw|passphrase|passcode|session|sessid|jwt|bearer|' +
+    'signature|cookie|credential|csrf|xsrf|assertion|(api|app|access|auth|private|license)key',
+);
+
+/** Checks `showKey` and the prefixes of a limit. `path` is that of the limit. */
+export function checkKeySettings(limit: LimitShape, path: string, subject: Subject): void {
+  checkShownSources(limit, path, subject);
+  checkPrefixesHaveEffect(limit, path, subject);
+  checkOverridesCoverNetworks(limit, path, subject);
+}
+
+function checkShownSources(limit: LimitShape, limitPath: string, subject: Subject): void {
+  const inKey = limit.key.flat().map(formatSource);
+  const ofCustomers = subject.file.customers?.map(formatSource) ?? [];
+  const needsCustomer = subject.file.routes.some(({ requireCustomer }) => requireCustomer);
+
+  for (const [index, sources] of (limit.showKey ?? []).entries()) {
+    const entryPath = `${limitPath}/showKey/${index}`;
+    const path = subject.places.written(entryPath) ? entryPath : `${limitPath}/showKey`;
+
+    for (const source of sources) {
+      const text = formatSource(source);
+      const grantsAccess = needsCustomer && isSentByClient(source) && ofCustomers.includes(text);
+
+      if (!inKey.includes(text)) {
+        const message = `${text} is not in the key of this limit`;
+        reporter(subject, 'idle-show-key').atValue(path, message, `use ${inKey.join(' or ')}`);
+      } else if (grantsAccess || hasNameOfCredential(source)) {
+        const reason = grantsAccess ? 'requireCustomer accepts it as a' : 'its name is that of a';
+        const message = `${text} cannot be shown: ${reason} credential`;
+        const hint = 'remove it; to see names, give the records of customers a label';
+        reporter(subject, 'shown-credential').atValue(path, message, hint);
+      }
+    }
+  }
+}
+
+/** Returns whether a source is not verified, so that knowing its value is enough to use it. */
+function isSentByClient({ kind }: KeySource): boolean {
+  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
+}
+
+function hasNameOfCredential(source: KeySource): boolean {
+  if (!isSentByClient(source) || !('name' in source)) return false;
+
+  const words = source.name
+    .replace(/([a-z])([A-Z])/g, '$1-$2')
+    .toLowerCase()
+    .replace(/[^a-z]+/g, '-');
+  return SECRET_WORD.test(words) || SECRET_TEXT.test(words);
+}
+
+function checkPrefixesHaveEffect(limit: LimitShape, limitPath: string, subject: Subject): void {
+  const sources = [...limit.key, ...(limit.fair ?? [])].flat();
+  if (sources.some(({ kind }) => kind === 'ip')) return;
+
+  const prefixes = { ipv4Prefix: limit.ipv4Prefix, ipv6Prefix: limit.ownIpv6Prefix };
+  for (const [setting, bits] of Object.entries(prefixes)) {
+    if (bits === undefined) continue;
+
+    const message = `${setting} has no effect: this limit does not count by ip`;
+    const hint = 'remove it, or add ip to the key';
+    reporter(subject, 'idle-prefix').atKey(`${limitPath}/${setting}`, message, hint);
+  }
+}
+
+/**
+ * Finds overrides that give numbers to a part of a network. That part would use the counter of the
+ * whole network at another rate. Exempt and blocked addresses use no counter, so they are allowed.
+ */
+function checkOverridesCoverNetworks(limit: LimitShape, limitPath: string, subject: Subject): void {
+  for (const [index, { key, deny, unlimited }] of limit.overrides.entries()) {
+    if (deny || unlimited) continue;
+
+    const texts = key.split(',');
+    for (const [partIndex, sources] of limit.key.entries()) {
+      if (!sources.some(({ kind }) => kind === 'ip')) continue;
+
+      const block = readCidr(texts[partIndex]?.replace(/^ip=/, '') ?? '');
+      if ('error' in block) continue;
+
+      const prefix = block.value.includes(':') ? limit.ownIpv6Prefix : limit.ipv4Prefix;
+      const [, bits] = block.value.split('/');
+      if (prefix === undefined || Number(bits) <= prefix) continue;
+
+      const path = `${limitPath}/overrides/${index}/key`;
+      const message = `these addresses share one counter with the rest of their /${prefix}`;
+      const hint = 'name the whole network, or use unlimited: true or deny: true';
+      reporter(subject, 'narrow-override').atValue(path, message, hint);
+    }
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Finds overrides of a limit whose keys match no client, or every client. Messages do not contain
+ * the keys, which may be credentials.
+ */
+import assert from 'node:assert/strict';
+import { compileGlob, globCovers } from '../../core/patterns.ts';
+import { readCidr } from '../addresses.ts';
+import type { KeySource } from '../config.ts';
+import { formatSource } from '../key-sources.ts';
+import type { LimitShape, OverrideShape } from '../schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter, warner } from './subject.ts';
+
+/** In a key such as `header:x-api-key|ip`, this prefix tells addresses from other values. */
+const IP_PREFIX = 'ip=';
+
+/** Why no key can match an override, and how to fix it. */
+interface Mismatch {
+  readonly reason: string;
+  readonly hint: string;
+}
+
+/** Checks the keys of all overrides of a limit. `path` is that of the limit. */
+export function checkOverrideKeys(limit: LimitShape, path: string, subject: Subject): void {
+  checkOrder(limit, path, subject);
+  for (const [index, override] of limit.overrides.entries()) {
+    checkParts(override, limit, `${path}/overrides/${index}`, subject);
+  }
+}
+
+/** Finds overrides that are hidden by earlier overrides, and patterns that match every key. */
+function checkOrder({ overrides }: LimitShape, limitPath: string, subject: Subject): void {
+  const keyPath = (index: number): string => `${limitPath}/overrides/${index}/key`;
+  // Only patterns are compared one by one, because a file may have thousands of keys.
+  const indexByExactKey = new Map<string, number>();
+  const patterns: { readonly key: string; readonly index: number }[] = [];
+
+  for (const [index, { key, unlimited }] of overrides.entries()) {
+    const hidingIndex =
+      indexByExactKey.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
+
+    if (hidingIndex !== undefined) {
+      const { line } = subject.errors.position(subject.places.valueAt(keyPath(hidingIndex)));
+      const message = `the override in line ${line} matches these keys first`;
+      const hint = 'the first matching pattern applies; put the more specific one first';
+      reporter(subject, 'hidden-override').atValue(keyPath(index), message, hint);
+    } else if (/^\*+$/.test(key)) {
+      const message = unlimited
+        ? 'this limit has no effect: the override * exempts every key'
+        : 'the numbers of the limit have no effect: the override * matches every key';
+      const hint = 'set the numbers in the limit, or narrow the pattern';
+      reporter(subject, 'never-denies').atValue(keyPath(index), message, hint);
+    }
+
+    if (key.includes('*')) patterns.push({ key, index });
+    else if (!indexByExactKey.has(key)) indexByExactKey.set(key, index);
+  }
+}
+
+/** Compares the parts of the key of an override, which commas separate, with the limit's key. */
+function checkParts(
+  override: OverrideShape,
+  limit: LimitShape,
+  path: string,
+  subject: Subject,
+): void {
+  const report = ({ reason, hint }: Mismatch): void => {
+    const message = `no key matches this override: ${reason}`;
+    reporter(subject, 'idle-override').atValue(`${path}/key`, message, hint);
+  };
+
+  const texts = limit.key.length === 1 ? [override.key] : override.key.split(',');
+  if (texts.length !== limit.key.length) {
+    const canSpanParts = override.key.includes('*') || override.key.startsWith('sha256=');
+    if (!canSpanParts) report(wrongPartCount(texts.length, limit.key.length));
+    return;
+  }
+
+  for (const [index, sources] of limit.key.entries()) {
+    const text = texts[index];
+    assert(text !== undefined, 'the override has as many parts as the key');
+
+    const mismatch = mismatchOf(text, sources);
+    if (mismatch !== undefined) report(mismatch);
+    else if (override.deny) warnIfEvadable(text, sources, path, subject);
+  }
+}
+
+function wrongPartCount(found: number, expected: number): Mismatch {
+  return {
+    reason: `it has ${found} ${found === 1 ? 'part' : 'parts'}, and keys have ${expected}`,
+    hint: 'separate the parts with commas, and use * for any value',
+  };
+}
+
+/** Compares one part of an override with the alternative sources of that part of the key. */
+function mismatchOf(text: string, sources: readonly KeySource[]): Mismatch | undefined {
+  const isGlobal = sources.length === 1 && sources[0]?.kind === 'global';
+  if (isGlobal && !compileGlob(text)('global')) {
+    const hint = 'to block or exempt a client on all limits, use block or exempt';
+    return { reason: 'all requests have the key global', hint };
+  }
+
+  const ipIndex = sources.findIndex(({ kind }) => kind === 'ip');
+  if (ipIndex === -1) return undefined;
+
+  const hasPrefix = text.startsWith(IP_PREFIX);
+  if (ipIndex > 0 && !hasPrefix) {
+    if (!isAddressBlock(text)) return undefined;
+    const reason = 'the address needs the prefix ip=, because ip is not the first alternative';
+    return { reason, hint: 'add ip=' };
+  }
+  if (ipIndex === 0 && hasPrefix) {
+    return { reason: 'keys of the first alternative have no prefix ip=', hint: 'remove ip=' };
+  }
+
+  if (isAddressPattern(hasPrefix ? text.slice(IP_PREFIX.length) : text)) return undefined;
+  const hint = 'write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*';
+  return { reason: 'it is not an address', hint };
+}
+
+/** A client evades the denial of its address by sending an earlier alternative of the key. */
+function warnIfEvadable(
+  text: string,
+  sources: readonly KeySource[],
+  path: string,
+  subject: Subject,
+): void {
+  const [first, ...later] = sources;
+  if (first === undefined || !text.startsWith(IP_PREFIX)) return;
+  if (!later.some(({ kind }) => kind === 'ip')) return;
+
+  const message = `these clients are only blocked without ${formatSource(first)}`;
+  const hint = 'to block them on all routes, whatever they send, use the setting block';
+  warner(subject, 'evadable-block').atValue(path, message, hint);
+}
+
+function isAddressPattern(text: string): boolean {
+  return text.includes('*') ? /^[0-9a-f.:/*]+$/.test(text) : isAddressBlock(text);
+}
+
+function isAddressBlock(text: string): boolean {
+  return 'value' in readCidr(text);
+}

@@ -1,0 +1,71 @@
+/** Checks the routes with `requireCustomer`. */
+import { isDeepStrictEqual } from 'node:util';
+import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
+import type { KeySource } from '../config.ts';
+import { customersOf } from '../config.ts';
+import { formatPart, identifiesClient } from '../key-sources.ts';
+import type { LimitShape } from '../schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
+
+type Part = readonly KeySource[];
+
+/** Reports routes that can identify no customer, and limits that known customers could evade. */
+export function checkRequiredCustomers(subject: Subject): void {
+  const { file } = subject;
+  const customers = customersOf(file);
+  const limitNames = new Set<string>();
+
+  for (const [i, route] of file.routes.entries()) {
+    if (!route.requireCustomer) continue;
+
+    for (const { name } of route.limits) limitNames.add(name);
+    const reason = whyNobodyIsKnown(customers);
+    if (reason === undefined) continue;
+
+    const message = `no customer can be known: ${reason}`;
+    const hint = 'set customers: header:authorization|header:x-api-key, or customers: jwt:sub';
+    reporter(subject, 'no-customers').atValue(`routes/${i}/requireCustomer`, message, hint);
+  }
+
+  if (customers === undefined || whyNobodyIsKnown(customers) !== undefined) return;
+  for (const name of limitNames) {
+    const limit = file.limits.get(name);
+    if (limit?.mode === 'enforce') checkKey(limit, customers, subject);
+  }
+}
+
+function whyNobodyIsKnown(customers: Part | undefined): string | undefined {
+  if (customers === undefined) return 'it is unclear what identifies a customer';
+  if (customers.some((source) => source.kind === 'ip' || identifiesClient(source)))
+    return undefined;
+  return `records cannot name a customer by ${formatPart(customers)}`;
+}
+
+/**
+ * Reports a limit that counts by another credential than the one that is checked. A customer could
+ * send its real key in one header, and invented keys with new quotas in the other header.
+ */
+function checkKey({ name, key, whenMissing }: LimitShape, customers: Part, subject: Subject): void {
+  const isOfCustomer = (source: KeySource): boolean =>
+    customers.some((each) => isDeepStrictEqual(each, source));
+  const isCredential = (source: KeySource): boolean =>
+    isSentByClient(source) && (CREDENTIAL_NAMES.includes(source.name) || isOfCustomer(source));
+
+  const followsCustomers = (part: Part): boolean => {
+    // All members of a team count together, whatever else they send.
+    const sources = part.filter(({ kind }) => kind !== 'customer');
+    const length = whenMissing === 'deny' ? sources.length : customers.length;
+    const expected = customers.slice(0, length);
+    return isDeepStrictEqual(sources.slice(0, expected.length), expected);
+  };
+  if (key.every((part) => !part.some(isCredential) || followsCustomers(part))) return;
+
+  const message = 'customers can evade this limit: it counts by another credential than theirs';
+  const hint = `use ${formatPart(customers)}, as in customers`;
+  reporter(subject, 'other-credential').atValue(`limits/${name}/key`, message, hint);
+}
+
+function isSentByClient(source: KeySource): source is KeySource & { readonly name: string } {
+  return source.kind === 'header' || source.kind === 'cookie' || source.kind === 'query';
+}

@@ -1,0 +1,95 @@
+/** Checks the headers and bodies of responses that the configuration defines. */
+import type { ResponseShape } from '../schema.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
+
+/** Headers that Sluice sets itself, in lower case, besides those that start with `RateLimit`. */
+const RESERVED_HEADERS: ReadonlySet<string> = new Set([
+  'connection',
+  'content-length',
+  'date',
+  'keep-alive',
+  'retry-after',
+  'trailer',
+  'transfer-encoding',
+  'upgrade',
+  'vary',
+  'via',
+]);
+
+const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: *; *[\w-]+=(?:[\w.+-]+|"[^"]*"))*$/;
+
+/** Checks the response that a limit sends to denied requests. `path` is that of its block. */
+export function checkResponse(response: ResponseShape, path: string, subject: Subject): void {
+  const { atKey } = reporter(subject, 'response-header');
+  for (const name of Object.keys(response.headers)) {
+    const lower = name.toLowerCase();
+    const at = `${path}/headers/${name}`;
+    if (lower === 'content-type') {
+      atKey(at, `${name} cannot be set here`, 'set contentType instead');
+    } else if (RESERVED_HEADERS.has(lower) || lower.startsWith('ratelimit')) {
+      atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
+    }
+  }
+  checkBody(response, path, subject);
+  if (response.body !== undefined || subject.places.written(`${path}/contentType`)) return;
+  if (Object.keys(response.headers).length > 0) return;
+  reporter(subject, 'idle-response').atValue(
+    path,
+    'this response has no effect',
+    'add body or headers, or remove it',
+  );
+}
+
+/**
+ * Checks a configured body and its type.
+ * @param path of the block
+ */
+export function checkBody(
+  { contentType, body }: Pick<ResponseShape, 'contentType' | 'body'>,
+  path: string,
+  subject: Subject,
+): void {
+  const { places } = subject;
+  const at = `${path}/contentType`;
+  if (body === undefined) {
+    if (!places.written(at)) return;
+    reporter(subject, 'idle-response').atValue(
+      at,
+      'contentType has no effect without a body',
+      'add body, or remove it',
+    );
+  } else if (!MEDIA_TYPE.test(contentType)) {
+    const message = `${places.show(at, contentType)} is not a media type`;
+    reporter(subject, 'bad-media-type').atValue(
+      at,
+      message,
+      'write application/json or text/plain, for example',
+    );
+  } else if (/[/+]json\b/i.test(contentType)) {
+    const error = jsonError(body);
+    const hint = 'fix it, or set contentType: text/plain';
+    if (error === undefined) return;
+    reporter(subject, 'bad-json').atValue(
+      `${path}/body`,
+      `the body is not valid JSON${error}`,
+      hint,
+    );
+  }
+}
+
+/**
+ * Returns the position of the first error as ` from character 17`, or '' if the position is
+ * unknown. Returns undefined if the body is valid JSON.
+ */
+function jsonError(body: string): string | undefined {
+  try {
+    // The number is as long as the placeholder, so that the position is correct.
+    JSON.parse(body.replaceAll('{retryAfter}', '1'.padEnd('{retryAfter}'.length)));
+    return undefined;
+  } catch (error) {
+    // The rest of the message may contain a secret from the environment.
+    const position = /at position (\d+)/.exec(String(error))?.[1];
+    return position === undefined ? '' : ` from character ${Number(position) + 1}`;
+  }
+}

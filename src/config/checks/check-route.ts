@@ -1,0 +1,128 @@
+/** Checks what a route does with its requests: forwards them, or responds itself. */
+
+import type { RouteShape } from '../schema.ts';
+import { checkBody } from './check-response.ts';
+import type { Subject } from './subject.ts';
+import { reporter } from './subject.ts';
+
+/** Headers that frame messages or manage the connection, in lower case, beside `proxy-*`. */
+const FRAMING_HEADERS: ReadonlySet<string> = new Set([
+  'connection',
+  'content-length',
+  'expect',
+  'http2-settings',
+  'keep-alive',
+  'max-forwards',
+  'te',
+  'trailer',
+  'transfer-encoding',
+  'upgrade',
+]);
+/** Responses with these statuses have no body (RFC 9110, 15.3 and 15.4). */
+const STATUSES_WITHOUT_BODY = [204, 205, 304];
+
+type HeaderBlock = 'requestHeaders' | 'responseHeaders';
+
+/** A header that a route sets or removes, with the path of its entry. */
+interface HeaderChange {
+  readonly block: HeaderBlock;
+  readonly action: 'set' | 'remove';
+  readonly name: string;
+  readonly path: string;
+}
+
+/** Checks the headers, the own response and the rewrites of the route at `path`. */
+export function checkRoute(route: RouteShape, path: string, subject: Subject): void {
+  checkHeaders(route, 'requestHeaders', path, subject);
+  checkHeaders(route, 'responseHeaders', path, subject);
+  checkOwnResponse(route, `${path}/respond`, subject);
+  checkRewrites(route, path, subject);
+}
+
+function checkOwnResponse({ respond }: RouteShape, path: string, subject: Subject): void {
+  if (respond === undefined) return;
+  checkBody(respond, path, subject);
+
+  if (respond.body !== undefined && STATUSES_WITHOUT_BODY.includes(respond.status)) {
+    const message = `body has no effect with status ${respond.status}`;
+    const hint = 'remove it, or use another status';
+    reporter(subject, 'idle-response').atKey(`${path}/body`, message, hint);
+  }
+}
+
+/** Reports changes of the request that have no effect. */
+function checkRewrites(route: RouteShape, path: string, subject: Subject): void {
+  const { respond, redirect, match } = route;
+  const { atKey } = reporter(subject, 'idle-rewrite');
+  const report = (key: string, reason: string, fix: string): void =>
+    atKey(`${path}/${key}`, `${key} has no effect: ${reason}`, `remove it, or ${fix}`);
+
+  const hasUpstream = respond === undefined && redirect === undefined;
+  if (route.requestHeaders !== undefined && !hasUpstream) {
+    report('requestHeaders', 'this route has no upstream', 'set upstream');
+  }
+
+  if (route.replacePrefix === undefined) return;
+  if (respond !== undefined) {
+    report('replacePrefix', 'this route has no upstream', 'set upstream');
+  } else if (redirect?.to.path !== undefined) {
+    report('replacePrefix', 'redirect.to has a path', 'the path');
+  } else if (match.path !== undefined && /[^/]\*$/.test(match.path)) {
+    report('replacePrefix', 'match.path ends within a segment', 'end match.path with /*');
+  }
+}
+
+function checkHeaders(
+  route: RouteShape,
+  block: HeaderBlock,
+  routePath: string,
+  subject: Subject,
+): void {
+  const seen = new Set<string>();
+  for (const change of changesOf(route, block, routePath)) {
+    const lowerName = change.name.toLowerCase();
+    if (seen.has(lowerName)) {
+      const message = 'this entry is a duplicate';
+      reporter(subject, 'duplicate-entry').atKey(change.path, message, 'remove it');
+    }
+    seen.add(lowerName);
+
+    checkConfigurable(change, route, subject);
+  }
+}
+
+function* changesOf(
+  route: RouteShape,
+  block: HeaderBlock,
+  routePath: string,
+): Generator<HeaderChange> {
+  const { set = {}, remove = [] } = route[block] ?? {};
+  for (const name of Object.keys(set)) {
+    yield { block, action: 'set', name, path: `${routePath}/${block}/set/${name}` };
+  }
+  for (const [i, name] of remove.entries()) {
+    yield { block, action: 'remove', name, path: `${routePath}/${block}/remove/${i}` };
+  }
+}
+
+/** Reports a change that would break the message. */
+function checkConfigurable(change: HeaderChange, route: RouteShape, subject: Subject): void {
+  const { block, action, name, path } = change;
+  const { atKey } = reporter(subject, 'route-header');
+  const lowerName = name.toLowerCase();
+
+  if (isSetBySluice(lowerName, block)) {
+    atKey(path, `${name} is set by Sluice and cannot be configured`, 'remove it');
+  } else if (block === 'responseHeaders' && lowerName === 'content-type') {
+    const hint =
+      route.respond === undefined ? 'set it in the application' : 'set respond.contentType';
+    atKey(path, `${name} depends on the response and cannot be configured`, hint);
+  } else if (lowerName === 'host' && action === 'remove') {
+    atKey(path, 'requests need a Host', 'set it to another value instead');
+  }
+}
+
+function isSetBySluice(lowerName: string, block: HeaderBlock): boolean {
+  if (FRAMING_HEADERS.has(lowerName) || lowerName.startsWith('proxy-')) return true;
+  return block === 'responseHeaders' && (lowerName === 'date' || lowerName === 'host');
+}

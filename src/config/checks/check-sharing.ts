@@ -1,0 +1,266 @@
+/**
+ * Checks the `redis`, `etcd` and `peers` blocks, and whether the blocks for the sharing strategy of
+ * each limit exist.
+ */
+import { isReplicated, SHARINGS, usesPeers } from '../../core/sharings.ts';
+import { formatRate } from '../../core/units.ts';
+import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
+import { sharingOf } from '../config.ts';
+import type { LimitShape, PeersShape, RedisShape } from '../schema.ts';
+import { checkTlsFiles, checkUser } from './check-tls.ts';
+import type { Subject } from './subject.ts';
+import { reporter, warner } from './subject.ts';
+
+/** Checks the nodes, the credentials and the TLS settings of the `redis` block. */
+export function checkRedis(subject: Subject): void {
+  const { redis } = subject.file;
+  if (redis === undefined) return;
+
+  checkClusterNodes(redis, subject);
+  checkRedisCredentials(redis, subject);
+  checkRedisTls(redis, subject);
+}
+
+/** All nodes of a cluster are reached in the same way, because they redirect to each other. */
+function checkClusterNodes({ cluster = [] }: RedisShape, subject: Subject): void {
+  const usesTls = cluster[0]?.tls;
+  const login = cluster.find(({ password }) => password !== undefined);
+  const { atValue } = reporter(subject, 'redis-cluster');
+
+  for (const [index, url] of cluster.entries()) {
+    const path = `redis/cluster/${index}`;
+    if (socketPath(url.address.host) !== undefined) {
+      atValue(path, 'Redis Cluster does not support Unix sockets', 'use redis://host:6379');
+    }
+    if (url.database) {
+      atValue(path, 'Redis Cluster does not support databases', 'remove the database number');
+    }
+    if (url.tls !== usesTls) {
+      const hint = 'use rediss:// for all nodes, or for none';
+      atValue(path, 'some nodes use TLS and others do not', hint);
+    }
+
+    const isSameLogin = url.username === login?.username && url.password === login?.password;
+    if (url.password !== undefined && !isSameLogin) {
+      const hint = 'use the same credentials for all nodes';
+      atValue(path, 'the credentials differ from those of another node', hint);
+    }
+  }
+}
+
+function checkRedisCredentials(redis: RedisShape, subject: Subject): void {
+  if (redis.passwordFile === undefined) {
+    checkUser('redis', redis, 'redis-credentials', subject);
+  } else if (redis.password !== undefined) {
+    const message = 'password and passwordFile are both set';
+    reporter(subject, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
+  }
+  checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', subject);
+
+  const urls = [redis.url, ...(redis.cluster ?? [])];
+  if (urls.every((url) => url?.password === undefined)) return;
+
+  for (const key of ['username', 'password', 'passwordFile'] as const) {
+    if (redis[key] === undefined) continue;
+    const message = `the URL has credentials, but redis.${key} is set, too`;
+    const hint = 'set the credentials in one place';
+    reporter(subject, 'redis-credentials').atKey(`redis/${key}`, message, hint);
+  }
+}
+
+function checkRedisTls({ tls, url, cluster }: RedisShape, subject: Subject): void {
+  if (tls === undefined) return;
+
+  // Sentinels have no URLs, so only the block decides whether they use TLS.
+  const firstUrl = url ?? cluster?.[0];
+  if (firstUrl !== undefined && !firstUrl.tls) {
+    const message = 'the tls block has no effect: the URL does not use TLS';
+    reporter(subject, 'redis-tls').atKey('redis/tls', message, 'use rediss://');
+  }
+  checkTlsFiles('redis', tls, 'redis-tls', subject);
+
+  if (!tls.verify) {
+    const message =
+      'redis.tls.verify is false, so anyone on the network path can pose as Redis and read ' +
+      'the password';
+    const hint = 'if the provider offers the certificate of its authority, set ca instead';
+    warner(subject, 'redis-unverified').atValue('redis/tls/verify', message, hint);
+  }
+}
+
+/** Checks the credentials and the TLS settings of the `etcd` block. */
+export function checkEtcd(subject: Subject): void {
+  const { etcd } = subject.file;
+  if (etcd === undefined) return;
+
+  checkUser('etcd', etcd, 'etcd-credentials', subject);
+  if (etcd.password !== undefined && etcd.username === undefined) {
+    const message = 'password is set, but username is missing';
+    const hint = 'etcd has no default user; set both';
+    reporter(subject, 'etcd-credentials').atKey('etcd/password', message, hint);
+  }
+
+  const { atKey, atValue } = reporter(subject, 'etcd-tls');
+  const usesTls = etcd.endpoints[0]?.startsWith('https:');
+  for (const [i, endpoint] of etcd.endpoints.entries()) {
+    if (endpoint.startsWith('https:') === usesTls) continue;
+
+    const hint = 'use https:// for all endpoints, or for none';
+    atValue(`etcd/endpoints/${i}`, 'some endpoints use TLS and others do not', hint);
+  }
+
+  if (etcd.tls === undefined) return;
+  if (!usesTls) {
+    atKey('etcd/tls', 'the tls block has no effect: the endpoints do not use TLS', 'use https://');
+  }
+  checkTlsFiles('etcd', etcd.tls, 'etcd-tls', subject);
+}
+
+/** Checks that peers can find and reach this instance, and that strangers cannot. */
+export function checkPeers(subject: Subject): void {
+  const { peers } = subject.file;
+  if (peers === undefined) return;
+
+  checkPeerListener(peers, subject);
+  checkAdvertisedAddress(peers, subject);
+  checkDiscovery(peers, subject);
+}
+
+function checkPeerListener({ listen, secrets }: PeersShape, subject: Subject): void {
+  if (secrets === undefined && !isLoopback(listen.host)) {
+    const message = 'peers.listen is reachable from other machines, but peers.secret is not set';
+    const hint =
+      `add secret: \${SLUICE_PEER_SECRET}, the same on all instances, ` + 'or listen on 127.0.0.1';
+    reporter(subject, 'open-peers').atValue('peers/listen', message, hint);
+  }
+  if (listen.port === 0) {
+    const message = 'peers.listen has port 0, but peers must know the port';
+    reporter(subject, 'bad-advertise').atValue('peers/listen', message, 'for example 7946');
+  }
+}
+
+function checkAdvertisedAddress({ listen, advertise }: PeersShape, subject: Subject): void {
+  if (advertise === undefined) return;
+
+  const hint = 'use the address at which peers reach this instance';
+  const report = (message: string): void =>
+    reporter(subject, 'bad-advertise').atValue('peers/advertise', message, hint);
+  const listensOnLoopback = isLoopback(listen.host) || isWildcard(listen.host);
+
+  if (advertise.port === 0) {
+    report('port 0 is not a valid port');
+  } else if (isWildcard(advertise.host)) {
+    report('peers cannot reach this instance at a wildcard address');
+  } else if (isLoopback(advertise.host) && !listensOnLoopback) {
+    report('this loopback address is not the one in peers.listen');
+  }
+}
+
+function checkDiscovery({ discovery }: PeersShape, subject: Subject): void {
+  const { file, registry } = discovery;
+  if (file !== undefined) checkPeersFile(file, subject);
+  if (registry !== undefined) {
+    requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, subject);
+  }
+}
+
+function checkPeersFile(file: string, subject: Subject): void {
+  const reading = subject.pem.readList(file);
+  if ('text' in reading) return;
+
+  const path = 'peers/discovery/file';
+  const message = `${subject.places.show(path, file)} ${reading.error}`;
+  reporter(subject, 'bad-file').atValue(path, message, 'use a file with one host:port per line');
+}
+
+/** The hint for each missing block. */
+const HOW_TO_ADD = {
+  redis: 'add redis: { url: redis://127.0.0.1:6379 }',
+  etcd: 'add etcd: { endpoints: [http://127.0.0.1:2379] }',
+  peers: 'add a peers block as in docs/guides/run-without-redis.md',
+} as const;
+
+/**
+ * Reports a block that a setting requires, if the file does not have it.
+ *
+ * @param path the path of the setting
+ * @param what the setting as the message names it, such as `sharing: redis`
+ */
+export function requireBlock(
+  block: keyof typeof HOW_TO_ADD,
+  path: string,
+  what: string,
+  subject: Subject,
+): void {
+  if (subject.file[block] !== undefined) return;
+
+  const addIt = HOW_TO_ADD[block];
+  const article = block === 'etcd' ? 'an' : 'a';
+  const message = `${what} requires ${article} ${block} block, which is missing`;
+  const hint = what.startsWith('sharing') ? `${addIt}, or set sharing: local` : addIt;
+  reporter(subject, `no-${block}`).atValue(path, message, hint);
+}
+
+/** Checks that the file has everything that the sharing strategy of a limit requires. */
+export function checkSharing(limit: LimitShape, path: string, subject: Subject): void {
+  const sharing = sharingOf(limit, subject.file);
+  const at = `${path}/sharing`;
+  const { needs, hasPermits } = SHARINGS[sharing];
+  for (const block of needs) requireBlock(block, at, `sharing: ${sharing}`, subject);
+
+  if (limit.algorithm === 'concurrency' && !hasPermits) {
+    const message = `concurrency limits cannot use sharing: ${sharing}`;
+    const hint =
+      'use sharing: redis or random-leaders, or local for a separate limit on each instance';
+    reporter(subject, 'concurrency-sharing').atValue(at, message, hint);
+  } else if (isReplicated(sharing)) {
+    checkWindows(limit, path, subject);
+    checkShares(limit, path, subject);
+  } else if (usesPeers(sharing) && subject.file.peers?.transport === 'udp') {
+    const message = `limit ${limit.name} uses sharing: ${sharing}, which requires TCP`;
+    const hint = 'set transport: tcp, or remove it';
+    reporter(subject, 'udp-leaders').atValue('peers/transport', message, hint);
+  }
+}
+
+/**
+ * Reports windows that end before replicas have exchanged their counters twice. The counters of
+ * such a window would always arrive too late.
+ */
+function checkWindows({ rates = [] }: LimitShape, path: string, subject: Subject): void {
+  const { file, places } = subject;
+  if (file.peers === undefined) return;
+
+  const { intervalMs } = file.peers;
+  const minWindowMs = 2 * intervalMs;
+  for (const [i, rate] of rates.entries()) {
+    if (rate.windowMs >= minWindowMs) continue;
+
+    const pathInList = `${path}/rate/${i}`;
+    const ratePath = places.written(pathInList) ? pathInList : `${path}/rate`;
+    const message = `the window of ${formatRate(rate)} is too short for peers.interval`;
+    const hint =
+      `peers send counters every ${intervalMs}ms: use a window of at least ${minWindowMs}ms, ` +
+      'a shorter peers.interval, or sharing: redis';
+    reporter(subject, 'slow-interval').atValue(ratePath, message, hint);
+  }
+}
+
+/** With fewer units for each instance, replicas deny many clients who are within the limit. */
+const MIN_SHARE = 10;
+/** The number of instances to assume if the file does not list them. */
+const ASSUMED_INSTANCES = 5;
+
+/** Warns of limits that are too small for replicas. */
+function checkShares({ rates = [], sharing }: LimitShape, path: string, subject: Subject): void {
+  const instances = subject.file.peers?.discovery.hosts?.length ?? ASSUMED_INSTANCES;
+  const small = rates.find(({ count }) => count < MIN_SHARE * instances);
+  if (small === undefined) return;
+
+  const rate = formatRate(small);
+  const message = `${rate} is too small for sharing: ${sharing} on ${instances} instances`;
+  const hint =
+    'clients within the limit would be denied; ' +
+    `use random-leaders, or at least ${MIN_SHARE * instances}`;
+  warner(subject, 'small-share').atValue(`${path}/sharing`, message, hint);
+}

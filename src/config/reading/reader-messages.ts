@@ -1,0 +1,182 @@
+/** Words the errors that the reader finds in the structure of a configuration. */
+import type { Node } from 'yaml';
+import { isMap, isScalar, isSeq } from 'yaml';
+import type { ErrorDescription } from '../config-errors.ts';
+import type { SectionSetting, Setting } from '../setting.ts';
+import { isRequired, shortSettingOf } from '../setting.ts';
+import type { Given } from '../value-types.ts';
+import { nounOf, readValue } from '../value-types.ts';
+import type { Substitution } from './env-references.ts';
+
+/** Messages quote at most this many characters of the source. */
+const MAX_QUOTED = 60;
+const KEPT_OF_LONG_TEXT = 57;
+
+/** Sections whose names end with an s, although they are not collections. */
+const NOT_PLURAL: ReadonlySet<string> = new Set(['redis', 'peers']);
+
+/** Shortens a text of the source for a message. */
+export function shorten(text: string): string {
+  return text.length > MAX_QUOTED ? `${text.slice(0, KEPT_OF_LONG_TEXT)}…` : text;
+}
+
+/** Describes a key that its section does not have. `intended` is the most similar known key. */
+export function unknownKey(
+  key: string,
+  known: readonly string[],
+  intended: string | undefined,
+): ErrorDescription {
+  return {
+    code: 'unknown-key',
+    message: `unknown key "${shorten(key)}"`,
+    hint: intended ? `did you mean "${intended}"?` : `known here: ${known.join(', ')}`,
+  };
+}
+
+/** Describes a section that has none of `keys`. The hint shows how to write the first of them. */
+export function missingKey(
+  path: string,
+  keys: readonly string[],
+  section: SectionSetting,
+): ErrorDescription {
+  const [key] = keys;
+  const setting = key === undefined ? undefined : section.settings[key];
+  return {
+    code: 'missing-key',
+    message: `${nameOf(path)} has no ${listOf(keys, 'disjunction')}`,
+    hint: key && setting && hintForMissing(key, setting),
+  };
+}
+
+/** Describes a section that has two keys of `oneOf`, which exclude each other. */
+export function conflictingKeys(
+  path: string,
+  found: readonly [string, string],
+  oneOf: readonly string[],
+): ErrorDescription {
+  return {
+    code: 'one-of',
+    message: `${nameOf(path)} has ${found.join(' and ')}`,
+    hint: `set only one of ${listOf(oneOf, 'conjunction')}`,
+  };
+}
+
+/** Describes a key without a value. */
+export function missingValue(path: string, setting: Setting): ErrorDescription {
+  return {
+    code: 'wrong-type',
+    message: `${nameOf(path)} has no value; expected ${expectationOf(setting)}`,
+    hint: 'set a value, or remove the key',
+  };
+}
+
+/** Describes a node of the wrong kind, such as a list in the place of a map. */
+export function wrongKind(node: Node, setting: Setting): ErrorDescription {
+  return {
+    code: 'wrong-type',
+    message: `expected ${expectationOf(setting)}, found ${kindOf(node)}`,
+    hint: hintForScalar(node, setting),
+  };
+}
+
+/** Describes a reference to an environment variable that cannot be replaced by a value. */
+export function badReference(
+  failure: Extract<Substitution, { kind: 'unset' | 'syntax' }>,
+): ErrorDescription {
+  if (failure.kind === 'unset') {
+    const { name } = failure;
+    return {
+      code: 'env-unset',
+      message: `the environment variable ${name} is not set`,
+      hint: `set it, add a default with \${${name}:-value}, or write $\${ for a literal \${`,
+    };
+  }
+  return {
+    code: 'env-syntax',
+    message: `${shorten(failure.reference)} is not a valid reference to an environment variable`,
+    hint:
+      `use \${NAME}, \${NAME:-default} without braces or quotes in the default, ` +
+      `or $\${ for a literal \${`,
+  };
+}
+
+/** Joins words as in `a, b or c`. */
+function listOf(words: readonly string[], type: 'conjunction' | 'disjunction'): string {
+  return new Intl.ListFormat('en-GB', { type }).format(words);
+}
+
+/** Names the setting at `path`: `limits/api` is `limit api`, and `routes/0` is `route 1`. */
+function nameOf(path: string): string {
+  if (path === '') return 'the configuration';
+
+  const last = path.slice(path.lastIndexOf('/') + 1);
+  const isIndex = /^\d+$/.test(last);
+  const name = isIndex ? String(Number(last) + 1) : last;
+
+  const parent = path.split('/').at(-2);
+  if (parent === undefined || !parent.endsWith('s') || NOT_PLURAL.has(parent)) return name;
+  return `${parent.slice(0, -1)} ${name}`.trim();
+}
+
+/** Returns an example of a missing setting, or else the start of its description. */
+function hintForMissing(key: string, { description, examples }: Setting): string {
+  const example = examples?.[0];
+  if (example !== undefined) {
+    const written = typeof example === 'string' ? example : JSON.stringify(example);
+    return `for example ${key}: ${written}`;
+  }
+
+  const firstClause = description.replace(/[.:](?: .*)?$/, '');
+  return `add ${key}: ${firstClause.charAt(0).toLowerCase()}${firstClause.slice(1)}`;
+}
+
+/**
+ * Returns the fix for a single value in the place of a list, or in the place of a section that has
+ * a setting which accepts the value.
+ */
+function hintForScalar(node: Node, setting: Setting): string | undefined {
+  if (!isScalar<Given['value']>(node)) return undefined;
+  if (setting.kind === 'list') return setting.orOne ? undefined : 'use a list: [ … ]';
+  if (setting.kind !== 'section') return undefined;
+
+  const given = { value: node.value, shown: '', fromEnv: false };
+  const all = Object.entries(setting.settings);
+  const required = all.filter(([, inner]) => isRequired(inner));
+  for (const [key, inner] of required.length > 0 ? required : all) {
+    if (accepts(inner, given)) return `use { ${key}: … }`;
+  }
+  return undefined;
+}
+
+function accepts(setting: Setting, given: Given): boolean {
+  const single = setting.kind === 'list' ? setting.entry : setting;
+  return single.kind === 'value' && !('error' in readValue(single.type, given, single.rule));
+}
+
+/** Describes a node for `found …`. */
+function kindOf(node: Node): string {
+  if (isMap(node)) return 'a map';
+  if (isSeq(node)) return 'a list';
+
+  const value = isScalar(node) ? node.value : undefined;
+  if (typeof value === 'boolean') return String(value);
+  if (typeof value === 'string') return 'a string';
+  if (typeof value === 'number') return 'a number';
+  return 'something else';
+}
+
+/** Describes the type of a setting for `expected …`. */
+function expectationOf(setting: Setting): string {
+  switch (setting.kind) {
+    case 'value':
+      return nounOf(setting.type);
+    case 'section': {
+      const short = shortSettingOf(setting);
+      return short === undefined ? 'a map' : `${expectationOf(short.setting)}, or a map`;
+    }
+    case 'map':
+      return 'a map';
+    case 'list':
+      return setting.orOne ? `${expectationOf(setting.entry)}, or a list of them` : 'a list';
+  }
+}

@@ -1,0 +1,151 @@
+/** Resolves the aliases and merge keys (`<<`) of YAML with bounded effort, and finds bad keys. */
+import type { Node, YAMLMap } from 'yaml';
+import { isAlias, isMap, isNode, isScalar, isSeq } from 'yaml';
+import type { ErrorDescription } from '../config-errors.ts';
+import type { SettingsSource } from './settings-source.ts';
+import { offsetOf } from './settings-source.ts';
+
+/** Maximum number of values that aliases expand to. It protects against alias bombs. */
+const MAX_EXPANDED = 100_000;
+/** Messages quote at most this many characters of a key. */
+const MAX_QUOTED_KEY = 60;
+
+/** An alias without an anchor is usually an unquoted pattern, such as `*.example.com`. */
+export const BAD_ALIAS: ErrorDescription = {
+  code: 'bad-alias',
+  message: 'a plain value that starts with * is a YAML alias, but its anchor is not defined',
+  hint: 'quote patterns: "*…"',
+};
+
+interface MapEntry {
+  /** The offset of the key in the source. */
+  readonly keyAt: number;
+  /** A node, or null if the key has no value. */
+  readonly value: unknown;
+}
+
+/** The entries of a map, by key. */
+export type MapEntries = ReadonlyMap<string, MapEntry>;
+
+type Report = (offset: number, path: string, error: ErrorDescription) => unknown;
+
+/** Reads the maps and aliases of one source. Each `path` names the setting for error reports. */
+export class YamlMaps {
+  readonly #source: SettingsSource;
+  readonly #report: Report;
+  /** The targets of the aliases that are currently being read. */
+  readonly #activeTargets = new Set<Node>();
+  #expandedCount = 0;
+  #hasReportedBomb = false;
+
+  constructor(source: SettingsSource, report: Report) {
+    this.#source = source;
+    this.#report = report;
+  }
+
+  /**
+   * Calls `read` with `node`, or with its target if it is an alias. Returns undefined after
+   * reporting an error.
+   */
+  resolve<T>(node: Node, path: string, read: (node: Node) => T): T | undefined {
+    const isWithinAlias = this.#activeTargets.size > 0;
+    if (isWithinAlias && !this.#countExpansion(node, path)) return undefined;
+    if (!isAlias(node)) return read(node);
+
+    const target = this.#source.aliases.get(node);
+    if (target === undefined) {
+      this.#report(offsetOf(node), path, BAD_ALIAS);
+      return undefined;
+    }
+    if (this.#activeTargets.has(target)) {
+      const message = 'this alias refers to itself';
+      this.#report(offsetOf(node), path, { code: 'alias-loop', message });
+      return undefined;
+    }
+
+    this.#activeTargets.add(target);
+    try {
+      return this.resolve(target, path, read);
+    } finally {
+      this.#activeTargets.delete(target);
+    }
+  }
+
+  /** Returns the entries of a map, its own before merged ones. Reports duplicate keys. */
+  entries(map: YAMLMap, path: string): MapEntries {
+    const entries = new Map<string, MapEntry>();
+    const mergedNodes: Node[] = [];
+    for (const { key, value } of map.items) {
+      if (isMergeKey(key) && isNode(value)) {
+        mergedNodes.push(value);
+        continue;
+      }
+
+      const keyAt = offsetOf(isNode(key) ? key : map);
+      if (!isScalar(key) || key.value === null) {
+        this.#report(keyAt, path, { code: 'bad-key', message: 'a key must be plain text' });
+        continue;
+      }
+
+      const name = this.#source.readKey(String(key.source ?? key.value));
+      if (entries.has(name)) this.#report(keyAt, path, duplicateKey(name));
+      else entries.set(name, { keyAt, value });
+    }
+
+    for (const node of mergedNodes) this.#merge(node, entries, path);
+    return entries;
+  }
+
+  /** Counts a value that an alias expands to, and returns whether it may still be read. */
+  #countExpansion(node: Node, path: string): boolean {
+    this.#expandedCount += 1;
+    if (this.#expandedCount < MAX_EXPANDED) return true;
+
+    if (!this.#hasReportedBomb) {
+      this.#hasReportedBomb = true;
+      this.#report(offsetOf(node), path, {
+        code: 'alias-bomb',
+        message: 'aliases expand to too many values',
+        hint: `the maximum is ${MAX_EXPANDED} values`,
+      });
+    }
+    return false;
+  }
+
+  /** Adds the entries of a map, or of a list of maps, whose keys are not in `into` yet. */
+  #merge(written: Node, into: Map<string, MapEntry>, path: string): void {
+    this.resolve(written, path, (node) => {
+      if (isSeq(node)) {
+        for (const item of node.items.filter(isNode)) this.#merge(item, into, path);
+        return;
+      }
+      if (!isMap(node)) {
+        this.#report(offsetOf(node), path, {
+          code: 'bad-merge',
+          message: '<< can only merge maps',
+          hint: 'use <<: *name, where &name marks a map',
+        });
+        return;
+      }
+
+      const entries = this.entries(node, path);
+      this.#expandedCount += entries.size;
+      for (const [key, entry] of entries) {
+        if (!into.has(key)) into.set(key, entry);
+      }
+    });
+  }
+}
+
+/** In quotes, `<<` is an ordinary key. */
+function isMergeKey(key: unknown): boolean {
+  return isScalar(key) && key.source === '<<' && key.type === 'PLAIN';
+}
+
+function duplicateKey(name: string): ErrorDescription {
+  return {
+    code: 'duplicate-key',
+    message: `"${name.slice(0, MAX_QUOTED_KEY)}" is already set above`,
+    hint: 'keep one of them',
+  };
+}
