@@ -11,7 +11,7 @@ import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
 import type { LeadingClient } from '../telemetry/leading-clients.ts';
-import type { Metrics } from '../telemetry/metrics.ts';
+import type { Metrics } from '../telemetry/metrics/metrics.ts';
 import type { SlowUpstream } from '../telemetry/slow-upstreams.ts';
 import type { CrowdSummary, FleetTop, TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminRules } from './access.ts';

@@ -4,16 +4,16 @@ import type { Address } from '../config/config.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { AdminApp } from './admin-server.ts';
 import { createServer } from './admin-server.ts';
-import { crowdRoutes } from './crowd-routes.ts';
-import { pageRoutes, snapshotRoutes } from './dashboard-routes.ts';
-import { healthRoutes, metricsRoutes, openApiRoutes } from './health-routes.ts';
-import { explainRoutes, keyRoutes, limitRoutes } from './limit-routes.ts';
-import { peerRoutes } from './peer-routes.ts';
-import { recordRoutes } from './record-routes.ts';
-import { reloadRoutes } from './reload-routes.ts';
-import { topRoutes } from './top-routes.ts';
-import { upstreamRoutes } from './upstream-routes.ts';
-import { usageRoutes } from './usage-routes.ts';
+import { crowdRoutes } from './routes/crowd-routes.ts';
+import { pageRoutes, snapshotRoutes } from './routes/dashboard-routes.ts';
+import { healthRoutes, metricsRoutes, openApiRoutes } from './routes/health-routes.ts';
+import { explainRoutes, keyRoutes, limitRoutes } from './routes/limit-routes.ts';
+import { peerRoutes } from './routes/peer-routes.ts';
+import { recordRoutes } from './routes/record-routes.ts';
+import { reloadRoutes } from './routes/reload-routes.ts';
+import { topRoutes } from './routes/top-routes.ts';
+import { upstreamRoutes } from './routes/upstream-routes.ts';
+import { usageRoutes } from './routes/usage-routes.ts';
 
 /**
  * The admin listener, for operators, Prometheus, Kubernetes and other proxies. It has a separate

@@ -3,9 +3,9 @@
  */
 import type { Timer } from '../core/clock.ts';
 import { distinctCount } from '../telemetry/distinct-count.ts';
-import type { Totals } from '../telemetry/metrics.ts';
-import { RESULTS } from '../telemetry/metrics.ts';
-import { eachOf } from '../telemetry/series.ts';
+import type { Totals } from '../telemetry/metrics/metrics.ts';
+import { RESULTS } from '../telemetry/metrics/metrics.ts';
+import { eachOf } from '../telemetry/metrics/series.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { CrowdHistory } from './crowd-history.ts';
 import type { Rates } from './rates.ts';

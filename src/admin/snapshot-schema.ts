@@ -2,11 +2,11 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
-import { CrowdSchema } from './crowd-routes.ts';
-import { PeersReport } from './peer-routes.ts';
+import { CrowdSchema } from './routes/crowd-routes.ts';
+import { PeersReport } from './routes/peer-routes.ts';
+import { LeadingClientSchema, TopSchema } from './routes/top-routes.ts';
+import { ServerReport } from './routes/upstream-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
-import { LeadingClientSchema, TopSchema } from './top-routes.ts';
-import { ServerReport } from './upstream-routes.ts';
 
 const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
 

@@ -1,21 +1,21 @@
 /** The state of an instance in one response, `GET /v1/snapshot`, which the dashboard polls. */
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
-import type { Totals } from '../telemetry/metrics.ts';
+import type { Totals } from '../telemetry/metrics/metrics.ts';
 import { ALL_LIMITS } from '../telemetry/top-keys.ts';
 import type { TopSummary } from '../telemetry/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import { crowdReport } from './crowd-routes.ts';
 import type { FleetState } from './fleet-view.ts';
 import { countsIn, MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
 import { STEP_SECONDS } from './history.ts';
 import { definedFields, timeText } from './json-values.ts';
-import { peersReport } from './peer-routes.ts';
 import type { Rates } from './rates.ts';
+import { crowdReport } from './routes/crowd-routes.ts';
+import { peersReport } from './routes/peer-routes.ts';
+import { leadingClientReport, topReport } from './routes/top-routes.ts';
+import { serverReport } from './routes/upstream-routes.ts';
 import type { Snapshot, SnapshotLimit } from './snapshot-schema.ts';
-import { leadingClientReport, topReport } from './top-routes.ts';
-import { serverReport } from './upstream-routes.ts';
 
 /** Limits the size of snapshots, because every open dashboard gets one every few seconds. */
 const MAX_LIMITS = 200;

@@ -1,7 +1,7 @@
 /** Finds the metric series that count the units of a limit of Envoy's rate limit service. */
 import { CUT_MARK } from '../core/long-text.ts';
-import type { Counter, CounterFamily } from '../telemetry/series.ts';
-import { eachOf, UNDECLARED } from '../telemetry/series.ts';
+import type { Counter, CounterFamily } from '../telemetry/metrics/series.ts';
+import { eachOf, UNDECLARED } from '../telemetry/metrics/series.ts';
 
 /** How the units of a limit are counted, with the names of envoyproxy/ratelimit. */
 export const HIT_KINDS = [

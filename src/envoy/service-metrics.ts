@@ -2,9 +2,9 @@
  * The metrics of Envoy's service. They have the names and labels of envoyproxy/ratelimit, so that
  * existing dashboards and alerts keep working.
  */
-import { ROUNDTRIP_SECONDS } from '../telemetry/metric-families.ts';
-import type { FamiliesByName } from '../telemetry/series.ts';
-import { CounterFamily, eachOf, HistogramFamily } from '../telemetry/series.ts';
+import { ROUNDTRIP_SECONDS } from '../telemetry/metrics/metric-families.ts';
+import type { FamiliesByName } from '../telemetry/metrics/series.ts';
+import { CounterFamily, eachOf, HistogramFamily } from '../telemetry/metrics/series.ts';
 import type { LimitHits, LimitSource } from './limit-hits.ts';
 import { HIT_KINDS, LimitHitSeries } from './limit-hits.ts';
 

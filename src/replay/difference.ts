@@ -1,6 +1,6 @@
 /** `sluice replay --against`: finds the requests on which two configurations disagree. */
 import { SpaceSaving } from '../telemetry/space-saving.ts';
-import type { TimedRequest } from './request-sorter.ts';
+import type { TimedRequest } from './logs/request-sorter.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
 /** How often two configurations agree, and which requests only one of them denies. */

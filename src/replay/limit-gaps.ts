@@ -4,8 +4,8 @@
  */
 import type { KeySource, LimitConfig } from '../config/config.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { LogEntry } from './log-entry.ts';
-import { knowsHeader } from './log-entry.ts';
+import type { LogEntry } from './logs/log-entry.ts';
+import { knowsHeader } from './logs/log-entry.ts';
 
 /** What the log lacks for one limit, and how many requests that affected. */
 export type GapReport = NonNullable<ReturnType<LimitGaps['report']>>;

@@ -4,11 +4,11 @@
  */
 import type { Config } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
-import { AccessLog } from './access-log.ts';
 import { Difference } from './difference.ts';
 import type { Spread } from './fleet.ts';
 import { Fleet } from './fleet.ts';
-import type { LogEntry } from './log-entry.ts';
+import { AccessLog } from './logs/access-log.ts';
+import type { LogEntry } from './logs/log-entry.ts';
 import type { Progress } from './progress.ts';
 import { ReplayTime } from './replay-time.ts';
 import { Tally } from './tally.ts';

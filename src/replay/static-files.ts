@@ -1,6 +1,6 @@
 /** Recognizes requests for static files, of which a browser sends dozens for one page. */
-import type { LogEntry } from './log-entry.ts';
-import { splitTarget } from './log-values.ts';
+import type { LogEntry } from './logs/log-entry.ts';
+import { splitTarget } from './logs/log-values.ts';
 
 /** The extensions of images, styles, scripts, fonts and media. APIs use `.json` and `.xml`. */
 const STATIC_EXTENSION =

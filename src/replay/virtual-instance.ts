@@ -15,7 +15,7 @@ import type { DelayReport } from './delays.ts';
 import { Delays } from './delays.ts';
 import type { GapReport } from './limit-gaps.ts';
 import { LimitGaps } from './limit-gaps.ts';
-import type { LogEntry } from './log-entry.ts';
+import type { LogEntry } from './logs/log-entry.ts';
 import type { ReplayTime } from './replay-time.ts';
 
 /** What a virtual instance runs with. */

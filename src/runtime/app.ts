@@ -7,7 +7,7 @@ import { adminRules } from '../admin/access.ts';
 import { createAdmin } from '../admin/admin.ts';
 import type { ReloadReport, StoreReport } from '../admin/admin-deps.ts';
 import { explainRequest } from '../admin/explain.ts';
-import { summarizeLimits } from '../admin/limit-routes.ts';
+import { summarizeLimits } from '../admin/routes/limit-routes.ts';
 import type { Address, RedisConfig } from '../config/config.ts';
 import type { Timer } from '../core/clock.ts';
 import { withDeadline } from '../core/clock.ts';

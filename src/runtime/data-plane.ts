@@ -34,7 +34,7 @@ import type { Strategy } from '../sharing/strategy.ts';
 import { createAccessLog } from '../telemetry/access-log.ts';
 import { distinctCount } from '../telemetry/distinct-count.ts';
 import type { LogSink } from '../telemetry/log.ts';
-import { Metrics } from '../telemetry/metrics.ts';
+import { Metrics } from '../telemetry/metrics/metrics.ts';
 import type { TracingEngine } from '../telemetry/tracing/tracer.ts';
 import { maxOpenFiles } from './max-open-files.ts';
 

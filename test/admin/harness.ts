@@ -23,7 +23,7 @@ import { checkRoutes } from '../../src/forward-auth/check-routes.ts';
 import { checkService } from '../../src/forward-auth/check-service.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { mergeCrowds } from '../../src/telemetry/top-summary.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';

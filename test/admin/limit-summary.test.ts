@@ -1,7 +1,7 @@
 /** How the admin API describes the limits of a configuration. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { summarizeLimits } from '../../src/admin/limit-routes.ts';
+import { summarizeLimits } from '../../src/admin/routes/limit-routes.ts';
 import type { Config, LimitConfig } from '../../src/config/config.ts';
 
 const BASE = {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ratesBetween } from '../../src/admin/rates.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 
 describe('rates from two snapshots', () => {
   it('are the differences per second', () => {

@@ -6,7 +6,7 @@ import { createAdmin } from '../../src/admin/admin.ts';
 import type { AdminDeps } from '../../src/admin/admin-deps.ts';
 import { SluiceError, StoreError } from '../../src/core/errors.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { LIMIT, problemOf, startAdmin } from './harness.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { TopKeys } from '../../src/telemetry/top-keys.ts';
 import { addUpTops } from '../../src/telemetry/top-summary.ts';
 import { requestEvent } from '../telemetry/events.ts';

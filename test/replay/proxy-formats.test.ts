@@ -1,9 +1,9 @@
 /** The logs of HAProxy, Envoy and AWS load balancers, and logs that `--pattern` describes. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { LogEntry } from '../../src/replay/log-entry.ts';
-import { knowsHeader } from '../../src/replay/log-entry.ts';
-import { lineParser, parseLogLine } from '../../src/replay/log-formats.ts';
+import type { LogEntry } from '../../src/replay/logs/log-entry.ts';
+import { knowsHeader } from '../../src/replay/logs/log-entry.ts';
+import { lineParser, parseLogLine } from '../../src/replay/logs/log-formats.ts';
 
 const AT = Date.UTC(2026, 6, 1, 12, 0, 5, 250);
 const REQUEST = {

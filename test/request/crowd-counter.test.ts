@@ -1,7 +1,7 @@
 /** The number of client addresses, the busiest networks and user agents, and their messages. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { crowdReport } from '../../src/admin/crowd-routes.ts';
+import { crowdReport } from '../../src/admin/routes/crowd-routes.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { CrowdCounter } from '../../src/request/crowd-counter.ts';

@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { parse } from 'yaml';
-import { createFamilies } from '../../src/telemetry/metric-families.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
+import { createFamilies } from '../../src/telemetry/metrics/metric-families.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { scrapeText } from '../support/metrics.ts';
 import { requireServer } from '../support/servers.ts';
 

@@ -1,6 +1,6 @@
 /** Reads the Prometheus metrics of an instance in tests. */
 import { text } from 'node:stream/consumers';
-import type { Metrics } from '../../src/telemetry/metrics.ts';
+import type { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 
 /** What a scrape returns. */
 export function scrapeText(metrics: Metrics): Promise<string> {

@@ -19,7 +19,7 @@ import type { RecordVersion } from '../../customers/records/record-format.ts';
 import { writeCrowd } from '../../telemetry/crowd-messages.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import { createLogger } from '../../telemetry/log.ts';
-import type { MetricsReport } from '../../telemetry/metrics.ts';
+import type { MetricsReport } from '../../telemetry/metrics/metrics.ts';
 import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
 import { writeTop } from '../../telemetry/top-messages.ts';
 import type { UpstreamLoad } from '../../telemetry/upstream-clients.ts';

@@ -8,7 +8,7 @@ import { formatAddress } from '../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../config/config.ts';
 import { SluiceError } from '../../core/errors.ts';
 import type { PeerTraffic } from '../../core/telemetry.ts';
-import type { PeerStates } from '../../telemetry/gauges.ts';
+import type { PeerStates } from '../../telemetry/metrics/gauges.ts';
 import type { TopSummary } from '../../telemetry/top-summary.ts';
 import type { LeaderReport } from '../hosting.ts';
 import type { OwnedMembership, PeerConnections, PeerConnectionsDeps } from './peer-connections.ts';

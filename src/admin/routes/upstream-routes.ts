@@ -1,13 +1,13 @@
 /** `GET /v1/upstreams`: the traffic of each upstream, and the health of its servers. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import type { ServerState } from '../core/telemetry.ts';
-import { problems } from '../http/openapi-problems.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
-import { definedFields, timeText } from './json-values.ts';
-import { quantiles } from './rates.ts';
-import { Quantiles } from './schemas.ts';
+import type { ServerState } from '../../core/telemetry.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
+import { definedFields, timeText } from '../json-values.ts';
+import { quantiles } from '../rates.ts';
+import { Quantiles } from '../schemas.ts';
 
 const Count = Type.Integer({ minimum: 0 });
 

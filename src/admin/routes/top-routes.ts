@@ -1,19 +1,19 @@
 /** `GET /v1/top`: the busiest and the most throttled keys of a limit. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { customerWith } from '../customers/callers.ts';
-import { problems } from '../http/openapi-problems.ts';
-import { ProblemError } from '../http/problem-error.ts';
-import { KeyReader } from '../request/key.ts';
-import { readableName } from '../request/key-names.ts';
-import { ALL_LIMITS } from '../telemetry/top-keys.ts';
-import type { FleetTop, Summary, TopSummary } from '../telemetry/top-summary.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
-import { definedFields, timeText } from './json-values.ts';
+import { customerWith } from '../../customers/callers.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import { ProblemError } from '../../http/problem-error.ts';
+import { KeyReader } from '../../request/key.ts';
+import { readableName } from '../../request/key-names.ts';
+import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
+import type { FleetTop, Summary, TopSummary } from '../../telemetry/top-summary.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
+import { definedFields, timeText } from '../json-values.ts';
+import { orUnavailable } from '../problems.ts';
+import { LimitName } from '../schemas.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { orUnavailable } from './problems.ts';
-import { LimitName } from './schemas.ts';
 
 const MAX_KEYS = 100;
 const DEFAULT_KEYS = 10;

@@ -5,14 +5,14 @@ import type { Stats } from 'node:fs';
 import { createReadStream, statSync } from 'node:fs';
 import { pipeline } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { unreadableReason } from '../config/pem-files.ts';
-import { SluiceError } from '../core/errors.ts';
+import { unreadableReason } from '../../config/pem-files.ts';
+import { SluiceError } from '../../core/errors.ts';
+import { showCount } from '../numbers.ts';
+import type { Progress } from '../progress.ts';
 import { denialsLeftOutBy } from './json-format.ts';
 import { LineSplitter, MAX_LINE } from './line-splitter.ts';
 import type { ParsedLine } from './log-entry.ts';
 import { lineParser } from './log-formats.ts';
-import { showCount } from './numbers.ts';
-import type { Progress } from './progress.ts';
 import type { TimedRequest } from './request-sorter.ts';
 import { RequestSorter } from './request-sorter.ts';
 

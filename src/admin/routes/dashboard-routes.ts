@@ -4,14 +4,14 @@
  */
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
-import { problems } from '../http/openapi-problems.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
-import { FleetView } from './fleet-view.ts';
-import { History } from './history.ts';
-import { asIs, content } from './schemas.ts';
-import { snapshot } from './snapshot.ts';
-import { Snapshot } from './snapshot-schema.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
+import { FleetView } from '../fleet-view.ts';
+import { History } from '../history.ts';
+import { asIs, content } from '../schemas.ts';
+import { snapshot } from '../snapshot.ts';
+import { Snapshot } from '../snapshot-schema.ts';
 
 /**
  * Allows only the files of the dashboard. Forbids inline scripts, other origins, and markup from
@@ -136,7 +136,7 @@ const bundled =
   typeof PAGE_FILES === 'undefined' ? {} : (JSON.parse(PAGE_FILES) as Record<string, string>);
 
 function read(file: FileName | 'index.html'): string {
-  return bundled[file] ?? readFileSync(new URL(`./page/assets/${file}`, import.meta.url), 'utf8');
+  return bundled[file] ?? readFileSync(new URL(`../page/assets/${file}`, import.meta.url), 'utf8');
 }
 
 function mediaType(file: string): string {

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { afterEach, describe, it } from 'node:test';
 import fc from 'fast-check';
-import { systemClock } from '../../src/core/clock.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { ServiceMetrics } from '../../src/envoy/service-metrics.ts';
-import { Metrics } from '../../src/telemetry/metrics.ts';
-import { scrapeText } from '../support/metrics.ts';
-import { requireServer } from '../support/servers.ts';
-import { requestEvent } from './events.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { ServiceMetrics } from '../../../src/envoy/service-metrics.ts';
+import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { scrapeText } from '../../support/metrics.ts';
+import { requireServer } from '../../support/servers.ts';
+import { requestEvent } from '../events.ts';
 
 const NAMES = {
   routes: [{ name: 'orders' }, { name: 'a "quoted"\\ name' }],

@@ -1,10 +1,10 @@
 import { Type } from 'typebox';
-import { problems } from '../http/openapi-problems.ts';
-import { ProblemError } from '../http/problem-error.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import { ProblemError } from '../../http/problem-error.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
 
-import { definedFields, timeText } from './json-values.ts';
+import { definedFields, timeText } from '../json-values.ts';
 
 /** Adds `POST /v1/reload`, which responds with 422 if the new configuration has errors. */
 export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {

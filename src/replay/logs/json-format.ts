@@ -3,7 +3,7 @@
  * The names of fields differ between servers, so each value has a list of names, which are tried
  * in order.
  */
-import { DENIALS_LEFT_OUT } from '../telemetry/access-log.ts';
+import { DENIALS_LEFT_OUT } from '../../telemetry/access-log.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 import type { LogTime } from './log-time.ts';

@@ -1,7 +1,7 @@
 /** Turns the events and the state of an instance into Prometheus metrics. */
-import type { Clock, Timer } from '../core/clock.ts';
-import { systemClock } from '../core/clock.ts';
-import { PEER_SHARINGS, REPLICATED_SHARINGS, SHARING_NAMES } from '../core/sharings.ts';
+import type { Clock, Timer } from '../../core/clock.ts';
+import { systemClock } from '../../core/clock.ts';
+import { PEER_SHARINGS, REPLICATED_SHARINGS, SHARING_NAMES } from '../../core/sharings.ts';
 import type {
   ConnectionCloseReason,
   LimitDecision,
@@ -14,10 +14,12 @@ import type {
   UncertainChargeReason,
   UpstreamWait,
   WaitOutcome,
-} from '../core/telemetry.ts';
-import { UNCERTAIN_CHARGE_REASONS } from '../core/telemetry.ts';
-import type { FailurePolicy, ReplicatedSharing, SharingName } from '../core/types.ts';
-import type { AccessLog } from './access-log.ts';
+} from '../../core/telemetry.ts';
+import { UNCERTAIN_CHARGE_REASONS } from '../../core/telemetry.ts';
+import type { FailurePolicy, ReplicatedSharing, SharingName } from '../../core/types.ts';
+import type { AccessLog } from '../access-log.ts';
+import type { EndedWaits, OpenWaits } from '../upstream-waits.ts';
+import { countOf, UpstreamWaits } from '../upstream-waits.ts';
 import {
   LimitSeries,
   QueueSeries,
@@ -34,8 +36,6 @@ import type { ProcessSnapshot } from './process-metrics.ts';
 import { ProcessMetrics } from './process-metrics.ts';
 import type { Counter, FamiliesByName, Histogram, SeriesChange } from './series.ts';
 import { eachOf, readFamily, UNDECLARED } from './series.ts';
-import type { EndedWaits, OpenWaits } from './upstream-waits.ts';
-import { countOf, UpstreamWaits } from './upstream-waits.ts';
 
 /** What {@link Metrics} is created from. */
 export interface MetricsOptions {

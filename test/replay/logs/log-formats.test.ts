@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { LogEntry } from '../../src/replay/log-entry.ts';
-import { knowsHeader } from '../../src/replay/log-entry.ts';
-import { parseLogLine } from '../../src/replay/log-formats.ts';
-import { logTimeOf, parseLogTime } from '../../src/replay/log-time.ts';
+import type { LogEntry } from '../../../src/replay/logs/log-entry.ts';
+import { knowsHeader } from '../../../src/replay/logs/log-entry.ts';
+import { parseLogLine } from '../../../src/replay/logs/log-formats.ts';
+import { logTimeOf, parseLogTime } from '../../../src/replay/logs/log-time.ts';
 
 function entryOf(line: string | object): LogEntry {
   const read = parseLogLine(typeof line === 'string' ? line : JSON.stringify(line));

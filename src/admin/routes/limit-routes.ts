@@ -1,19 +1,19 @@
 /** The routes that show the limits, read and reset the counters of a key, and explain a request. */
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
-import type { Config } from '../config/config.ts';
-import { formatPart } from '../config/key-sources.ts';
-import { reasonOf, SluiceError } from '../core/errors.ts';
-import { suggest } from '../core/suggest.ts';
-import { formatRate } from '../core/units.ts';
-import { problems } from '../http/openapi-problems.ts';
-import type { Problem } from '../http/problem-error.ts';
-import { ProblemError } from '../http/problem-error.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
-import { orUnavailable } from './problems.ts';
-import type { LimitSummary } from './schemas.ts';
-import { LimitName, LimitSummarySchema, Mode, OnFailure, Override, Sharing } from './schemas.ts';
+import type { Config } from '../../config/config.ts';
+import { formatPart } from '../../config/key-sources.ts';
+import { reasonOf, SluiceError } from '../../core/errors.ts';
+import { suggest } from '../../core/suggest.ts';
+import { formatRate } from '../../core/units.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import type { Problem } from '../../http/problem-error.ts';
+import { ProblemError } from '../../http/problem-error.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
+import { orUnavailable } from '../problems.ts';
+import type { LimitSummary } from '../schemas.ts';
+import { LimitName, LimitSummarySchema, Mode, OnFailure, Override, Sharing } from '../schemas.ts';
 
 /** An error response repeats at most this many characters of an unknown name. */
 const MAX_QUOTED_NAME_LENGTH = 100;

@@ -1,7 +1,7 @@
 /** The series whose labels come from the configuration: routes, limits and upstreams. */
-import type { LimitDecision, RequestEvent, WaitOutcome } from '../core/telemetry.ts';
-import { WAIT_OUTCOMES } from '../core/telemetry.ts';
-import type { FailurePolicy, SharingName } from '../core/types.ts';
+import type { LimitDecision, RequestEvent, WaitOutcome } from '../../core/telemetry.ts';
+import { WAIT_OUTCOMES } from '../../core/telemetry.ts';
+import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type { Families } from './metric-families.ts';
 import type { Counter, Histogram, HistogramTotals } from './series.ts';
 import { eachOf, UNDECLARED } from './series.ts';

@@ -1,9 +1,9 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
-import type { LeaderStats, UpstreamState, UpstreamWait } from '../core/telemetry.ts';
-import type { SharingName } from '../core/types.ts';
+import type { LeaderStats, UpstreamState, UpstreamWait } from '../../core/telemetry.ts';
+import type { SharingName } from '../../core/types.ts';
+import type { OpenWaits } from '../upstream-waits.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { Reading } from './series.ts';
-import type { OpenWaits } from './upstream-waits.ts';
 
 /** The state of the circuit breaker that protects the store. */
 export type CircuitState = 'closed' | 'open' | 'half_open';

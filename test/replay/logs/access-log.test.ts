@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { LineSplitter, MAX_LINE } from '../../src/replay/line-splitter.ts';
-import type { LogEntry } from '../../src/replay/log-entry.ts';
-import { NO_NAMES } from '../../src/replay/log-entry.ts';
-import type { TimedRequest } from '../../src/replay/request-sorter.ts';
-import { RequestSorter } from '../../src/replay/request-sorter.ts';
+import { LineSplitter, MAX_LINE } from '../../../src/replay/logs/line-splitter.ts';
+import type { LogEntry } from '../../../src/replay/logs/log-entry.ts';
+import { NO_NAMES } from '../../../src/replay/logs/log-entry.ts';
+import type { TimedRequest } from '../../../src/replay/logs/request-sorter.ts';
+import { RequestSorter } from '../../../src/replay/logs/request-sorter.ts';
 
 function split(bytes: Buffer, cuts: readonly number[]): string[] {
   const splitter = new LineSplitter();

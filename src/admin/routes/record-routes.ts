@@ -5,26 +5,26 @@
 import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
-import type { AdminScope } from '../core/admin-scopes.ts';
-import { pagesInTurns } from '../core/pages.ts';
-import { clientId } from '../customers/client-id.ts';
+import type { AdminScope } from '../../core/admin-scopes.ts';
+import { pagesInTurns } from '../../core/pages.ts';
+import { clientId } from '../../customers/client-id.ts';
 import type {
   ClientRecordKind,
   RecordChange,
   RecordId,
   RecordValue,
-} from '../customers/records/record.ts';
-import { formatRecordId } from '../customers/records/record-format.ts';
-import { problems } from '../http/openapi-problems.ts';
-import { ProblemError } from '../http/problem-error.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
-import { whyBlockIsWide } from './block-scope.ts';
-import { requireScope } from './guard.ts';
+} from '../../customers/records/record.ts';
+import { formatRecordId } from '../../customers/records/record-format.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import { ProblemError } from '../../http/problem-error.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
+import { whyBlockIsWide } from '../block-scope.ts';
+import { requireScope } from '../guard.ts';
+import { orUnavailable } from '../problems.ts';
+import { checkOverride, idOfClient } from '../record-checks.ts';
+import { Expires, Override } from '../schemas.ts';
 import { unknownLimit } from './limit-routes.ts';
-import { orUnavailable } from './problems.ts';
-import { checkOverride, idOfClient } from './record-checks.ts';
-import { Expires, Override } from './schemas.ts';
 
 /** Peers send 1,000 records in one message of at most 4 MiB. */
 const Text = Type.Optional(Type.String({ maxLength: 500 }));

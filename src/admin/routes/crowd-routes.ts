@@ -1,13 +1,13 @@
 /** `GET /v1/crowd`: the number of client addresses, and the busiest networks and user agents. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { problems } from '../http/openapi-problems.ts';
-import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../telemetry/crowd-messages.ts';
-import { distinctCount } from '../telemetry/distinct-count.ts';
-import { ALL_LIMITS } from '../telemetry/top-keys.ts';
-import type { CrowdSummary, Summary } from '../telemetry/top-summary.ts';
-import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
+import { problems } from '../../http/openapi-problems.ts';
+import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../telemetry/crowd-messages.ts';
+import { distinctCount } from '../../telemetry/distinct-count.ts';
+import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
+import type { CrowdSummary, Summary } from '../../telemetry/top-summary.ts';
+import type { AdminDeps } from '../admin-deps.ts';
+import type { AdminApp } from '../admin-server.ts';
 import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';
 
 const Group = Type.Object({
