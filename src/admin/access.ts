@@ -5,7 +5,7 @@ import type { AdminScope } from '../core/admin-scopes.ts';
 import { MAIN_TOKEN_NAME } from '../core/admin-scopes.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { accessRules } from '../http/access-rules.ts';
-import type { Problem } from '../http/problem-error.ts';
+import type { Problem } from '../http/problems/problem-error.ts';
 
 type AdminSettings = Pick<Config['admin'], 'listen' | 'token' | 'tokens'>;
 

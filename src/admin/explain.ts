@@ -4,9 +4,9 @@
 import { SluiceError } from '../core/errors.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
-import { responseToCaller } from '../limiter/response.ts';
+import { responseToCaller } from '../limiter/responses/response.ts';
 import type { Route, Router } from '../proxy/router.ts';
 import { redirectLocation } from '../proxy/target-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';

@@ -2,8 +2,8 @@
 import type { FastifyReply } from 'fastify';
 import { Type } from 'typebox';
 import { reasonOf, StoreError } from '../core/errors.ts';
-import type { Problem } from '../http/problem-error.ts';
-import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
+import type { Problem } from '../http/problems/problem-error.ts';
+import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 
 /** Responds with a problem and its status. */
 export function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {

@@ -12,8 +12,8 @@ import type {
   Customer,
   RecordValue,
 } from '../customers/records/record.ts';
-import { ProblemError } from '../http/problem-error.ts';
-import { countedAddress } from '../request/counted-address.ts';
+import { ProblemError } from '../http/problems/problem-error.ts';
+import { countedAddress } from '../request/keys/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 function invalid(detail: string, hint?: string): ProblemError {

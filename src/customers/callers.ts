@@ -8,7 +8,7 @@ import {
   isCredential,
   withoutBearer,
 } from '../request/credential-sources.ts';
-import { readerOf } from '../request/key-sources.ts';
+import { readerOf } from '../request/keys/key-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';

@@ -11,7 +11,6 @@ import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
 import { ipv4Bits } from '../core/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
-import { countedAddress } from '../request/counted-address.ts';
 import {
   CREDENTIALS,
   checkCredential,
@@ -19,10 +18,11 @@ import {
   isCredential,
   withoutBearer,
 } from '../request/credential-sources.ts';
-import { KeyReader } from '../request/key.ts';
-import { hashText } from '../request/key-hash.ts';
-import { readerOf } from '../request/key-sources.ts';
-import { escapeValue } from '../request/key-text.ts';
+import { countedAddress } from '../request/keys/counted-address.ts';
+import { KeyReader } from '../request/keys/key.ts';
+import { hashText } from '../request/keys/key-hash.ts';
+import { readerOf } from '../request/keys/key-sources.ts';
+import { escapeValue } from '../request/keys/key-text.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';

@@ -9,7 +9,7 @@ import type { Logger } from '../core/logger.ts';
 import { OutageLog } from '../core/logger.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
-import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problem-error.ts';
+import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { Service } from '../proxy/service.ts';
 import type { Check } from './forward-auth.ts';

@@ -9,11 +9,11 @@
  */
 
 import type { ErrorLog } from '../core/logger.ts';
-import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
+import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
-import { badRequest, INTERNAL_ERROR } from '../limiter/problem.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
+import { badRequest, INTERNAL_ERROR } from '../limiter/responses/problem.ts';
 import type { Router } from '../proxy/router.ts';
 import { otherSpelling } from '../request/credential-spellings.ts';
 import type { CrowdCounter } from '../request/crowd-counter.ts';

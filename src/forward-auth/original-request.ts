@@ -15,7 +15,7 @@
  */
 import { TOKEN_HEADER } from '../http/access-rules.ts';
 import type { RequestHead } from '../http/http-message.ts';
-import { ProblemError } from '../http/problem-error.ts';
+import { ProblemError } from '../http/problems/problem-error.ts';
 import { nameAt, valueAt } from '../request/flat-fields.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 

@@ -4,7 +4,7 @@ import { createHash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
 import { isLoopback } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
-import type { Problem } from './problem-error.ts';
+import type { Problem } from './problems/problem-error.ts';
 
 /** The header for the token of a proxy, because Authorization belongs to the original request. */
 export const TOKEN_HEADER = 'x-sluice-token';

@@ -1,9 +1,9 @@
 /** What differs for gRPC calls (grpc/doc/PROTOCOL-HTTP2.md): their errors and their deadline. */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../core/http.ts';
-import type { OwnResponse } from './http-errors.ts';
-import { corsFields } from './http-errors.ts';
-import type { ProblemResponse } from './problem-response.ts';
+import type { OwnResponse } from './problems/http-errors.ts';
+import { corsFields } from './problems/http-errors.ts';
+import type { ProblemResponse } from './problems/problem-response.ts';
 import { integerField, messageField, textField } from './protobuf.ts';
 
 // The status codes of gRPC (grpc/doc/statuscodes.md).

@@ -3,9 +3,9 @@ import { MAX_WAIT_MS } from '../config/schema.ts';
 import type { Priority } from '../core/types.ts';
 import { PRIORITIES } from '../core/types.ts';
 import { formatDuration, parseDuration } from '../core/units.ts';
-import type { KeyCost } from '../limiter/demands.ts';
+import type { KeyCost } from '../limiter/demands/demands.ts';
+import { MAX_COST } from '../limiter/demands/request-cost.ts';
 import type { CallWaiting } from '../limiter/key-limits.ts';
-import { MAX_COST } from '../limiter/request-cost.ts';
 import type { CallOptions } from './types/index.d.ts';
 
 /** @throws TypeError for an invalid cost or plan */

@@ -13,7 +13,7 @@ import { systemRandom } from '../core/random.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import type { Priority } from '../core/types.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
-import type { KeyCost } from '../limiter/demands.ts';
+import type { KeyCost } from '../limiter/demands/demands.ts';
 import type { Evaluation } from '../limiter/evaluation.ts';
 import type { CallWaiting, KeyLimits } from '../limiter/key-limits.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';

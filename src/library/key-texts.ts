@@ -1,7 +1,7 @@
 /** Turns the keys that an application gives into the texts by which its limits count. */
 import { types } from 'node:util';
 import type { Config } from '../config/config.ts';
-import { KeyReader } from '../request/key.ts';
+import { KeyReader } from '../request/keys/key.ts';
 
 /** The text of the key of each limit, by its name. Limits without an entry have no key. */
 export type KeyTexts = ReadonlyMap<string, string>;

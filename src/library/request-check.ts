@@ -2,10 +2,10 @@
 
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
-import { ownResponse } from '../http/http-errors.ts';
-import { badRequest } from '../limiter/problem.ts';
+import { ownResponse } from '../http/problems/http-errors.ts';
 import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
+import { badRequest } from '../limiter/responses/problem.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';

@@ -2,7 +2,7 @@
 import type { FailurePolicy } from '../core/types.ts';
 import type { Check, Decision, Strategy } from '../sharing/strategy.ts';
 import { needsOf } from '../sharing/strategy.ts';
-import type { Demand } from './demands.ts';
+import type { Demand } from './demands/demands.ts';
 import type { PlannedRate } from './plan.ts';
 
 /** The retry time if units can return at any moment, because requests in flight hold them. */

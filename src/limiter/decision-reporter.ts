@@ -3,10 +3,10 @@ import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.
 import type { TopKeys } from '../telemetry/top-keys.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';
-import type { Demands } from './demands.ts';
+import type { Demands } from './demands/demands.ts';
+import type { MissingKeyLog } from './demands/missing-key-log.ts';
 import type { Evaluation } from './evaluation.ts';
 import type { Limit } from './limit.ts';
-import type { MissingKeyLog } from './missing-key-log.ts';
 
 /** Reports each decision of a limit once, whichever entry point has asked for it. */
 export class DecisionReporter {

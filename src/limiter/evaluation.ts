@@ -21,7 +21,7 @@ import {
   resultOf,
   waitOf,
 } from './applied-limit.ts';
-import type { Demand, Demands } from './demands.ts';
+import type { Demand, Demands } from './demands/demands.ts';
 
 /** The state that all evaluations of a limiter share. */
 export interface EvaluationContext {

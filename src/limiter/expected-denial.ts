@@ -2,7 +2,7 @@
 import { needsOf } from '../sharing/strategy.ts';
 import type { AppliedRate } from './applied-limit.ts';
 import { applyDemand } from './applied-limit.ts';
-import type { Demands } from './demands.ts';
+import type { Demands } from './demands/demands.ts';
 import { isRemote } from './limit.ts';
 
 /** Whether a rate of the demands is used up. Does not ask Redis or a leader. */

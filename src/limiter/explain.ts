@@ -1,13 +1,13 @@
 /** Explains to operators how a limit applies to a request, for `sluice explain`. */
-import { readableName } from '../request/key-names.ts';
+import { readableName } from '../request/keys/key-names.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
+import { isPreflight } from './demands/preflight.ts';
+import { readCost, sourceOf } from './demands/request-cost.ts';
+import type { Subject } from './demands/subject.ts';
+import { findPlan } from './demands/subject.ts';
 import type { Limit } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
-import { isPreflight } from './preflight.ts';
-import { readCost, sourceOf } from './request-cost.ts';
 import type { LimitExplanation } from './request-decision.ts';
-import type { Subject } from './subject.ts';
-import { findPlan } from './subject.ts';
 
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
 export function explainLimit(limit: Limit, subject: Subject): LimitExplanation {

@@ -1,7 +1,7 @@
 /** Decides on keys that an application gives, without any HTTP request or response. */
 import type { DecisionReporter } from './decision-reporter.ts';
-import type { KeyCost } from './demands.ts';
-import { demandsOfKeys } from './demands.ts';
+import type { KeyCost } from './demands/demands.ts';
+import { demandsOfKeys } from './demands/demands.ts';
 import type { Evaluation, EvaluationContext, RouteContext } from './evaluation.ts';
 import { evaluate } from './evaluation.ts';
 import type { Limit } from './limit.ts';

@@ -4,15 +4,15 @@ import { countsMoney } from '../config/config.ts';
 import { SHARINGS } from '../core/sharings.ts';
 import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/types.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
-import { KeyReader } from '../request/key.ts';
+import { KeyReader } from '../request/keys/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
 import { clientRankOf } from './client-rank.ts';
 import type { Pricing } from './costs/pricing.ts';
 import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';
 import { Plans } from './plans.ts';
-import type { ThrottledResponse } from './problem.ts';
-import { throttledResponse } from './problem.ts';
+import type { ThrottledResponse } from './responses/problem.ts';
+import { throttledResponse } from './responses/problem.ts';
 
 /** A compiled limit: everything that does not depend on a request is precomputed. */
 export interface Limit {

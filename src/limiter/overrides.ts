@@ -9,8 +9,8 @@ import { isIPv4 } from 'node:net';
 import { BoundedCache } from '../core/bounded-cache.ts';
 import { CidrSet } from '../core/ip-address.ts';
 import { compileGlob } from '../core/patterns.ts';
-import type { KeyReader } from '../request/key.ts';
-import { hasHash } from '../request/key-hash.ts';
+import type { KeyReader } from '../request/keys/key.ts';
+import { hasHash } from '../request/keys/key-hash.ts';
 
 /**
  * Returns the value of the first override whose pattern matches a key, or the default.

@@ -16,11 +16,11 @@ import type { Clock } from '../core/clock.ts';
 import { withMoneyRate } from '../core/money.ts';
 import { isReplicated } from '../core/sharings.ts';
 import type { Priority } from '../core/types.ts';
-import { hashLong } from '../request/key-hash.ts';
-import { escapeValue } from '../request/key-text.ts';
-import { preflightPolicy } from './preflight.ts';
-import type { PolicyItem } from './rate-limit-headers.ts';
-import { asMoneyItem, policyItem } from './rate-limit-headers.ts';
+import { hashLong } from '../request/keys/key-hash.ts';
+import { escapeValue } from '../request/keys/key-text.ts';
+import { preflightPolicy } from './demands/preflight.ts';
+import type { PolicyItem } from './responses/rate-limit-headers.ts';
+import { asMoneyItem, policyItem } from './responses/rate-limit-headers.ts';
 import { totalName, usageUnitOf } from './usage-periods.ts';
 
 /** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */

@@ -3,9 +3,9 @@ import type { BilledUnits, DecisionTrace, DeniedKey } from '../core/telemetry.ts
 import type { FailurePolicy, Mode, Priority, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
-import type { ProblemResponse } from '../http/problem-response.ts';
+import type { ProblemResponse } from '../http/problems/problem-response.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { NeededBody } from '../request/request-fields.ts';
 
 /** What an entry point passes to the limits about a request that it can keep waiting. */
 export interface Waiting {

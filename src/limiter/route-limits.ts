@@ -16,22 +16,23 @@ import type { Priority } from '../core/types.ts';
 import type { Caller, CallerNeeds, Callers } from '../customers/callers.ts';
 import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
-import type { ProblemResponse } from '../http/problem-response.ts';
+import type { ProblemResponse } from '../http/problems/problem-response.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { NeededBody } from '../request/request-fields.ts';
-import { demandsOfAddress } from './address-demands.ts';
 import type { Metering, MeteringContext } from './costs/metering.ts';
 import type { DecisionReporter } from './decision-reporter.ts';
-import { Demands } from './demands.ts';
+import { demandsOfAddress } from './demands/address-demands.ts';
+import { Demands } from './demands/demands.ts';
+import { isPreflight } from './demands/preflight.ts';
+import type { DemandContext, RequestDemands } from './demands/request-demands.ts';
+import { demandsOf } from './demands/request-demands.ts';
+import type { Subject } from './demands/subject.ts';
 import type { EvaluationContext, RouteContext } from './evaluation.ts';
 import { Evaluation, evaluate } from './evaluation.ts';
 import { expectsDenial } from './expected-denial.ts';
 import { explainLimit } from './explain.ts';
 import type { Limit } from './limit.ts';
 import { needsOnlyHeader } from './limit.ts';
-import { forLlmClients } from './llm-errors.ts';
-import { isPreflight } from './preflight.ts';
-import { quotaResponse } from './quota.ts';
 import type {
   GivenSender,
   LimitExplanation,
@@ -40,9 +41,9 @@ import type {
   Waiting,
 } from './request-decision.ts';
 import { UNLIMITED } from './request-decision.ts';
-import type { DemandContext, RequestDemands } from './request-demands.ts';
-import { demandsOf } from './request-demands.ts';
-import { responseTo, responseToCaller } from './response.ts';
+import { forLlmClients } from './responses/llm-errors.ts';
+import { quotaResponse } from './responses/quota.ts';
+import { responseTo, responseToCaller } from './responses/response.ts';
 import {
   callerNeedsOf,
   credentialsOf,
@@ -51,7 +52,6 @@ import {
   neededBodyOf,
   routeContextOf,
 } from './route-needs.ts';
-import type { Subject } from './subject.ts';
 import { following } from './waiting/follow.ts';
 import { RequestWaiter } from './waiting/request-waiter.ts';
 import type { Admission, Attempt } from './waiting/waiter.ts';

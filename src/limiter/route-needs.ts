@@ -1,7 +1,7 @@
 /** Sums up what the limits of a route need: from a request, and for their evaluation. */
 import type { CallerNeeds } from '../customers/callers.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
-import type { NeededBody } from '../request/request-fields.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
 import { isKnownLlmCall, LLM_REQUEST_PATHS } from './costs/llm/llm-request.ts';
 import type { EvaluationContext, RouteContext } from './evaluation.ts';
 import type { Limit } from './limit.ts';

@@ -3,8 +3,8 @@ import type { LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import type { CalendarUnit } from '../core/types.ts';
-import { hashLong } from '../request/key-hash.ts';
-import { escapeValue } from '../request/key-text.ts';
+import { hashLong } from '../request/keys/key-hash.ts';
+import { escapeValue } from '../request/keys/key-text.ts';
 
 /** Returns the longest calendar unit of a limit and its plans, if any rate follows a calendar. */
 export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {

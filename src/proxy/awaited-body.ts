@@ -8,10 +8,10 @@
 import type { Buffer } from 'node:buffer';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
-import type { BodyFormat, NeededBody } from '../request/request-fields.ts';
-import { failedFields, readFields } from '../request/request-fields.ts';
+import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
+import { failedFields, readFields } from '../request/body/request-fields.ts';
 import type { Exchange, ExchangeContext } from './exchange.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';

@@ -34,21 +34,25 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { RequestEvent, RequestTrace, Tracer, UpstreamWait } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
-import type { CarrierUser, ClientConnection, RequestCarrier } from '../http/client-connection.ts';
-import type { ConnectionMemory } from '../http/connection-limits.ts';
+import type {
+  CarrierUser,
+  ClientConnection,
+  RequestCarrier,
+} from '../http/connections/client-connection.ts';
+import type { ConnectionMemory } from '../http/connections/connection-limits.ts';
 import { grpcResponse, grpcTrailers, isGrpc } from '../http/grpc.ts';
 import type { HeldWrites } from '../http/held-writes.ts';
-import type { HttpError } from '../http/http-errors.ts';
-import { HTTP_ERRORS, ownResponse } from '../http/http-errors.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
-import type { ProblemResponse } from '../http/problem-response.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
+import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
+import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import { READ_BYTES } from '../http/read-buffer.ts';
-import { withCharset } from '../limiter/problem.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
-import { countedAddress } from '../request/counted-address.ts';
+import { withCharset } from '../limiter/responses/problem.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
+import { formatOf } from '../request/body/request-fields.ts';
+import { countedAddress } from '../request/keys/counted-address.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
-import type { NeededBody } from '../request/request-fields.ts';
-import { formatOf } from '../request/request-fields.ts';
 import { loggedPath } from '../request/request-target.ts';
 import type { ActiveList } from './active-list.ts';
 import { AwaitedBody, MAX_READ_BYTES } from './awaited-body.ts';

@@ -13,7 +13,7 @@ import type { RouteConfig } from '../config/config.ts';
 import type { Ordered } from '../core/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/patterns.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/request-decision.ts';
 import type { NormalPath } from '../request/normalize-path.ts';
 import { normalizePath } from '../request/normalize-path.ts';

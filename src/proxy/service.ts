@@ -8,9 +8,9 @@ import type {
   ClientConnection,
   ConnectionOwner,
   RequestCarrier,
-} from '../http/client-connection.ts';
-import type { HttpError } from '../http/http-errors.ts';
+} from '../http/connections/client-connection.ts';
 import type { ClientRequest } from '../http/http-message.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
 
 /**
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of

@@ -2,8 +2,8 @@
 import type { Server } from 'node:net';
 import type { Clock } from '../core/clock.ts';
 import { sleep } from '../core/clock.ts';
-import type { ClientConnection } from '../http/client-connection.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
+import type { ClientConnection } from '../http/connections/client-connection.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { ActiveList } from './active-list.ts';
 
 /** How often a shutdown checks whether all connections have ended. */

@@ -2,7 +2,7 @@
 import type { Config, LimitConfig } from '../config/config.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
-import { HTTP_ERRORS } from '../http/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { createOfflineLimiter } from '../limiter/create-limiter.ts';
 import type { Charges, LimitSet, RequestDecision, Waiting } from '../limiter/request-decision.ts';
 import type { Route } from '../proxy/router.ts';

@@ -8,8 +8,8 @@ import { addHash, emptySketch } from '../telemetry/distinct-count.ts';
 import { SpaceSaving } from '../telemetry/space-saving.ts';
 import type { CrowdSummary } from '../telemetry/top-summary.ts';
 import { CROWD_SECONDS, mergeCrowds } from '../telemetry/top-summary.ts';
-import { addressHash } from './address-hash.ts';
-import { countedAddress } from './counted-address.ts';
+import { addressHash } from './keys/address-hash.ts';
+import { countedAddress } from './keys/counted-address.ts';
 
 /** Requests leave the summary in steps of this length. */
 const STEP_SECONDS = 5;

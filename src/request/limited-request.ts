@@ -1,8 +1,8 @@
 /** What limits can read of an HTTP request, whichever entry point has received it. */
 import { SluiceError } from '../core/errors.ts';
+import type { EmbeddedFile } from './body/embedded-files.ts';
+import type { JsonFields } from './body/json-fields.ts';
 import type { Claims } from './claims.ts';
-import type { EmbeddedFile } from './embedded-files.ts';
-import type { JsonFields } from './json-fields.ts';
 
 /** The parts of a request that limits can use. */
 export interface LimitedRequest {

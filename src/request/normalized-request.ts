@@ -1,10 +1,12 @@
 import { canonicalIp } from '../core/ip-address.ts';
 import type { PathMode } from '../core/patterns.ts';
-import type { HttpError } from '../http/http-errors.ts';
-import { CLIENT_ERROR, HTTP_ERRORS } from '../http/http-errors.ts';
 import type { HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
 import { detached, isReadAs } from '../http/http-syntax.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
+import { CLIENT_ERROR, HTTP_ERRORS } from '../http/problems/http-errors.ts';
+import { readingsOf } from './body/form-fields.ts';
+import { foldedName } from './body/json-fields.ts';
 import {
   findCookie,
   headerValue,
@@ -13,9 +15,7 @@ import {
   trimmed,
 } from './credential-spellings.ts';
 import { nameAt, valueAt } from './flat-fields.ts';
-import { readingsOf } from './form-fields.ts';
 import { readHost } from './host.ts';
-import { foldedName } from './json-fields.ts';
 import type { LimitedRequest, RequestFields } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentLogger } from '../../src/core/logger.ts';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Reply } from '../support/http.ts';
 import type { AdminOptions } from './harness.ts';
 import { problemOf, startAdmin } from './harness.ts';

@@ -1,7 +1,7 @@
 /** `sluice block`: blocks a client on all routes of a running instance. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { startApp } from '../support/app.ts';
 import { runSluice } from '../support/gateway-process.ts';
 import { request } from '../support/http.ts';

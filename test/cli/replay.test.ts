@@ -18,7 +18,7 @@ import { SluiceError } from '../../src/core/errors.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import type { ReplayResult } from '../../src/replay/replay.ts';
 import { replay } from '../../src/replay/replay.ts';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { end, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';

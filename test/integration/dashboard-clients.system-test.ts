@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { openPage, startBrowser, textOf } from '../support/browser.ts';

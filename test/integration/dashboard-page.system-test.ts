@@ -6,7 +6,7 @@ import type { RequestListener } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { accessibilityErrors } from '../admin/axe.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';

@@ -1,7 +1,7 @@
 /** Invoices name the customer however the API key is sent, and show models and money. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';

@@ -1,7 +1,7 @@
 /** `GET /v1/top?fleet=true` on real instances without Redis. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { eventually } from '../support/eventually.ts';
 import { runSluice } from '../support/gateway-process.ts';
 import { request, startUpstream } from '../support/http.ts';

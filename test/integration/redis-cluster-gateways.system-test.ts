@@ -1,7 +1,7 @@
 /** Instances on a Redis Cluster, configured as by an operator, through the crash of a primary. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { startGateway } from '../support/gateway-process.ts';

@@ -6,7 +6,7 @@ import { request } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { startApp } from '../support/app.ts';
 import { openPage, startBrowser, textOf } from '../support/browser.ts';
 import { eventually } from '../support/eventually.ts';

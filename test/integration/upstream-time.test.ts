@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
-import { hashText } from '../../src/request/key-hash.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { startUpstream } from '../proxy/helpers.ts';
 import { logLines, startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../src/config/config.ts';
 import { overrideLookup } from '../../src/limiter/overrides.ts';
-import { KeyReader } from '../../src/request/key.ts';
-import { hashText } from '../../src/request/key-hash.ts';
+import { KeyReader } from '../../src/request/keys/key.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { API_KEY, IP } from './setup.ts';
 
 const compile = (...parts: KeySource[][]) => new KeyReader(parts, 56);

@@ -7,8 +7,8 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
+import { readFields } from '../../src/request/body/request-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../src/request/limited-request.ts';
-import { readFields } from '../../src/request/request-fields.ts';
 import { AsyncStrategy, MemoryStrategy } from './memory-strategy.ts';
 
 export const IP: KeySource = { kind: 'ip' };

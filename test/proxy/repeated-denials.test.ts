@@ -1,7 +1,7 @@
 /** Denials reuse what earlier denials have built. No client may notice that. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { quotaExceeded } from '../../src/limiter/problem.ts';
+import { quotaExceeded } from '../../src/limiter/responses/problem.ts';
 import { DENIED, exchange, limitSet, startGateway, values } from './helpers.ts';
 
 function requestWith(fields = '', start = 'GET / HTTP/1.1'): string {

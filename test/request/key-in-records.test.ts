@@ -1,7 +1,7 @@
 /** Tests that the keys in invoices name credentials as the records of customers do. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { KeyReader } from '../../src/request/key.ts';
+import { KeyReader } from '../../src/request/keys/key.ts';
 
 const TENANT = { kind: 'header', name: 'x-tenant' } as const;
 const AUTHORIZATION = { kind: 'header', name: 'authorization' } as const;

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { connect } from 'node:tls';
-import { TICKET_KEY_ROTATION_MS } from '../../src/http/ticket-keys.ts';
+import { TICKET_KEY_ROTATION_MS } from '../../src/http/tls/ticket-keys.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Gateway } from '../support/gateway-process.ts';

@@ -1,6 +1,6 @@
 /** Describes the error codes. */
 import { ERROR_CATALOG } from '../../src/core/errors.ts';
-import { HTTP_ERRORS } from '../../src/http/http-errors.ts';
+import { HTTP_ERRORS } from '../../src/http/problems/http-errors.ts';
 import { code, sentence, table } from './markdown.ts';
 
 /** Returns a table of the error responses of the proxy, sorted by status. */

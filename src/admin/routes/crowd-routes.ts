@@ -1,7 +1,7 @@
 /** `GET /v1/crowd`: the number of client addresses, and the busiest networks and user agents. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { problems } from '../../http/openapi-problems.ts';
+import { problems } from '../../http/problems/openapi-problems.ts';
 import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../telemetry/crowd-messages.ts';
 import { distinctCount } from '../../telemetry/distinct-count.ts';
 import { ALL_LIMITS } from '../../telemetry/top-keys.ts';

@@ -15,8 +15,8 @@ import type {
   RecordValue,
 } from '../../customers/records/record.ts';
 import { formatRecordId } from '../../customers/records/record-format.ts';
-import { problems } from '../../http/openapi-problems.ts';
-import { ProblemError } from '../../http/problem-error.ts';
+import { problems } from '../../http/problems/openapi-problems.ts';
+import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { whyBlockIsWide } from '../block-scope.ts';

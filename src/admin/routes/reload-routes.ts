@@ -1,6 +1,6 @@
 import { Type } from 'typebox';
-import { problems } from '../../http/openapi-problems.ts';
-import { ProblemError } from '../../http/problem-error.ts';
+import { problems } from '../../http/problems/openapi-problems.ts';
+import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 

@@ -2,10 +2,10 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../../customers/callers.ts';
-import { problems } from '../../http/openapi-problems.ts';
-import { ProblemError } from '../../http/problem-error.ts';
-import { KeyReader } from '../../request/key.ts';
-import { readableName } from '../../request/key-names.ts';
+import { problems } from '../../http/problems/openapi-problems.ts';
+import { ProblemError } from '../../http/problems/problem-error.ts';
+import { KeyReader } from '../../request/keys/key.ts';
+import { readableName } from '../../request/keys/key-names.ts';
 import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
 import type { FleetTop, Summary, TopSummary } from '../../telemetry/top-summary.ts';
 import type { AdminDeps } from '../admin-deps.ts';

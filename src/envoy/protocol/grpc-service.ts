@@ -5,10 +5,10 @@ import { isIP } from 'node:net';
 import { canonicalHost } from '../../config/addresses.ts';
 import { fieldValue } from '../../core/http.ts';
 import { grpcTimeout, statusFields } from '../../http/grpc.ts';
-import type { HttpError } from '../../http/http-errors.ts';
-import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { HeldBytes } from '../../http/http2/held-bytes.ts';
+import type { HttpError } from '../../http/problems/http-errors.ts';
+import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { PendingRequest, Respond, Service } from '../../proxy/service.ts';
 
 /** Ends a call with a status other than OK. */

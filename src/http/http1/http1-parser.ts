@@ -18,10 +18,10 @@ import {
   LF,
   SPACE,
 } from '../characters.ts';
-import type { HttpError } from '../http-errors.ts';
-import { HTTP_ERRORS } from '../http-errors.ts';
 import type { BodyFraming, HttpVersion, RequestHead } from '../http-message.ts';
 import { fieldValueEnd, isTarget, TOKEN } from '../http-syntax.ts';
+import type { HttpError } from '../problems/http-errors.ts';
+import { HTTP_ERRORS } from '../problems/http-errors.ts';
 
 const MAX_METHOD_LENGTH = 32;
 /** The length of a version number, such as `1.1`. */

@@ -2,23 +2,23 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import { ArrivalTimer } from '../arrival-timer.ts';
 import { HEAD_END } from '../characters.ts';
+import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   CarrierUser,
   ClientConnection,
   ConnectionOwner,
   ConnectionProtocol,
   RequestCarrier,
-} from '../client-connection.ts';
-import { readDirectly } from '../direct-reads.ts';
-import type { HttpError } from '../http-errors.ts';
-import { HTTP_ERRORS } from '../http-errors.ts';
+} from '../connections/client-connection.ts';
+import { readDirectly } from '../connections/direct-reads.ts';
+import { parseProxyHeader } from '../connections/proxy-protocol.ts';
 import type { BodySource } from '../http-message.ts';
 import { ClientRequest, COLLECT_BYTES, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
 import { PREFACE } from '../http2/frames.ts';
-import { parseProxyHeader } from '../proxy-protocol.ts';
+import type { HttpError } from '../problems/http-errors.ts';
+import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { UNAUTHORIZED } from '../statuses.ts';
 import { BodyDecoder } from './body-decoder.ts';

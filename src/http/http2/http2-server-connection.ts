@@ -1,18 +1,18 @@
 /** Turns the streams of a client's HTTP/2 connection into requests for the gateway. */
 import { Buffer } from 'node:buffer';
 import { isForwardable } from '../../core/http.ts';
-import { ArrivalTimer } from '../arrival-timer.ts';
+import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   CarrierUser,
   ClientConnection,
   ConnectionOwner,
   ConnectionProtocol,
   RequestCarrier,
-} from '../client-connection.ts';
-import type { HttpError } from '../http-errors.ts';
-import { HTTP_ERRORS } from '../http-errors.ts';
+} from '../connections/client-connection.ts';
 import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
 import { ClientRequest } from '../http-message.ts';
+import type { HttpError } from '../problems/http-errors.ts';
+import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ERROR, PREFACE } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
 import type { HeaderField } from './hpack.ts';

@@ -3,8 +3,8 @@
  * JSON, because a search for its name would also find text of the model or the client.
  */
 import type { Buffer } from 'node:buffer';
-import { JsonFields, JsonPaths } from '../../request/json-fields.ts';
-import { MAX_COST } from '../request-cost.ts';
+import { JsonFields, JsonPaths } from '../../request/body/json-fields.ts';
+import { MAX_COST } from '../demands/request-cost.ts';
 import { BodyDecoder } from './body-decoder.ts';
 
 /** Returns the field at a path if it is a single number from 0 to {@link MAX_COST}. */

@@ -1,6 +1,6 @@
 /** One evaluation of a request in the waiting room, which honors pauses and spare permits. */
 import { needsOf } from '../../sharing/strategy.ts';
-import type { Demand } from '../demands.ts';
+import type { Demand } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
 import { AskTimes } from './ask-times.ts';
 import type { Claim } from './order.ts';

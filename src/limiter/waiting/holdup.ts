@@ -2,7 +2,7 @@
 import type { Policy } from '../../algorithms/algorithm.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
-import type { Demand } from '../demands.ts';
+import type { Demand } from '../demands/demands.ts';
 
 /** The time until permits are asked for again, because other instances release them unnoticed. */
 const PERMIT_POLL_MS = 50;

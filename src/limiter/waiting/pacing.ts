@@ -1,6 +1,6 @@
 /** Spaces out the requests of keys that were recently paused. */
 import type { Clock } from '../../core/clock.ts';
-import type { Demand } from '../demands.ts';
+import type { Demand } from '../demands/demands.ts';
 import { MAX_PAUSES, nameOf } from './pauses.ts';
 
 /** A key is paced for this time after the end of its pause. */

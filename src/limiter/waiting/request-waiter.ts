@@ -2,10 +2,10 @@
 import type { DecisionTrace } from '../../core/telemetry.ts';
 import type { Priority } from '../../core/types.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
+import type { RequestDemands } from '../demands/request-demands.ts';
+import type { Subject } from '../demands/subject.ts';
 import type { Limit } from '../limit.ts';
 import type { Waiting } from '../request-decision.ts';
-import type { RequestDemands } from '../request-demands.ts';
-import type { Subject } from '../subject.ts';
 import type { Attempt, Waiter } from './waiter.ts';
 
 /** The limits of a route, as far as a waiting request needs them. */

@@ -1,7 +1,7 @@
 /** One request from its entry into the waiting room until its admission. */
 import type { Timer } from '../../core/clock.ts';
-import type { Demand } from '../demands.ts';
-import { Demands, smallestCapacity } from '../demands.ts';
+import type { Demand } from '../demands/demands.ts';
+import { Demands, smallestCapacity } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Ticket } from './ticket.ts';
 import type { Admission, Attempt, Waiter } from './waiter.ts';

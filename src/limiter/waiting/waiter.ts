@@ -1,7 +1,7 @@
 /** What an entry point gives to the waiting room, and what it gets back. */
 import type { DecisionTrace } from '../../core/telemetry.ts';
 import type { Priority } from '../../core/types.ts';
-import type { Demands } from '../demands.ts';
+import type { Demands } from '../demands/demands.ts';
 import type { Evaluation, RouteContext } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
 

@@ -17,7 +17,7 @@ import type { Clock } from '../../core/clock.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import { denies } from '../applied-limit.ts';
-import type { Demand, Demands } from '../demands.ts';
+import type { Demand, Demands } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
 import { expectsDenial } from '../expected-denial.ts';
 import type { Ask } from './ask.ts';

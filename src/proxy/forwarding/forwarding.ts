@@ -6,11 +6,11 @@ import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/http.ts';
 import type { UpstreamWait } from '../../core/telemetry.ts';
 import { grpcTimeout } from '../../http/grpc.ts';
-import type { HttpError } from '../../http/http-errors.ts';
-import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import type { ClientRequest, ClientResponse, HttpVersion } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
+import type { HttpError } from '../../http/problems/http-errors.ts';
+import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type {
   UpstreamCall,
   UpstreamFailure,

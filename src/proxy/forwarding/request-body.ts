@@ -1,9 +1,9 @@
 /** Receives the body of a request, for the limits that read it and for the upstream. */
 import { Buffer } from 'node:buffer';
-import { HTTP_ERRORS } from '../../http/http-errors.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
+import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';

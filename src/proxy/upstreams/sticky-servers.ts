@@ -2,7 +2,7 @@
 import type { KeySource } from '../../config/config.ts';
 import { hash, mix } from '../../core/hash.ts';
 import type { ErrorLog } from '../../core/logger.ts';
-import { KeyReader } from '../../request/key.ts';
+import { KeyReader } from '../../request/keys/key.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { ServerEntry } from './server-entry.ts';
 import type { UpstreamServer } from './upstream-server.ts';

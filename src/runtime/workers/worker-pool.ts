@@ -12,7 +12,7 @@ import { ErrorLog } from '../../core/logger.ts';
 import { availableMemory } from '../../core/memory-budget.ts';
 import type { ServerState, UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
-import { createTicketKeys } from '../../http/ticket-keys.ts';
+import { createTicketKeys } from '../../http/tls/ticket-keys.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
 import { readCrowd } from '../../telemetry/crowd-messages.ts';
 import type { LogSink } from '../../telemetry/log.ts';

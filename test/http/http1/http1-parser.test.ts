@@ -8,10 +8,10 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { ChunkDecoder } from '../../../src/http/chunked.ts';
-import type { HttpError } from '../../../src/http/http-errors.ts';
 import { RequestHead } from '../../../src/http/http-message.ts';
 import type { RequestText } from '../../../src/http/http1/http1-parser.ts';
 import { parseRequest, requestFraming, startError } from '../../../src/http/http1/http1-parser.ts';
+import type { HttpError } from '../../../src/http/problems/http-errors.ts';
 import { parseTarget } from '../../../src/request/request-target.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 

@@ -11,7 +11,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { createGzip, constants as zlib } from 'node:zlib';
 import OpenAI, { APIUserAbortError } from 'openai';
-import { HTTP_ERRORS } from '../../../src/http/http-errors.ts';
+import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { logLines, startApp } from '../../support/app.ts';

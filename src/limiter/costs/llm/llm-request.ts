@@ -10,7 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../core/http.ts';
-import { FILE_BYTES } from '../../../request/embedded-files.ts';
+import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { endpointOf, modelInPath } from './endpoint.ts';

@@ -4,7 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../core/http.ts';
-import { JsonFields, JsonPaths } from '../../../request/json-fields.ts';
+import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
 import { BodyDecoder } from '../body-decoder.ts';
 import {
   AUDIO_EVENTS,

@@ -3,7 +3,7 @@
  * spelling and type, because servers ignore other ones. A field that raises the bound counts in
  * any spelling and type, because some servers accept it.
  */
-import type { JsonFields } from '../../../request/json-fields.ts';
+import type { JsonFields } from '../../../request/body/json-fields.ts';
 import type { RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { ANSWER_COUNTS, OVERRIDING_MAXIMUMS } from './providers.ts';

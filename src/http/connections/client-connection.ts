@@ -1,0 +1,201 @@
+/** A connection of a client, and the interfaces between it, its protocols and the gateway. */
+import type { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import type { Clock } from '../../core/clock.ts';
+import type { CidrSet } from '../../core/ip-address.ts';
+import { canonicalIp, UNIX_PEER } from '../../core/ip-address.ts';
+import type { ErrorLog } from '../../core/logger.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
+import type { ClientRequest, ClientResponse, ResponseContext } from '../http-message.ts';
+import type { HttpError } from '../problems/http-errors.ts';
+import { rawErrorResponse } from '../problems/http-errors.ts';
+import type { HandshakeQueue } from '../tls/handshake-queue.ts';
+import type { ReadingLimits } from './arrival-timer.ts';
+import type { OpenConnection } from './connection-limits.ts';
+
+/** Memory of a TLS session, measured with OpenSSL 3.5. */
+const TLS_BYTES = 40_000;
+
+/** One connection of a client, whatever protocol it speaks. */
+export class ClientConnection {
+  /** Where requests are read from: the connection itself, or its content as decrypted by TLS. */
+  socket: Socket;
+  /** Address of the client or of the proxy in front, in canonical form, or `UNIX_PEER`. */
+  peer: string;
+  registration: OpenConnection;
+  protocol: ConnectionProtocol | undefined = undefined;
+  /** The scheme of all requests on the connection. */
+  scheme: 'http' | 'https' = 'http';
+  /** The certificate of the client, if TLS has verified one. */
+  certificate: ClientCertificate | undefined = undefined;
+  /** If set, all requests get this error instead of being served. */
+  refusal: HttpError | undefined = undefined;
+  /** All requests are redirected to HTTPS. */
+  isRedirected = false;
+  /** From this time on, the client is asked to open a new connection. In monotonic milliseconds. */
+  readonly expiresAt: number;
+  #isTrusted = false;
+  #trustedIn: CidrSet | undefined = undefined;
+
+  constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>, expiresAt: number) {
+    this.socket = socket;
+    this.expiresAt = expiresAt;
+    // A connection that is already closed has no address. Its requests end before they are counted.
+    this.peer =
+      canonicalIp(socket.remoteAddress ?? '') ??
+      (socket.localAddress === undefined ? UNIX_PEER : '0.0.0.0');
+    this.registration = owner.register(this);
+    // Every error is followed by `close`.
+    socket.on('error', () => {});
+    socket.on('close', () => {
+      this.registration.remove();
+      this.protocol?.closed();
+    });
+  }
+
+  /** No request is being served. */
+  get idle(): boolean {
+    return this.protocol?.idle ?? true;
+  }
+
+  /** Bytes held for its requests and responses, and for TLS. */
+  get buffered(): number {
+    if (this.socket.destroyed) return 0;
+    return (this.protocol?.buffered ?? 0) + (this.scheme === 'https' ? TLS_BYTES : 0);
+  }
+
+  /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
+  evict(excess: number): void {
+    this.protocol?.evict(excess);
+  }
+
+  /**
+   * Counts the connection for another address, because the peer is a proxy that uses it for one
+   * client only.
+   * @param address in canonical form
+   */
+  assignTo(address: string, owner: Pick<ConnectionOwner, 'register'>): void {
+    this.registration.remove();
+    this.peer = address;
+    this.#trustedIn = undefined;
+    this.registration = owner.register(this);
+  }
+
+  /**
+   * Responds to input that is not a valid request, and closes the connection. Without input, only
+   * closes it.
+   */
+  reject(error: HttpError, owner: ConnectionOwner, start = ''): void {
+    const { socket } = this;
+    if (socket.bytesRead > 0) {
+      if (socket.writable) socket.write(rawErrorResponse(error, owner.httpDate()), 'latin1');
+      owner.invalidRequest(this, error, start);
+    }
+    socket.destroySoon();
+  }
+
+  /** Logs a bug, such as a failed assertion, and ends this connection instead of the process. */
+  crashed(error: unknown, owner: ConnectionOwner): void {
+    owner.errors.report('client connection', error);
+    this.socket.destroy();
+  }
+
+  /** Continues with the decrypted content, after the TLS handshake is complete. */
+  encrypt(socket: TLSSocket): void {
+    this.socket = socket;
+    this.scheme = 'https';
+    // Every error is followed by `close`.
+    socket.on('error', () => {});
+  }
+
+  /** Whether the peer is a trusted proxy; cached for each set. */
+  trustedBy(trusted: CidrSet): boolean {
+    if (this.#trustedIn !== trusted) {
+      this.#trustedIn = trusted;
+      this.#isTrusted = trusted.contains(this.peer);
+    }
+    return this.#isTrusted;
+  }
+}
+
+/** What Sluice uses of a client's TLS certificate. */
+export interface ClientCertificate {
+  /** As in RFC 4514: `CN=alice,O=Example`. */
+  readonly subject: string;
+  /** Value of the Client-Cert field (RFC 9440). */
+  readonly field: string;
+}
+
+/**
+ * What reads a connection now: the PROXY protocol and the TLS handshake, as configured, and then
+ * the requests.
+ */
+export interface ConnectionProtocol {
+  readonly idle: boolean;
+  readonly buffered: number;
+  evict(excess: number): void;
+  /** Closes the connection while it is idle. */
+  close(): void;
+  /** The connection is closed. */
+  closed(): void;
+  /**
+   * Ends what has exceeded its time limit. `now` is in monotonic milliseconds.
+   * @param slackMs how much too early the recorded times may be
+   */
+  checkTimeouts(now: number, slackMs: number): void;
+}
+
+/**
+ * What carries one request at a time: an HTTP/1.x connection, or a stream of an HTTP/2 connection.
+ */
+export interface RequestCarrier {
+  readonly client: ClientConnection;
+  beginExchange(user: CarrierUser): void;
+  endExchange(user: CarrierUser): void;
+  /** Aborts the request without a response. */
+  cutOff(): void;
+}
+
+/** The exchange that a carrier is in use for. */
+export interface CarrierUser {
+  clientDisconnected(): void;
+  /** Nothing more is read of the request, because of `error`. */
+  requestFailed(error: HttpError): void;
+  /** Bytes held for the request. */
+  readonly buffered: number;
+  /** The request is a gRPC call, whose messages may be far apart. */
+  readonly mayPause: boolean;
+  /** The request is in the queue of a limit, so its client is not expected to send anything. */
+  readonly isWaiting: boolean;
+  /** The milliseconds of its past waits in queues, which time limits do not count. */
+  readonly waitedMs: number;
+}
+
+/** The gateway, as seen by its connections. */
+export interface ConnectionOwner extends ResponseContext {
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  readonly errors: ErrorLog;
+  readonly limits: ReadingLimits;
+  /** All listeners of a process share this queue, because they share the event loop. */
+  readonly handshakes: HandshakeQueue;
+  /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
+  readonly coarseNow: number;
+  /** The gateway is shutting down: all clients are asked to open new connections. */
+  readonly draining: boolean;
+  /** Counts a new connection toward the connection limits. */
+  register(client: ClientConnection): OpenConnection;
+  /** The header of a request is complete. */
+  serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
+  /**
+   * Continues a connection with HTTP/2.
+   * @param input the bytes that have already been received
+   */
+  startHttp2(client: ClientConnection, input: Buffer | undefined): void;
+  /**
+   * Records a request that was rejected without an exchange.
+   * @param start its method, a space, its target, and more
+   */
+  invalidRequest(client: ClientConnection, error: HttpError, start: string): void;
+}

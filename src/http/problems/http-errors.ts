@@ -1,0 +1,253 @@
+/** The error responses that the gateway itself sends to clients. */
+import { fieldValue, STATUS_CODES } from '../../core/http.ts';
+import { fieldNames, hasField } from '../http-syntax.ts';
+import type { ProblemResponse } from './problem-response.ts';
+
+/** An error response that Sluice generates, as `application/problem+json` (RFC 9457). */
+export interface HttpError {
+  /** Stable error code: `code` in the body, `error` in telemetry. */
+  readonly code: string;
+  readonly status: number;
+  readonly detail: string;
+  /** ASCII. */
+  readonly body: string;
+}
+
+function httpError(code: string, status: number, detail: string): HttpError {
+  const body = JSON.stringify({
+    type: 'about:blank',
+    title: STATUS_CODES[status],
+    status,
+    detail,
+    code,
+  });
+  return { code, status, detail, body };
+}
+
+/** All errors of requests. Clients see the details, so these must not reveal anything internal. */
+export const HTTP_ERRORS = {
+  malformed: httpError('malformed_request', 400, 'The request is not valid HTTP.'),
+  plainHttp: httpError('plain_http', 400, 'This port requires HTTPS. Use https:// in the URL.'),
+  unexpectedTls: httpError(
+    'unexpected_tls',
+    400,
+    'This port does not support HTTPS. Use http:// in the URL.',
+  ),
+  target: httpError('bad_target', 400, 'The request target is neither a path nor an http(s) URL.'),
+  path: httpError(
+    'bad_path',
+    400,
+    'The path has a control character, a broken percent-escape or a fragment.',
+  ),
+  ambiguousPath: httpError(
+    'ambiguous_path',
+    400,
+    'The path has a backslash, an encoded slash or a dot segment with parameters, ' +
+      'which servers read differently.',
+  ),
+  body: httpError(
+    'bad_body',
+    400,
+    'The request body is not valid: it must be what Content-Type says.',
+  ),
+  host: httpError('bad_host', 400, 'The request needs exactly one valid Host field.'),
+  framing: httpError(
+    'bad_framing',
+    400,
+    'Content-Length and Transfer-Encoding do not define the end of the body unambiguously.',
+  ),
+  proxyHeader: httpError(
+    'bad_proxy_header',
+    400,
+    'The connection does not start with a valid PROXY protocol header.',
+  ),
+  untrustedProxyHeader: httpError(
+    'untrusted_proxy_header',
+    400,
+    'PROXY protocol headers are accepted only from trusted proxies.',
+  ),
+  pipelining: httpError(
+    'pipelining',
+    400,
+    'More than 64 KiB were pipelined behind a pending request.',
+  ),
+  clientCertificate: httpError(
+    'client_certificate',
+    403,
+    'This server requires a valid client certificate.',
+  ),
+  noRoute: httpError('no_route', 404, 'No route matches the request.'),
+  requestTimeout: httpError('request_timeout', 408, 'The request did not arrive in time.'),
+  bodyTooLarge: httpError('body_too_large', 413, 'The request body is too large.'),
+  mediaType: httpError(
+    'unsupported_media_type',
+    415,
+    'The request body must be JSON or a form, in UTF-8 and not compressed: ' +
+      'a rate limit depends on it.',
+  ),
+  expectation: httpError(
+    'expectation_failed',
+    417,
+    'The only supported expectation is 100-continue.',
+  ),
+  headersTooLarge: httpError(
+    'headers_too_large',
+    431,
+    'The header fields are too large or too many.',
+  ),
+  clientDisconnected: httpError('client_aborted', 499, 'The client disconnected.'),
+  internal: httpError('internal', 500, 'The gateway encountered an internal error.'),
+  method: httpError(
+    'method_not_supported',
+    501,
+    'The method is not supported. Names of methods are in upper case.',
+  ),
+  coding: httpError(
+    'unsupported_transfer_coding',
+    501,
+    'The only supported transfer coding is chunked.',
+  ),
+  unreachable: httpError('upstream_unreachable', 502, 'The upstream is unreachable.'),
+  lost: httpError('upstream_lost', 502, 'The upstream closed the connection without a response.'),
+  protocol: httpError('upstream_protocol', 502, 'The upstream sent an invalid response.'),
+  connections: httpError(
+    'too_many_connections',
+    503,
+    'The gateway has reached its connection limit.',
+  ),
+  streams: httpError(
+    'too_many_streams',
+    503,
+    'The gateway has reached a limit for WebSockets and event streams.',
+  ),
+  memory: httpError(
+    'out_of_memory',
+    503,
+    'The gateway has reached its memory limit for connections.',
+  ),
+  overloaded: httpError('upstream_overloaded', 503, 'All connections to the upstream are in use.'),
+  clientLimit: httpError(
+    'upstream_client_limit',
+    503,
+    'This client already uses its share of the connections to the upstream.',
+  ),
+  upstreamTimeout: httpError('upstream_timeout', 504, 'The upstream did not respond in time.'),
+  deadline: httpError('deadline_exceeded', 504, 'The deadline of the call has passed.'),
+  version: httpError('bad_version', 505, 'The HTTP version is not supported.'),
+  /**
+   * After the response header, no other status can be sent: these errors only appear in telemetry.
+   */
+  truncated: httpError(
+    'upstream_truncated',
+    502,
+    'The upstream closed the connection before the end of the response.',
+  ),
+  streamIdle: httpError('stream_idle', 408, 'No data was transferred for too long.'),
+  drained: httpError('drained', 503, 'The gateway is shutting down.'),
+} as const satisfies Record<string, HttpError>;
+
+/** For requests that are evaluated without a connection, such as those of `sluice explain`. */
+export const CLIENT_ERROR = httpError(
+  'bad_client',
+  400,
+  'The client address is not an IP address.',
+);
+
+/**
+ * A complete HTTP/1.1 response to input that could not be parsed. The connection must be closed
+ * afterwards.
+ */
+export function rawErrorResponse(error: HttpError, date: string): string {
+  return (
+    `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status] ?? 'Error'}\r\n` +
+    `Content-Type: application/problem+json\r\nContent-Length: ${error.body.length}\r\n` +
+    `Date: ${date}\r\nConnection: close\r\n\r\n${error.body}`
+  );
+}
+
+/** A response that Sluice generates, in the format that the client prefers. */
+export interface OwnResponse {
+  readonly status: number;
+  readonly contentType: string;
+  readonly body: string;
+  /** Fields that depend on the request, flat. */
+  readonly fields: readonly string[];
+}
+
+/**
+ * Chooses between HTML and JSON, and adds the CORS fields.
+ *
+ * @param added further fields of the response, flat
+ * @param raw fields of the request, flat
+ */
+export function ownResponse(
+  content: Pick<ProblemResponse, 'status' | 'contentType' | 'body' | 'page'>,
+  added: readonly string[],
+  raw: readonly string[],
+): OwnResponse {
+  const { status, contentType = 'application/problem+json', page } = content;
+  const fields = corsFields(raw, added);
+  if (page !== undefined) fields.push('Vary', fields.length === 0 ? 'Accept' : 'Accept, Origin');
+  else if (fields.length > 0) fields.push('Vary', 'Origin');
+  if (page === undefined || !prefersHtml(raw))
+    return { status, contentType, body: content.body, fields };
+  return { status, contentType: 'text/html; charset=utf-8', body: page(), fields };
+}
+
+/**
+ * Whether the client prefers HTML to JSON (RFC 9110, 12.5.1), as browsers do when they navigate to
+ * a page.
+ */
+function prefersHtml(raw: readonly string[]): boolean {
+  let accept = '';
+  for (let i = 0; i < raw.length; i += 2) {
+    const name = raw[i] ?? '';
+    if (name.length === 6 && name.toLowerCase() === 'accept') accept += `,${raw[i + 1]}`;
+  }
+  if (!accept.includes('text/html')) return false;
+  let html = 0;
+  let json = 0;
+  for (const range of accept.split(',')) {
+    const [type = '', ...parameters] = range.split(';').map((part) => part.trim().toLowerCase());
+    const weight = Number(
+      parameters.find((parameter) => parameter.startsWith('q='))?.slice(2) ?? 1,
+    );
+    if (type === 'text/html') html = weight;
+    else if (type === 'application/json' || type === 'application/problem+json')
+      json = Math.max(json, weight);
+  }
+  return html > json;
+}
+
+/**
+ * Enough for a scheme, a host name of 253 characters and a port. A client could use a longer origin
+ * to make a denial too large for nginx, which treats that as a failure of forward auth.
+ */
+const MAX_ORIGIN_LENGTH = 300;
+
+/**
+ * CORS fields (Fetch standard, 3.2) for responses that Sluice generates. Without them, a page on
+ * another origin cannot read the response: its `fetch` fails with a TypeError. For responses of
+ * upstreams, the application sets these fields.
+ *
+ * Any origin may read such a response, which holds no secrets. With credentials, it reveals how
+ * much of a quota the user of the browser has left, or whether they are signed in. So only pages of
+ * the same site may send credentials, as reported by Sec-Fetch-Site, which no page can set.
+ *
+ * @param raw fields of the request
+ * @param added fields of the response that the page may read; a CORS field among them takes
+ *   precedence
+ */
+export function corsFields(raw: readonly string[], added: readonly string[]): string[] {
+  const origin = fieldValue(raw, 'origin');
+  if (origin === undefined || origin.length > MAX_ORIGIN_LENGTH) return [];
+  const fields: string[] = [];
+  const add = (name: string, value: string): void => {
+    if (!hasField(added, name)) fields.push(name, value);
+  };
+  add('Access-Control-Allow-Origin', origin);
+  if (fieldValue(raw, 'sec-fetch-site') === 'same-site')
+    add('Access-Control-Allow-Credentials', 'true');
+  if (added.length > 0) add('Access-Control-Expose-Headers', fieldNames(added));
+  return fields;
+}

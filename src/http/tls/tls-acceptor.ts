@@ -1,0 +1,274 @@
+/** Terminates TLS for client connections. */
+import { constants, hash } from 'node:crypto';
+import type { Socket } from 'node:net';
+import type { SecureContext, Server, TLSSocket } from 'node:tls';
+import { createSecureContext, createServer } from 'node:tls';
+import type { ListenerTls } from '../../config/config.ts';
+import type { Clock } from '../../core/clock.ts';
+import { ArrivalTimer } from '../connections/arrival-timer.ts';
+import type {
+  ClientCertificate,
+  ClientConnection,
+  ConnectionOwner,
+  ConnectionProtocol,
+} from '../connections/client-connection.ts';
+import { HeldBytes } from '../http2/held-bytes.ts';
+import { HTTP_ERRORS } from '../problems/http-errors.ts';
+import { PendingHello } from './pending-hello.ts';
+
+/**
+ * All cipher suites of TLS 1.3, and the suites of TLS 1.2 that have forward secrecy and are allowed
+ * in HTTP/2 (RFC 9113, 9.2.2).
+ */
+const CIPHERS = [
+  'TLS_AES_128_GCM_SHA256',
+  'TLS_AES_256_GCM_SHA384',
+  'TLS_CHACHA20_POLY1305_SHA256',
+  'ECDHE-ECDSA-AES128-GCM-SHA256',
+  'ECDHE-RSA-AES128-GCM-SHA256',
+  'ECDHE-ECDSA-AES256-GCM-SHA384',
+  'ECDHE-RSA-AES256-GCM-SHA384',
+  'ECDHE-ECDSA-CHACHA20-POLY1305',
+  'ECDHE-RSA-CHACHA20-POLY1305',
+].join(':');
+/** OpenSSL accepts at most this many bytes as the context of a session ID. */
+const SESSION_CONTEXT_LENGTH = 32;
+
+/**
+ * Accepts TLS connections with the certificates of one configuration. A changed configuration gets
+ * a new acceptor, so that open connections keep their certificates.
+ */
+export class TlsAcceptor {
+  readonly #server: Server;
+  /**
+   * The pending handshakes by the addresses of their connections, because `Server` does not tell
+   * which connection a `TLSSocket` belongs to.
+   */
+  readonly #handshakes = new Map<string, TlsHandshake>();
+
+  /**
+   * @param ticketKeys 48 random bytes. Clients can resume sessions as long as these stay the same
+   */
+  constructor(tls: ListenerTls, ticketKeys: Buffer) {
+    const [first] = tls.certificates;
+    const { clientCa, clientAuth } = tls;
+    const server = createServer({
+      ...(first && contextOptions(first, clientCa)),
+      requestCert: clientCa !== undefined,
+      // Clients without a valid certificate get an HTTP response that explains the problem. Most
+      // clients report a failed handshake without a reason.
+      rejectUnauthorized: false,
+      ALPNProtocols: ['h2', 'http/1.1'],
+      ticketKeys,
+      ...(tls.certificates.length > 1 && { SNICallback: chooseContext(tls) }),
+    });
+
+    const requiresCertificate = clientCa !== undefined && clientAuth === 'required';
+    server.on('secureConnection', (socket) =>
+      this.#handshakes.get(addressesOf(socket))?.succeeded(socket, requiresCertificate),
+    );
+    server.on('tlsClientError', (error, socket) =>
+      this.#handshakes.get(addressesOf(socket))?.failed(error),
+    );
+    this.#server = server;
+  }
+
+  /** Issues and accepts only session tickets that are encrypted with these 48 bytes. */
+  useTicketKeys(keys: Buffer): void {
+    this.#server.setTicketKeys(keys);
+  }
+
+  /**
+   * Begins a handshake, as soon as the ClientHello has arrived and it is the client's turn.
+   * @param startHttp1 called after the handshake, unless the client chose HTTP/2
+   */
+  accept(
+    client: ClientConnection,
+    owner: ConnectionOwner,
+    startHttp1: (client: ClientConnection) => void,
+  ): void {
+    const { socket } = client;
+    const addresses = addressesOf(socket);
+    const handshake = new TlsHandshake(client, owner, startHttp1, () => {
+      if (this.#handshakes.get(addresses) === handshake) this.#handshakes.delete(addresses);
+    });
+    // Close the connection if the client disconnects during the handshake.
+    socket.allowHalfOpen = false;
+    PendingHello.read(client, owner, handshake, () => {
+      client.protocol = handshake;
+      this.#handshakes.set(addresses, handshake);
+      this.#server.emit('connection', socket);
+    });
+  }
+}
+
+/** Returns a text that identifies a connection among all open connections. */
+function addressesOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}
+
+type Certificate = ListenerTls['certificates'][number];
+
+function contextOptions({ cert, key }: Certificate, clientCa: string | undefined) {
+  return {
+    cert,
+    key,
+    ca: clientCa,
+    // Sessions end when the authorities change, because a resumed one would skip the check of its
+    // certificate.
+    sessionIdContext: hash('sha256', clientCa ?? '').slice(0, SESSION_CONTEXT_LENGTH),
+    ciphers: CIPHERS,
+    // Clients know best which cipher is fast on their hardware.
+    honorCipherOrder: false,
+    minVersion: 'TLSv1.2',
+    // Clients could repeat handshakes without a connection limit. `disableRenegotiation` does not
+    // prevent them.
+    secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
+  } as const;
+}
+
+/** Returns the certificate of the client, if it has sent a certificate that is trusted. */
+function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
+  const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined;
+  if (certificate === undefined) return undefined;
+  const { subject, subjectAltName = '', raw } = certificate;
+  // Node.js has one line for each part, in the order of the certificate. Certificates of workloads
+  // may have no subject.
+  const names =
+    subject === undefined || subject === ''
+      ? subjectAltName
+      : subject.split('\n').reverse().join(',');
+  return { subject: names, field: `:${raw.toString('base64')}:` };
+}
+
+/**
+ * Chooses the certificate for the host that a client names. Creates contexts on demand, because
+ * each takes about 1 ms.
+ */
+function chooseContext({ certificates, clientCa }: ListenerTls) {
+  const byHost = new Map<string, Certificate>();
+  for (const certificate of certificates) {
+    for (const host of certificate.hosts) if (!byHost.has(host)) byHost.set(host, certificate);
+  }
+
+  const contexts = new Map<Certificate, SecureContext>();
+  return (
+    servername: string,
+    choose: (error: Error | null, context?: SecureContext) => void,
+  ): void => {
+    const host = servername.toLowerCase();
+    // A wildcard stands for exactly one label.
+    const certificate = byHost.get(host) ?? byHost.get(`*${host.slice(host.indexOf('.'))}`);
+    if (certificate === undefined) {
+      choose(null);
+      return;
+    }
+
+    let context = contexts.get(certificate);
+    if (context === undefined) {
+      context = createSecureContext(contextOptions(certificate, clientCa));
+      contexts.set(certificate, context);
+    }
+    choose(null, context);
+  };
+}
+
+/** The stage of a connection in which OpenSSL performs the handshake. */
+class TlsHandshake implements ConnectionProtocol {
+  readonly idle = true;
+  readonly buffered = 0;
+  readonly #client: ClientConnection;
+  readonly #owner: ConnectionOwner;
+  readonly #startHttp1: (client: ClientConnection) => void;
+  readonly #timer: ArrivalTimer;
+  readonly closed: () => void;
+
+  /** @param ended called when the handshake has ended, or the connection is closed */
+  constructor(
+    client: ClientConnection,
+    owner: ConnectionOwner,
+    startHttp1: (client: ClientConnection) => void,
+    ended: () => void,
+  ) {
+    this.#client = client;
+    this.#owner = owner;
+    this.#startHttp1 = startHttp1;
+    this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
+    this.closed = ended;
+  }
+
+  /** Continues the encrypted connection with the version of HTTP that the client has chosen. */
+  succeeded(socket: TLSSocket, requiresCertificate: boolean): void {
+    const client = this.#client;
+    this.closed();
+    socket.allowHalfOpen = true;
+    joinRecords(socket, this.#owner.clock);
+    client.encrypt(socket);
+
+    client.certificate = certificateOf(socket);
+    if (requiresCertificate && client.certificate === undefined)
+      client.refusal = HTTP_ERRORS.clientCertificate;
+
+    if (socket.alpnProtocol === 'h2') this.#owner.startHttp2(client, undefined);
+    else this.#startHttp1(client);
+  }
+
+  /** Reports a failed handshake. Node.js closes the connection afterwards. */
+  failed(error: Error & { readonly code?: string }): void {
+    this.closed();
+    // Health checks of load balancers and port scanners disconnect without a handshake.
+    if (error.code !== 'ECONNRESET') this.#owner.telemetry.connectionClosed('tls');
+  }
+
+  checkTimeouts(now: number, slackMs: number): void {
+    if (!this.#timer.isLate(now, slackMs, true)) return;
+    this.#owner.telemetry.connectionClosed('tls');
+    this.close();
+  }
+
+  evict(): void {
+    this.close();
+  }
+
+  close(): void {
+    this.#client.socket.destroy();
+  }
+}
+
+/** Larger records are not joined, because copying them would cost more than it saves. */
+const SMALL_RECORD_BYTES = 1_024;
+/**
+ * After that many records in one turn of the event loop, reading from the connection pauses until
+ * the next one.
+ */
+const RECORDS_PER_TURN = 64;
+
+/**
+ * Joins the small records that arrive in the same turn of the event loop. Otherwise a client could
+ * send records of one byte, and each would cost as much as a large one.
+ */
+function joinRecords(socket: TLSSocket, clock: Clock): void {
+  const push = socket.push.bind(socket);
+  const held = new HeldBytes();
+  let recordsInTurn = 0;
+
+  const release = (): void => {
+    for (let chunk = held.shift(); chunk !== undefined; chunk = held.shift())
+      if (!socket.destroyed) push(chunk);
+  };
+  const turnEnded = (): void => {
+    recordsInTurn = 0;
+    release();
+  };
+
+  socket.push = (chunk: Buffer | null): boolean => {
+    recordsInTurn++;
+    if (recordsInTurn === 1) clock.endOfTurn(turnEnded);
+    else if (chunk !== null && chunk.length < SMALL_RECORD_BYTES) {
+      held.push(chunk);
+      return recordsInTurn < RECORDS_PER_TURN;
+    }
+    release();
+    return push(chunk);
+  };
+}

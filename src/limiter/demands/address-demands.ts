@@ -1,0 +1,40 @@
+/** Finds what limits demand of a request with an invalid token or of an unknown customer. */
+import { AmbiguousField } from '../../request/limited-request.ts';
+import type { Limit } from '../limit.ts';
+import { needsOnlyHeader } from '../limit.ts';
+import { Demands } from './demands.ts';
+import type { KeyAndPlan, Subject } from './subject.ts';
+import { findPlan } from './subject.ts';
+
+/**
+ * Demands one unit for each limit that counts the request by its client address. The sender of an
+ * invalid token is unknown, so the request must not use up a quota that other clients share, or a
+ * quota that measures work of the upstream.
+ */
+export function demandsOfAddress(limits: readonly Limit[], subject: Subject): Demands {
+  const demands = new Demands();
+  for (const limit of limits.filter(needsOnlyHeader)) {
+    const found = planByAddress(limit, subject);
+    if (found?.plan.rates === undefined) continue;
+
+    const rates = found.plan.rates.filter(({ policy }) => policy.algorithm !== 'concurrency');
+    if (rates.length === 0) continue;
+
+    const { key, plan } = found;
+    const keyId = limit.key.idOf(key);
+    demands.add(limit, { limit, plan, key, keyId, rates, cost: 1, billedBy: 'nobody' });
+  }
+  return demands;
+}
+
+/** Returns the key and the plan of the request, if the key contains the client address. */
+function planByAddress(limit: Limit, subject: Subject): KeyAndPlan | undefined {
+  try {
+    const hasAddress = limit.key.hasAddress(subject.request, subject.caller);
+    return hasAddress ? findPlan(limit, subject, false) : undefined;
+  } catch (error) {
+    // The other limits must still be charged.
+    if (error instanceof AmbiguousField) return undefined;
+    throw error;
+  }
+}

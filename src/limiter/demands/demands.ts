@@ -1,0 +1,162 @@
+/**
+ * The first phase of a decision finds out what each limit demands, without asking a counter. This
+ * file has the result of the phase, and the search for keys that an application gives. The search
+ * for HTTP requests is in request-demands.ts.
+ */
+import type { ErrorLog } from '../../core/logger.ts';
+import type { Priority } from '../../core/types.ts';
+import { PRIORITIES } from '../../core/types.ts';
+import type { Limit } from '../limit.ts';
+import { allowsAfterError } from '../limit.ts';
+import type { Plan, PlannedRate } from '../plan.ts';
+
+/** What one limit asks of a request. */
+export interface Demand {
+  readonly limit: Limit;
+  readonly plan: Plan;
+  /** The text of the key, which may contain a credential. */
+  readonly key: string;
+  /** The form of the key that stores and logs may contain. */
+  readonly keyId: string;
+  /** The rates that must allow the cost. Without rates, the cost only counts as usage. */
+  readonly rates: readonly PlannedRate[];
+  /** The units to charge to each rate. */
+  readonly cost: number;
+  /** The units that each rate must have left, if they differ from the cost. See `Check.needs`. */
+  readonly needs?: number | undefined;
+  /** Who counts the units for invoices: the evaluation when it is settled, a meter, or nobody. */
+  readonly billedBy: 'evaluation' | 'meter' | 'nobody';
+  /** Returns the units that other requests of the key have reserved, and may soon give back. */
+  readonly reservedByOthers?: () => number;
+}
+
+/** The reason why a limit rejects a request whatever its counters say. */
+export type Refusal = DenialByRule | InvalidRequest;
+
+/** A refusal that counts as a denial by its limit, in metrics and logs. */
+export type DenialByRule =
+  | { readonly kind: 'blocked-key'; readonly limit: Limit; readonly key: string }
+  | { readonly kind: 'unverified-token'; readonly limit: Limit; readonly key: string }
+  | { readonly kind: 'missing-key'; readonly limit: Limit; readonly missingPart: string };
+
+/** A refusal of a request whose key or cost is not acceptable. */
+export interface InvalidRequest {
+  readonly kind: 'invalid';
+  /** The stable error code, for clients and the access log. */
+  readonly code:
+    | 'ambiguous_credential'
+    | 'bad_cost'
+    | 'cost_above_limit'
+    | 'model_without_price'
+    | 'unmetered_request'
+    | 'maximum_required';
+  /** Tells the client what to change. */
+  readonly detail: string;
+}
+
+/** What the limits of a route demand of one request. */
+export class Demands {
+  readonly list: Demand[] = [];
+  /** The refusal of an enforced limit. It ends the search, and nothing is charged. */
+  refusal: Refusal | undefined = undefined;
+  /** The limits in shadow mode that would have denied the request by a rule. */
+  readonly shadowRefusals: Limit[] = [];
+  /** The names of enforced limits that a bug has kept from reading their key or cost. */
+  readonly failed: string[] = [];
+  /** The highest priority that the plan of any enforced limit sets. */
+  priority: Priority | undefined = undefined;
+
+  /** Whether no limit has anything to say about the request. */
+  get isEmpty(): boolean {
+    const findings = this.list.length + this.shadowRefusals.length + this.failed.length;
+    return findings === 0 && this.refusal === undefined;
+  }
+
+  /** Adds what a limit has found. A limit in shadow mode never refuses a request. */
+  add(limit: Limit, found: Demand | Refusal | undefined): void {
+    if (found === undefined) return;
+
+    if (!('kind' in found)) this.list.push(found);
+    else if (!limit.shadow) this.refusal = found;
+    else if (found.kind !== 'invalid') this.shadowRefusals.push(limit);
+  }
+
+  /** Notes the priority of a plan. It also counts if the plan is unlimited. */
+  addPriority(limit: Limit, { priority }: Plan): void {
+    if (priority === undefined || limit.shadow) return;
+    this.priority = PRIORITIES.find((each) => each === priority || each === this.priority);
+  }
+
+  /** Removes the demands of limits with `wait`, whose denial would only delay the request. */
+  dropWaiting(): void {
+    const kept = this.list.filter(({ limit }) => limit.waitMs === 0);
+    this.list.splice(0, this.list.length, ...kept);
+  }
+
+  /**
+   * Notes an unexpected error in one limit. A client may be able to cause the error, so the other
+   * limits must still decide.
+   */
+  addFailure(limit: Limit): void {
+    if (!allowsAfterError(limit)) this.failed.push(limit.name);
+  }
+}
+
+/** What an application charges to its keys. */
+export interface KeyCost {
+  readonly units: number;
+  /** Whether the application corrects the units later. */
+  readonly isEstimate: boolean;
+  /** The name of the plan whose numbers apply. */
+  readonly planName?: string | undefined;
+}
+
+/**
+ * Finds the demands on the keys that an application gives. Limits without a key do not apply.
+ *
+ * @param keys the text of the key of each limit, by the name of the limit
+ */
+export function demandsOfKeys(
+  limits: readonly Limit[],
+  keys: ReadonlyMap<string, string>,
+  cost: KeyCost,
+  errors: ErrorLog,
+): Demands {
+  const demands = new Demands();
+  for (const limit of limits) {
+    const key = keys.get(limit.name);
+    if (key === undefined) continue;
+
+    try {
+      const plan = limit.plans.ofKey(key, cost.planName);
+      demands.addPriority(limit, plan);
+      demands.add(limit, demandOfKey(limit, plan, key, cost));
+    } catch (error) {
+      errors.report('limiter', error);
+      demands.addFailure(limit);
+    }
+    if (demands.refusal !== undefined) break;
+  }
+  return demands;
+}
+
+function demandOfKey(
+  limit: Limit,
+  plan: Plan,
+  key: string,
+  cost: KeyCost,
+): Demand | Refusal | undefined {
+  if (plan.block !== undefined) return { kind: plan.block, limit, key };
+  if (plan.rates === undefined && plan.total === undefined) return undefined;
+
+  const rates = plan.rates ?? [];
+  // An estimate above the limit would never be allowed.
+  const units = cost.isEstimate ? Math.min(cost.units, smallestCapacity(rates)) : cost.units;
+  const keyId = limit.key.idOf(key);
+  return { limit, plan, key, keyId, rates, cost: units, billedBy: 'evaluation' };
+}
+
+/** Returns the highest cost that all rates can allow, which is Infinity without rates. */
+export function smallestCapacity(rates: readonly PlannedRate[]): number {
+  return Math.min(...rates.map(({ capacity }) => capacity));
+}

@@ -1,0 +1,33 @@
+/** Tells operators why requests without a key are denied. */
+
+import type { Clock } from '../../core/clock.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
+import type { Logger } from '../../core/logger.ts';
+import { explainMissingKey } from '../../core/missing-key.ts';
+
+/** Any client can cause the warning, so it is rare. */
+const INTERVAL_MS = 600_000;
+
+/**
+ * Warns when `whenMissing: deny` denies a request, at most every ten minutes for each limit and
+ * part of its key. Forward auth and the library have no access log, and a misnamed field there
+ * would deny every request without a trace.
+ */
+export class MissingKeyLog {
+  readonly #logger: Logger;
+  /** It needs no bound, because only the configuration determines its subjects. */
+  readonly #throttle: LogThrottle;
+
+  constructor(clock: Clock, logger: Logger) {
+    this.#throttle = new LogThrottle(clock, { intervalMs: INTERVAL_MS });
+    this.#logger = logger;
+  }
+
+  /** Warns that a request lacks `part` of the limit's key, such as `header x-api-key`. */
+  report(limit: string, part: string): void {
+    if (!this.#throttle.tryAcquire(`${limit} ${part}`)) return;
+
+    const fields = { limit, ...explainMissingKey(limit, part) };
+    this.#logger.warn(fields, 'denying requests without a key');
+  }
+}

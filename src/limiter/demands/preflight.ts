@@ -1,0 +1,57 @@
+/** Recognizes CORS preflights, which limits count separately and more generously. */
+import type { Policy } from '../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../algorithms/registry.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+
+/**
+ * The limit for preflights is this many times higher. If a preflight is denied, the browser hides
+ * the response to the actual request from the page. Preflights of throttled requests must therefore
+ * still be allowed, so that the page can read the 429.
+ */
+const PREFLIGHT_FACTOR = 10;
+
+/** The largest limit that every strategy counts exactly. No limit is multiplied beyond it. */
+const MAX_PREFLIGHTS = 2 ** 32 - 1;
+
+/**
+ * Whether the request is a CORS preflight (Fetch standard, 4.8). Browsers send preflights without
+ * credentials and without a body. A request with either is not treated as a preflight: otherwise
+ * clients could bypass limits if an application ignores the method.
+ */
+export function isPreflight(request: LimitedRequest): boolean {
+  if (request.method !== 'OPTIONS') return false;
+
+  try {
+    return (
+      hasHeader(request, 'access-control-request-method') &&
+      hasHeader(request, 'origin') &&
+      !hasHeader(request, 'authorization') &&
+      !hasHeader(request, 'cookie') &&
+      !hasBody(request)
+    );
+  } catch (error) {
+    if (error instanceof AmbiguousField) return false;
+    throw error;
+  }
+}
+
+function hasHeader(request: LimitedRequest, name: string): boolean {
+  return Boolean(request.header(name));
+}
+
+function hasBody(request: LimitedRequest): boolean {
+  if (hasHeader(request, 'transfer-encoding')) return true;
+  return hasHeader(request, 'content-length') && request.header('content-length') !== '0';
+}
+
+/** Returns the policy for the preflights of requests to which `policy` applies. */
+export function preflightPolicy(policy: Policy): Policy {
+  const algorithm = algorithmOf(policy);
+  const scaled = algorithm.scale(policy, (units) => units * PREFLIGHT_FACTOR);
+  if (!('windowMs' in scaled)) return scaled;
+
+  const most = Math.max(scaled.limit, algorithm.capacity(scaled));
+  const isExact = most <= MAX_PREFLIGHTS && most * scaled.windowMs <= Number.MAX_SAFE_INTEGER;
+  return isExact ? scaled : policy;
+}

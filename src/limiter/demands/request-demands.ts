@@ -1,0 +1,145 @@
+/** The first phase of a decision on an HTTP request: what does each limit of its route demand? */
+import type { ErrorLog } from '../../core/logger.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+import { opensWebSocket } from '../costs/llm/llm-request.ts';
+import { refusalOfLlmCall } from '../costs/llm/refusals.ts';
+import type { MeteringContext } from '../costs/metering.ts';
+import { Metering } from '../costs/metering.ts';
+import type { Limit } from '../limit.ts';
+import type { PlannedRate } from '../plan.ts';
+import type { Demand, Refusal } from './demands.ts';
+import { Demands } from './demands.ts';
+import { hasCostInBody, MAX_COST, readCost, sourceOf } from './request-cost.ts';
+import type { KeyAndPlan, Subject } from './subject.ts';
+import { findPlan } from './subject.ts';
+
+/** A request is complete, or a CORS preflight, or its body has not been read yet. */
+export type RequestStage = 'complete' | 'preflight' | 'before-body';
+
+/** What the searches of one route share. */
+export interface DemandContext extends MeteringContext {
+  readonly errors: ErrorLog;
+  /** The output tokens for LLM calls that set no maximum. Without it, such calls are unchanged. */
+  readonly maxOutput: number | undefined;
+}
+
+/** The demands on an HTTP request. */
+export class RequestDemands extends Demands {
+  /** Has estimated the costs that only the response reveals, if the route has such costs. */
+  meter: Metering | undefined = undefined;
+  readonly #subject: Subject;
+  readonly #stage: RequestStage;
+  readonly #context: DemandContext;
+
+  constructor(subject: Subject, stage: RequestStage, context: DemandContext) {
+    super();
+    this.#subject = subject;
+    this.#stage = stage;
+    this.#context = context;
+  }
+
+  /** Adds the demand or the refusal of a limit, if the limit applies. Never throws. */
+  ask(limit: Limit): void {
+    try {
+      this.add(limit, this.#find(limit));
+    } catch (error) {
+      if (error instanceof AmbiguousField) {
+        this.add(limit, { kind: 'invalid', code: 'ambiguous_credential', detail: error.message });
+      } else {
+        this.#context.errors.report('limiter', error);
+        this.addFailure(limit);
+      }
+    }
+  }
+
+  #find(limit: Limit): Demand | Refusal | undefined {
+    const { isExempt } = this.#subject.caller;
+    const isPreflight = this.#stage === 'preflight';
+
+    const found = findPlan(limit, this.#subject, isPreflight);
+    if (found === undefined) return isExempt ? undefined : this.#refuseMissingKey(limit);
+
+    const { key, plan } = found;
+    this.addPriority(limit, plan);
+    if (plan.block !== undefined && !isExempt) return { kind: plan.block, limit, key };
+    if (isPreflight) return isExempt ? undefined : preflightDemand(limit, found);
+
+    const rates = isExempt ? undefined : plan.rates;
+    if (rates !== undefined) return this.#price(limit, found, rates);
+    // The units of exempt and unlimited clients still go on their invoice.
+    return plan.total === undefined ? undefined : this.#price(limit, found, []);
+  }
+
+  #refuseMissingKey(limit: Limit): Refusal | undefined {
+    if (!limit.requiresKey) return undefined;
+
+    // The keys that an application passes replace the parts in the configuration.
+    const { request, caller, keys } = this.#subject;
+    const configuredPart = keys === undefined ? limit.key.missing(request, caller) : undefined;
+    const missingPart = configuredPart ?? `the key of the limit ${limit.name}`;
+    return { kind: 'missing-key', limit, missingPart };
+  }
+
+  /** Reads or estimates the cost of the request, and creates the demand for it. */
+  #price(
+    limit: Limit,
+    { key, plan }: KeyAndPlan,
+    rates: readonly PlannedRate[],
+  ): Demand | Refusal | undefined {
+    if (this.#stage === 'before-body' && hasCostInBody(limit.cost)) {
+      return this.#metering().estimateUnread(limit, plan, rates, key);
+    }
+
+    const { request } = this.#subject;
+    if (limit.cost.llmTokens !== undefined) {
+      const refusal = refusalOfLlmCall(limit, request);
+      if (refusal !== undefined) return refusal;
+
+      // A WebSocket needs a unit left, but only the responses to POSTs are charged.
+      const isWebSocket = request.method !== 'POST' && opensWebSocket(request);
+      if (isWebSocket) return this.#metering().estimateUnread(limit, plan, rates, key);
+    }
+
+    const cost = readCost(limit.cost.request, request);
+    if (cost === undefined) {
+      // The request gets a 400, because counting an invalid cost as 1 would be a way around the
+      // limit.
+      const source = sourceOf(limit.cost.request);
+      const detail = `The ${source} must be a whole number from 1 to ${MAX_COST}.`;
+      return { kind: 'invalid', code: 'bad_cost', detail };
+    }
+
+    if (limit.isMetered) return this.#metering().estimate(limit, plan, rates, key, cost);
+    return { limit, plan, key, keyId: limit.key.idOf(key), rates, cost, billedBy: 'evaluation' };
+  }
+
+  #metering(): Metering {
+    this.meter ??= new Metering(this.#subject.request, this.#context, this.#context.maxOutput);
+    return this.meter;
+  }
+}
+
+/**
+ * Finds the demands on a request. Asks the limits in their order, until one refuses the request.
+ * Does not read or charge any counter, and never throws.
+ */
+export function demandsOf(
+  limits: readonly Limit[],
+  subject: Subject,
+  stage: RequestStage,
+  context: DemandContext,
+): RequestDemands {
+  const demands = new RequestDemands(subject, stage, context);
+  for (const limit of limits) {
+    demands.ask(limit);
+    if (demands.refusal !== undefined) break;
+  }
+  return demands;
+}
+
+/** A preflight costs one unit of separate counters, and does not use the client's quota. */
+function preflightDemand(limit: Limit, { key, plan }: KeyAndPlan): Demand | undefined {
+  const rates = plan.preflightRates;
+  if (rates === undefined) return undefined;
+  return { limit, plan, key, keyId: limit.key.idOf(key), rates, cost: 1, billedBy: 'nobody' };
+}

@@ -1,0 +1,59 @@
+/** Finds the key and the plan by which a limit counts an HTTP request. */
+import type { Caller } from '../../customers/callers.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import type { Limit } from '../limit.ts';
+import type { Plan } from '../plan.ts';
+import type { GivenSender } from '../request-decision.ts';
+
+/** A request together with what is known about its sender. */
+export interface Subject extends GivenSender {
+  readonly request: LimitedRequest;
+  readonly caller: Caller;
+}
+
+/** The text of a key, and the numbers that apply to the key. */
+export interface KeyAndPlan {
+  readonly key: string;
+  readonly plan: Plan;
+}
+
+/**
+ * Returns the key and the plan of a request, or `undefined` if the request has no key.
+ *
+ * @throws AmbiguousField if servers could read the key differently
+ */
+export function findPlan(
+  limit: Limit,
+  { request, caller, keys, planName }: Subject,
+  isPreflight: boolean,
+): KeyAndPlan | undefined {
+  const key = keys === undefined ? limit.key.read(request, caller) : keys.get(limit.name);
+  if (key !== undefined)
+    return { key, plan: limit.plans.ofRequest(key, request, caller, planName) };
+
+  if (limit.needsToken && caller.isUnverified) {
+    return { key: addressKey(limit, request), plan: planForUnverifiedToken(limit) };
+  }
+  // CORS preflights cannot contain credentials, so `whenMissing: deny` would deny all of them.
+  if (isPreflight && limit.requiresKey) {
+    return { key: addressKey(limit, request), plan: limit.plans.own() };
+  }
+  return undefined;
+}
+
+function addressKey(limit: Limit, request: LimitedRequest): string {
+  return `ip=${limit.key.countedAddress(request.clientIp)}`;
+}
+
+/** Applies `onFailure` to a token that cannot be verified, because no signing key is loaded yet. */
+function planForUnverifiedToken(limit: Limit): Plan {
+  const plan = limit.plans.own();
+  switch (limit.onFailure) {
+    case 'local':
+      return plan;
+    case 'allow':
+      return { ...plan, rates: undefined, block: undefined };
+    case 'deny':
+      return { ...plan, rates: undefined, block: 'unverified-token' };
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Makes refusals understandable to the official clients of OpenAI and Anthropic. These clients show
+ * only the member `error` of a body, and many versions sleep for the whole `Retry-After` of a 429,
+ * even for days, unless `x-should-retry` is `false`.
+ */
+import type { ProblemResponse } from '../../http/problems/problem-response.ts';
+import type { RequestDecision } from '../request-decision.ts';
+
+const TOO_MANY_REQUESTS = 429;
+const SHOULD_RETRY = 'x-should-retry';
+/** After a longer wait, an error is more useful to an application than a late response. */
+const MAX_RETRY_SECONDS = 60;
+
+/** The members of `error` by which programs tell errors apart. */
+interface ErrorKind {
+  readonly type: string;
+  readonly code: string;
+}
+
+/** The types are those of Anthropic's API. The codes of a 429 are those of OpenAI's API. */
+const KINDS_BY_STATUS: ReadonlyMap<number, ErrorKind> = new Map([
+  [400, { type: 'invalid_request_error', code: 'invalid_request' }],
+  [401, { type: 'authentication_error', code: 'invalid_api_key' }],
+  [403, { type: 'permission_error', code: 'blocked' }],
+  [TOO_MANY_REQUESTS, { type: 'rate_limit_error', code: 'rate_limit_exceeded' }],
+]);
+const QUOTA_USED_UP: ErrorKind = { type: 'rate_limit_error', code: 'insufficient_quota' };
+const UNAVAILABLE: ErrorKind = { type: 'api_error', code: 'unavailable' };
+
+/**
+ * Adds `error` to the problem details of a refusal, and `x-should-retry: false` to a 429 that is
+ * not worth waiting for. A body or an `x-should-retry` from the configuration stays as it is.
+ */
+export function forLlmClients(decision: RequestDecision): RequestDecision {
+  const { response, headers, denied } = decision;
+  if (response === undefined) return decision;
+
+  const isFinal = response.status === TOO_MANY_REQUESTS && !canRetrySoon(headers);
+  const forbidsRetry = isFinal && headerValue(headers, SHOULD_RETRY) === undefined;
+  const isQuotaUsedUp = isFinal && response.missingKeyPart === undefined;
+  const kind = isQuotaUsedUp ? QUOTA_USED_UP : KINDS_BY_STATUS.get(response.status);
+  return {
+    ...decision,
+    response: withError(response, kind ?? UNAVAILABLE, denied),
+    headers: forbidsRetry ? [...headers, SHOULD_RETRY, 'false'] : headers,
+  };
+}
+
+/** A 429 has no `Retry-After` if no retry can succeed. */
+function canRetrySoon(headers: readonly string[]): boolean {
+  const seconds = headerValue(headers, 'retry-after');
+  return seconds !== undefined && Number(seconds) <= MAX_RETRY_SECONDS;
+}
+
+/** Finds a header in a flat list of names and values. `name` is in lower case. */
+function headerValue(headers: readonly string[], name: string): string | undefined {
+  for (let i = 0; i < headers.length; i += 2) {
+    if (headers[i]?.toLowerCase() === name) return headers[i + 1];
+  }
+  return undefined;
+}
+
+function withError(
+  response: ProblemResponse,
+  kind: ErrorKind,
+  limits: readonly string[],
+): ProblemResponse {
+  const { contentType, detail, body, code = kind.code } = response;
+  const isProblemDetails = contentType === undefined;
+  if (!isProblemDetails) return response;
+
+  const message = limits.length === 0 ? detail : `${detail} Limit: ${limits.join(', ')}.`;
+  const error = JSON.stringify({ message, type: kind.type, code });
+  // The member replaces the closing brace, which saves parsing JSON for each request of a flood.
+  return { ...response, body: `${body.slice(0, -1)},"error":${error}}` };
+}

@@ -1,0 +1,266 @@
+/** The responses with which the limiter turns requests away, as problem details (RFC 9457). */
+
+import type { ResponseConfig } from '../../config/config.ts';
+import { BoundedCache } from '../../core/bounded-cache.ts';
+import { formatMoney } from '../../core/money.ts';
+import type { ProblemResponse } from '../../http/problems/problem-response.ts';
+import type { RequestDecision } from '../request-decision.ts';
+import { UNLIMITED } from '../request-decision.ts';
+import { htmlPage } from './error-page.ts';
+import { PROBLEMS } from './rate-limit-headers.ts';
+
+const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
+
+/** In practice, few combinations of policies deny together. */
+const MAX_POLICY_COMBINATIONS = 128;
+/** `roundWait` has about 250 results for waits of up to a day. */
+const MAX_WAITS = 512;
+/** The responses by their policies and their wait. A flood needs few of them, again and again. */
+const quotaResponses = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
+  MAX_POLICY_COMBINATIONS,
+);
+
+/**
+ * Returns the 429 for an exceeded limit. Requests may share the object.
+ *
+ * @param policies names as in RateLimit-Policy, at least one
+ * @param retryAfter the seconds until a retry can succeed
+ */
+export function quotaExceeded(policies: readonly string[], retryAfter: number): ProblemResponse {
+  const wait = roundWait(retryAfter);
+  const responses = quotaResponsesOf(policies);
+  const cached = responses.get(wait);
+  if (cached !== undefined) return cached;
+
+  const time = formatWait(wait);
+  const members = { 'violated-policies': policies };
+  const response = {
+    ...problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}${time}.`, members),
+    page: () => htmlPage('Rate limit exceeded', `Retry in ${time}.`),
+  };
+  responses.set(wait, response);
+  return response;
+}
+
+function quotaResponsesOf(policies: readonly string[]): BoundedCache<number, ProblemResponse> {
+  // Most denials have a single policy, whose name saves the call of `join`.
+  const [first] = policies;
+  const key = first !== undefined && policies.length === 1 ? first : policies.join('\n');
+  let responses = quotaResponses.get(key);
+  if (responses === undefined) {
+    responses = new BoundedCache(MAX_WAITS);
+    quotaResponses.set(key, responses);
+  }
+  return responses;
+}
+
+/**
+ * Creates the 429 for an exceeded budget.
+ *
+ * @param policies names as in RateLimit-Policy, at least one
+ * @param retryAfter the seconds until a retry can succeed
+ * @param budget the quota and its rest, in millionths of a dollar
+ */
+export function budgetExceeded(
+  policies: readonly string[],
+  retryAfter: number,
+  budget: { readonly quota: number; readonly remaining: number },
+): ProblemResponse {
+  const rest = `${formatMoney(budget.remaining)} of ${formatMoney(budget.quota)} left`;
+  const detail = `Budget exceeded: ${rest}. Retry in ${formatWait(retryAfter)}.`;
+  const members = { 'violated-policies': policies };
+  return problem(429, PROBLEMS.quotaExceeded, detail, members, 'Budget exceeded');
+}
+
+/** Waits up to these lengths are written in seconds and in minutes. */
+const MAX_WAIT_IN_SECONDS = 120;
+const MAX_WAIT_IN_MINUTES = 120;
+
+/** Rounds seconds up to the unit in which `formatWait` writes them, and returns seconds. */
+function roundWait(seconds: number): number {
+  if (seconds <= MAX_WAIT_IN_SECONDS) return seconds;
+
+  const unit = seconds <= MAX_WAIT_IN_MINUTES * 60 ? 60 : 3_600;
+  return Math.ceil(seconds / unit) * unit;
+}
+
+/** Formats a duration and rounds it up: `4 seconds`, `90 seconds`, `5 minutes`. */
+function formatWait(seconds: number): string {
+  if (seconds === 1) return '1 second';
+  if (seconds <= MAX_WAIT_IN_SECONDS) return `${seconds} seconds`;
+
+  const minutes = Math.ceil(seconds / 60);
+  if (minutes <= MAX_WAIT_IN_MINUTES) return `${minutes} minutes`;
+  return `${Math.ceil(seconds / 3_600)} hours`;
+}
+
+/** Creates the 429 for a request whose cost is above a limit, so that no retry can succeed. */
+export function costTooHigh(policies: readonly string[]): ProblemResponse {
+  const detail = 'This request costs more than its rate limit allows.';
+  return problem(
+    429,
+    PROBLEMS.quotaExceeded,
+    detail,
+    { 'violated-policies': policies },
+    'Rate limit exceeded',
+  );
+}
+
+/**
+ * Creates the 503 for `onFailure: deny` while a store is unavailable. It is not a 429, because the
+ * client has not used up its quota.
+ */
+export function reducedCapacity(limits: readonly string[]): ProblemResponse {
+  const detail = 'Rate limiting is temporarily unavailable. Retry later.';
+  return problem(
+    503,
+    PROBLEMS.reducedCapacity,
+    detail,
+    { 'violated-policies': limits },
+    'Service unavailable',
+  );
+}
+
+/** Creates the 429 for a request without the key of a limit with `whenMissing: deny`. */
+export function keyMissing(limit: string, missing: string): ProblemResponse {
+  const detail = `Missing from the request: ${missing}.`;
+  const members = { 'violated-policies': [limit] };
+  // Clients recognize the 429 of a limit by its type. The usual title would name a wrong cause.
+  const type = { ...PROBLEMS.quotaExceeded, title: 'Request lacks the key of a rate limit' };
+  const response = problem(429, type, detail, members, 'Request denied');
+  return { ...response, missingKeyPart: missing };
+}
+
+/**
+ * Creates the 403 for a blocked client.
+ *
+ * @param limit the name of the limit, if one of its overrides blocks the key
+ */
+export function keyBlocked(limit?: string): ProblemResponse {
+  const type = { type: 'about:blank', title: 'Forbidden' };
+  return problem(
+    403,
+    type,
+    'This client is blocked.',
+    limit === undefined ? {} : { 'violated-policies': [limit] },
+  );
+}
+
+/**
+ * Creates the 401 for a request with an invalid token.
+ *
+ * @param reason a sentence without quotation marks
+ */
+export function invalidToken(reason: string): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Unauthorized' };
+  const challenge = `Bearer error="invalid_token", error_description="${reason}"`;
+  return { response: problem(401, type, reason, {}), headers: ['WWW-Authenticate', challenge] };
+}
+
+/** Creates the 401 for a client without a record, on a route that requires a customer. */
+export function unknownCustomer(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Unauthorized' };
+  const detail = 'The request has no credential of a known customer.';
+  const response = problem(401, type, detail, { code: 'unknown_customer' });
+  return { response, headers: ['WWW-Authenticate', 'Bearer'] };
+}
+
+/** Creates the 503 for a client that may be a customer whom this instance does not know yet. */
+export function customersUnavailable(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Service Unavailable' };
+  const detail = 'Customers cannot be identified yet. Retry in 1 second.';
+  const response = problem(503, type, detail, { code: 'customers_unavailable' });
+  return { response, headers: ['Retry-After', '1'] };
+}
+
+/** Creates the 429 for a request whose token cannot even wait for its signature check. */
+export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
+  const type = { type: 'about:blank', title: 'Too Many Requests' };
+  const detail = 'Too many new tokens are waiting for verification. Retry in 1 second.';
+  return { response: problem(429, type, detail, {}), headers: ['Retry-After', '1'] };
+}
+
+/**
+ * Creates the 400 for a request that is ambiguous or has an invalid cost.
+ *
+ * @param code stable error code, also for the access log
+ * @param detail what the client has to change
+ */
+export function badRequest(code: string, detail: string): ProblemResponse {
+  return { ...problem(400, { type: 'about:blank', title: 'Bad Request' }, detail, { code }), code };
+}
+
+/**
+ * The decision on a request that cannot be checked because of a bug in Sluice. Clients may be able
+ * to cause the bug, so it must not be a way around a limit.
+ */
+export const INTERNAL_ERROR: RequestDecision = {
+  ...UNLIMITED,
+  response: {
+    ...problem(
+      500,
+      { type: 'about:blank', title: 'Internal Server Error' },
+      'The rate limiter encountered an internal error.',
+      { code: 'internal' },
+    ),
+    code: 'internal',
+  },
+};
+
+/**
+ * Creates problem details (RFC 9457), and a page for browsers.
+ *
+ * @param heading the heading of the page
+ */
+function problem(
+  status: number,
+  { type, title }: { readonly type: string; readonly title: string },
+  detail: string,
+  members: object,
+  heading = title,
+): ProblemResponse {
+  return {
+    status,
+    detail,
+    body: JSON.stringify({ type, title, status, detail, ...members }),
+    page: () => htmlPage(heading, detail),
+  };
+}
+
+/** The 429 response as configured by the `response` setting of a limit. */
+export interface ThrottledResponse {
+  /** Additional headers, as a flat list of names and values. */
+  readonly headers: readonly string[];
+  /** Creates the response for a wait in seconds. Without it, the default body is sent. */
+  readonly problem: ((retryAfter: number) => ProblemResponse) | undefined;
+}
+
+/** Placeholder in the configured body. Replaced by the seconds until a retry can succeed. */
+const RETRY_AFTER = '{retryAfter}';
+
+/** Prepares the `response` setting of a limit. */
+export function throttledResponse(config: ResponseConfig | undefined): ThrottledResponse {
+  if (config === undefined) return { headers: [], problem: undefined };
+
+  const headers = Object.entries(config.headers).flat();
+  if (config.body === undefined) return { headers, problem: undefined };
+
+  const pieces = config.body.split(RETRY_AFTER);
+  const contentType = withCharset(config.contentType);
+  return {
+    headers,
+    problem: (retryAfter) => ({
+      status: 429,
+      detail: `${QUOTA_EXCEEDED}${formatWait(retryAfter)}.`,
+      contentType,
+      body: pieces.join(String(retryAfter)),
+    }),
+  };
+}
+
+/**
+ * Adds the charset to the media type of a text, because browsers decode it as Latin-1 otherwise.
+ */
+export function withCharset(contentType: string): string {
+  return /^text\/[^;]*$/i.test(contentType) ? `${contentType}; charset=utf-8` : contentType;
+}

@@ -1,0 +1,181 @@
+/** The third phase of a decision turns its outcome into HTTP: a status, headers and a body. */
+import assert from 'node:assert/strict';
+import type { HeaderStyle } from '../../config/config.ts';
+import type { DeniedKey } from '../../core/telemetry.ts';
+import type { CallerRefusal } from '../../customers/callers.ts';
+import type { ProblemResponse } from '../../http/problems/problem-response.ts';
+import type { AppliedLimit } from '../applied-limit.ts';
+import { denies, exceedsCapacity, isCounted, throttles } from '../applied-limit.ts';
+import type { Refusal } from '../demands/demands.ts';
+import type { Evaluation } from '../evaluation.ts';
+import type { Charges, RequestDecision } from '../request-decision.ts';
+import { UNLIMITED } from '../request-decision.ts';
+import {
+  badRequest,
+  budgetExceeded,
+  costTooHigh,
+  customersUnavailable,
+  INTERNAL_ERROR,
+  invalidToken,
+  keyBlocked,
+  keyMissing,
+  quotaExceeded,
+  reducedCapacity,
+  tooManyTokens,
+  unknownCustomer,
+} from './problem.ts';
+import { RateLimitFields, retrySeconds, withCostField } from './rate-limit-headers.ts';
+
+/**
+ * Creates the headers for any response, and the whole response if the request may not pass.
+ *
+ * @param charges what the entry point has to settle if the request passes
+ */
+export function responseTo(
+  evaluation: Evaluation,
+  style: HeaderStyle,
+  charges: Charges = evaluation,
+): RequestDecision {
+  const { denied, shadowDenied } = evaluation;
+  switch (evaluation.verdict) {
+    case 'allowed': {
+      const headers = fieldsOf(evaluation, style).list();
+      const keys = deniedKeysOf(evaluation);
+      const sender = evaluation;
+      return { response: undefined, headers, denied, shadowDenied, keys, charges, sender };
+    }
+    case 'denied':
+      return responseToDenial(evaluation, style);
+    case 'refused':
+      assert(evaluation.demands.refusal !== undefined);
+      return responseToRefusal(evaluation.demands.refusal);
+    case 'failed':
+      return { ...INTERNAL_ERROR, denied };
+    case 'unchecked':
+      return { ...UNLIMITED, charges };
+  }
+}
+
+/** Creates the response to a caller who is turned away before any limit is asked. */
+export function responseToCaller(refusal: CallerRefusal): RequestDecision {
+  switch (refusal.kind) {
+    case 'blocked':
+      return { ...UNLIMITED, response: keyBlocked() };
+    case 'invalid-token':
+      return { ...UNLIMITED, ...invalidToken(refusal.problem) };
+    case 'unknown-customer':
+      return { ...UNLIMITED, ...unknownCustomer() };
+    case 'customers-unavailable':
+      return { ...UNLIMITED, ...customersUnavailable() };
+    case 'too-many-tokens':
+      return { ...UNLIMITED, ...tooManyTokens() };
+    case 'ambiguous':
+      return { ...UNLIMITED, response: badRequest('ambiguous_credential', refusal.detail) };
+    case 'unidentified':
+      return INTERNAL_ERROR;
+  }
+}
+
+function responseToRefusal(refusal: Refusal): RequestDecision {
+  if (refusal.kind === 'invalid') {
+    return { ...UNLIMITED, response: badRequest(refusal.code, refusal.detail) };
+  }
+
+  const { limit } = refusal;
+  const denied = [limit.name];
+  if (refusal.kind === 'missing-key') {
+    // No retry can succeed, so there is no Retry-After. A configured body is not used, because it
+    // describes an exceeded limit and would hide the cause.
+    const response = keyMissing(limit.name, refusal.missingPart);
+    return { ...UNLIMITED, response, headers: limit.response.headers, denied, keys: [] };
+  }
+
+  const keys = [{ limit: limit.name, plain: refusal.key, hashed: limit.key.idOf(refusal.key) }];
+  if (refusal.kind === 'blocked-key') {
+    return { ...UNLIMITED, response: keyBlocked(limit.name), denied, keys };
+  }
+  const headers = ['Retry-After', '1'];
+  return { ...UNLIMITED, response: reducedCapacity(denied), headers, denied, keys };
+}
+
+function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDecision {
+  const { limits, denied, shadowDenied } = evaluation;
+  const fields = fieldsOf(evaluation, style);
+  const headers = fields.list();
+
+  // Only limits with numbers count here, so that Retry-After agrees with the RateLimit header. A
+  // limit whose store is unavailable asks for the shortest wait, whatever the cost is.
+  const canRetry = !limits.some(isReportedAboveCapacity);
+  const retryAfter = retrySeconds(longestReportedWaitMs(limits));
+  if (canRetry) headers.push('Retry-After', String(retryAfter));
+
+  // The first limit that denies by its counter supplies its configured response.
+  const configured = limits.find(isThrottling)?.demand.limit.response;
+  if (configured !== undefined) headers.push(...configured.headers);
+
+  let response: ProblemResponse;
+  if (configured === undefined) response = reducedCapacity(denied);
+  else if (configured.problem !== undefined) response = configured.problem(retryAfter);
+  else if (canRetry) response = exceeded(fields, retryAfter);
+  else response = costTooHigh(fields.violated);
+
+  const keys = deniedKeysOf(evaluation);
+  return { response, headers, denied, shadowDenied, keys, charges: undefined };
+}
+
+function exceeded({ violated, budget }: RateLimitFields, retryAfter: number): ProblemResponse {
+  if (budget === undefined) return quotaExceeded(violated, retryAfter);
+  return budgetExceeded(violated, retryAfter, budget);
+}
+
+function fieldsOf({ limits }: Evaluation, style: HeaderStyle): RateLimitFields {
+  const fields = new RateLimitFields(style);
+  for (const applied of limits) {
+    if (!isReported(applied)) continue;
+
+    const { limit, plan } = applied.demand;
+    fields.addPolicies(plan.policyField);
+    for (const { planned, decision, cost, remaining, retryAfterMs } of applied.rates) {
+      if (decision === undefined) continue;
+
+      // The cost of a metered limit is only an estimate.
+      const showsCost = cost !== 1 && !limit.isMetered;
+      const item = showsCost ? withCostField(planned.item, cost) : planned.item;
+      if (decision.allowed) fields.addAllowing(item, remaining, decision.resetMs);
+      else fields.addDenying(item, remaining, retryAfterMs);
+    }
+  }
+  return fields;
+}
+
+/** Whether clients see the numbers of a limit. A shadow limit must not affect them. */
+function isReported({ demand, rates }: AppliedLimit): boolean {
+  if (demand.limit.shadow || rates.length === 0) return false;
+  return rates.every(({ decision }) => decision === undefined || isCounted(decision));
+}
+
+function isReportedAboveCapacity(applied: AppliedLimit): boolean {
+  return isReported(applied) && applied.rates.some(exceedsCapacity);
+}
+
+function longestReportedWaitMs(limits: readonly AppliedLimit[]): number {
+  let longestMs = 0;
+  for (const applied of limits) {
+    if (!isReported(applied)) continue;
+    for (const { retryAfterMs } of applied.rates) longestMs = Math.max(longestMs, retryAfterMs);
+  }
+  return longestMs;
+}
+
+function isThrottling(applied: AppliedLimit): boolean {
+  return throttles(applied) && !applied.demand.limit.shadow;
+}
+
+function deniedKeysOf({ limits }: Evaluation): DeniedKey[] {
+  const keys: DeniedKey[] = [];
+  for (const applied of limits) {
+    const { limit, key, keyId } = applied.demand;
+    if (denies(applied)) keys.push({ limit: limit.name, plain: key, hashed: keyId });
+  }
+  return keys;
+}

@@ -1,0 +1,159 @@
+/**
+ * Reads the fields that limits need from HTML forms, under every name that servers would accept.
+ */
+import { Buffer } from 'node:buffer';
+import type { Steps } from '../../core/steps.ts';
+import { findByte, STEP_BYTES } from '../../core/steps.ts';
+import { parameterText } from '../credential-spellings.ts';
+import { remembered } from '../remembered.ts';
+import type { JsonField } from './json-fields.ts';
+import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
+
+/** Longer names and values are not decoded. A byte takes up to six characters: `%u0061`. */
+export const MAX_ENCODED_BYTES = 6 * MAX_TEXT;
+
+/** The levels of a name such as `a[b][c]` that are compared. No limit reads a deeper field. */
+const MAX_NAME_DEPTH = 32;
+
+/** What a form has under one name. Each occurrence has one value, so the two counts are equal. */
+type FormField = Pick<JsonField, 'names' | 'values' | 'value'>;
+
+/** Collects the fields of a form that limits read, under every name that servers accept. */
+export class FormFields {
+  /** By folded name. Folding makes `user[name]` and `user.name` equal. */
+  readonly #fields = new Map<string, FormField>();
+
+  /** @param paths the fields to collect, such as `user.name` */
+  constructor(paths: readonly string[]) {
+    for (const path of paths) {
+      this.#fields.set(foldedName(path), { names: 0, values: 0, value: undefined });
+    }
+  }
+
+  /** Returns what the form has at one of the paths that the constructor has received. */
+  field(path: string): Readonly<FormField> {
+    const field = this.#fields.get(foldedName(path));
+    if (field === undefined) throw new Error(`the field ${path} was not collected`);
+    return field;
+  }
+
+  /**
+   * Adds a field of the form.
+   *
+   * @param decode is only called for a wanted field. It returns undefined if the value is too long,
+   * or if servers read it differently
+   */
+  add(name: string, decode: () => string | undefined): void {
+    const [whole, ...parents] = readingsOf(name);
+    // `user[name]=ada` makes `user` an object, which occurs in the form but has no usable value.
+    for (const parent of parents) this.#countOccurrence(parent, () => undefined);
+    this.#countOccurrence(whole, decode);
+  }
+
+  #countOccurrence(name: string, decode: () => string | undefined): void {
+    const field = this.#fields.get(name);
+    if (field === undefined) return;
+    field.names++;
+    field.values++;
+    if (field.values > 1) return;
+
+    const value = decode();
+    if (value !== undefined && Buffer.byteLength(value) <= MAX_TEXT) field.value = value;
+  }
+}
+
+/**
+ * The folded name of a parameter, followed by the objects that servers find in it: `user[name][x]`
+ * is also `user` and `user.name`. Express ignores text after a bracket, as in `user[name]x`.
+ */
+export function readingsOf(name: string): readonly [whole: string, ...parents: string[]] {
+  const [beforeZero = ''] = name.split('\0', 1);
+  const parents: string[] = [];
+  let whole = '';
+  for (const piece of beforeZero.split(/[[\]]+/, MAX_NAME_DEPTH).map(foldedName)) {
+    if (piece !== '' && whole !== '') parents.push(whole);
+    whole += piece;
+  }
+  return [whole, ...parents];
+}
+
+/**
+ * Matches the beginning of a body that is not a form. Some applications parse JSON or XML whatever
+ * Content-Type says, also after a comment, after a byte order mark, or in UTF-16. The alternatives:
+ *
+ * 1. The first visible character starts JSON, XML or a comment, or is not UTF-8 (U+FFFD).
+ * 2. The first or second character is a zero byte, as in UTF-16.
+ * 3. The first character after white space is a control character.
+ */
+const OTHER_FORMAT = /^\s*["'{[</#\ufffd]|^.?\0|^\s*[^\s -\uffff]/s;
+const SEPARATOR = /[&;]/;
+const SEMICOLON = ';'.charCodeAt(0);
+
+/**
+ * Reads a body of the type `application/x-www-form-urlencoded`.
+ *
+ * @returns false if the body has another format, too many fields, or a name that is too long
+ */
+export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<boolean> {
+  if (OTHER_FORMAT.test(content.toString('utf8', 0, MAX_ENCODED_BYTES))) return false;
+
+  let start = 0;
+  for (let count = 0; count < MAX_NAMES; count++) {
+    const end = yield* findByte(content, SEPARATOR, start);
+    const parameter = content.subarray(start, end);
+    const equals = parameter.subarray(0, MAX_ENCODED_BYTES).indexOf('=');
+    const nameBytes = equals === -1 ? parameter.length : equals;
+    if (nameBytes >= MAX_ENCODED_BYTES) return false;
+
+    const name = parameterText(parameter.toString('utf8', 0, nameBytes));
+    if (name.length > MAX_TEXT) return false;
+
+    // Some servers separate parameters at `;`, and others read it as a part of the value.
+    const hasClearBounds = content[start - 1] !== SEMICOLON && content[end] !== SEMICOLON;
+    const value = parameter.subarray(nameBytes + 1);
+    const isReadable = hasClearBounds && value.length <= MAX_ENCODED_BYTES;
+    fields.add(name, () => (isReadable ? parameterText(value.toString()) : undefined));
+
+    if (end === content.length) return true;
+    start = end + 1;
+    yield;
+  }
+  return false;
+}
+
+/** A value up to the next `&` in the same string of JSON, or the beginning of a long value. */
+const HIDDEN_VALUE = `[^&"]{0,${MAX_TEXT}}(?=&)|[^&"]{${MAX_TEXT}}`;
+
+/** Matches the parameters with a name, in which each byte may be percent-encoded. */
+const parameterPattern = remembered((name) => {
+  const hexBytes = Array.from(Buffer.from(name), (byte) => byte.toString(16).padStart(2, '0'));
+  const spellings = hexBytes.map((hex) => `(?:\\x${hex}|%${hex})`).join('');
+  return new RegExp(`&${spellings}=(${HIDDEN_VALUE})`, 'gi');
+});
+
+/**
+ * Whether a field of a JSON body has another value if the body is read as a form, as Bottle does
+ * whatever Content-Type says: `{"user":"decoy","x":"&user=ada&"}`.
+ *
+ * @param value what the JSON has at the path
+ */
+export function* hasOtherValueAsForm(
+  content: Buffer,
+  path: string,
+  value: unknown,
+): Steps<boolean> {
+  // A step also reads the beginning of the next step, because a parameter may lie in both.
+  const windowBytes = STEP_BYTES + MAX_ENCODED_BYTES;
+  let count = 0;
+  for (let at = 0; at < content.length; at += STEP_BYTES) {
+    const text = content.toString('latin1', at, at + windowBytes);
+    for (const [, found = ''] of text.matchAll(parameterPattern(path))) {
+      count++;
+      const other = parameterText(Buffer.from(found, 'latin1').toString());
+      if (other !== String(value) || count > MAX_NAMES) return true;
+      yield;
+    }
+    yield;
+  }
+  return false;
+}

@@ -1,0 +1,157 @@
+/**
+ * Reads the fields of a request body that limits depend on. Parsers differ in many details, so a
+ * body that two of them could read differently is rejected.
+ *
+ * Bodies have megabytes, and their content is chosen by clients. No step, and no regular
+ * expression, gets much more than {@link STEP_BYTES} of them.
+ */
+import type { Buffer } from 'node:buffer';
+import { isUtf8 } from 'node:buffer';
+import type { Steps } from '../../core/steps.ts';
+import { STEP_BYTES } from '../../core/steps.ts';
+import { joinedValues } from '../flat-fields.ts';
+import type { LimitedRequest, RequestFields } from '../limited-request.ts';
+import { AmbiguousField } from '../limited-request.ts';
+import { findFiles } from './embedded-files.ts';
+import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
+import { JsonFields, JsonPaths } from './json-fields.ts';
+import type { Boundary } from './multipart-fields.ts';
+import { readMultipart } from './multipart-fields.ts';
+
+/** The part of a request body that the limits of a route read. */
+export interface NeededBody {
+  /**
+   * Whether a body that is too large or unreadable makes the request an error. Otherwise, such a
+   * request is decided without its body.
+   */
+  readonly isRequired: boolean;
+  /**
+   * The paths of the fields that limits read, such as `user.name`. Only these fields are decoded,
+   * because the rest of a body can have megabytes.
+   */
+  readonly paths: readonly string[];
+  /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
+  readonly keyPaths: readonly string[];
+  /** Whether limits need to know the files that the body embeds. */
+  readonly needsFiles?: boolean;
+  /** Whether servers read the body of a request as JSON, whatever its Content-Type says. */
+  readonly isAlwaysJson?: ((request: LimitedRequest) => boolean) | undefined;
+}
+
+const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
+const JSON_TYPE = new RegExp(`^application/(?:[\\w.-]+\\+)?json${CHARSET}$`, 'i');
+const FORM_TYPE = new RegExp(`^application/x-www-form-urlencoded${CHARSET}$`, 'i');
+/** The boundary has no comma: PHP and Rack end it there, and repeated headers are joined by one. */
+const BOUNDARY = /; *boundary=("?)([\w'()+./:=?-]{1,256})\1/.source;
+const MULTIPART_TYPE = new RegExp(`^multipart/form-data${CHARSET}${BOUNDARY}${CHARSET}$`, 'i');
+/** Some servers search Content-Type for these words, and would find them in a boundary. */
+const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
+
+/** The kinds of bodies whose fields limits can read. */
+export type BodyFormat =
+  | { readonly kind: 'json' | 'url-encoded' }
+  | { readonly kind: 'multipart'; readonly boundary: Boundary };
+
+/**
+ * Returns the format of a request body, or undefined if limits cannot read it.
+ *
+ * @param header the names and values of the request's header fields, alternating
+ * @param isJson whether the body is known to be JSON, so that its Content-Type does not matter
+ */
+export function formatOf(header: readonly string[], isJson = false): BodyFormat | undefined {
+  if (!/^(identity)?$/i.test(joinedValues(header, 'content-encoding'))) return undefined;
+  if (isJson) return { kind: 'json' };
+
+  const type = joinedValues(header, 'content-type');
+  if (FORM_TYPE.test(type)) return { kind: 'url-encoded' };
+  if (JSON_TYPE.test(type)) return /urlencoded/i.test(type) ? undefined : { kind: 'json' };
+
+  const [, quote, text] = MULTIPART_TYPE.exec(type) ?? [];
+  if (text === undefined || MISLEADING_WORD.test(text)) return undefined;
+  return { kind: 'multipart', boundary: { text, isQuoted: quote !== '' } };
+}
+
+/** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */
+export function readFields(
+  format: BodyFormat,
+  content: Buffer,
+  needed: NeededBody,
+): Steps<RequestFields | undefined> {
+  return format.kind === 'json' ? readJson(content, needed) : readForm(format, content, needed);
+}
+
+function* readJson(
+  content: Buffer,
+  { paths, keyPaths, needsFiles }: NeededBody,
+): Steps<RequestFields | undefined> {
+  const json = new JsonFields(new JsonPaths(paths));
+  for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
+    json.write(content.subarray(at, at + STEP_BYTES));
+    yield;
+  }
+  if (json.state !== 'complete' || !isUtf8(content)) return undefined;
+
+  const hidden = new Set<string>();
+  for (const path of keyPaths) {
+    if (yield* hasOtherValueAsForm(content, path, json.field(path).value)) hidden.add(path);
+  }
+
+  const files = needsFiles ? yield* findFiles(content) : [];
+  const field: RequestFields['field'] = (path) => {
+    if (!hidden.has(path)) return singleValue(json, path);
+    const rule = `The body must not contain "&${path}="`;
+    throw new AmbiguousField(`${rule}: a rate limit depends on this field.`);
+  };
+  return { content, files, json, field };
+}
+
+function* readForm(
+  format: BodyFormat,
+  content: Buffer,
+  { paths }: NeededBody,
+): Steps<RequestFields | undefined> {
+  const form = new FormFields(paths);
+  const isValid =
+    format.kind === 'multipart'
+      ? yield* readMultipart(content, format.boundary, form)
+      : yield* readUrlEncoded(content, form);
+  if (!isValid) return undefined;
+
+  return { content, files: [], json: undefined, field: (path) => singleValue(form, path) };
+}
+
+/** @throws AmbiguousField if the field is repeated, an object, or too long */
+function singleValue(
+  fields: JsonFields | FormFields,
+  path: string,
+): ReturnType<RequestFields['field']> {
+  const { names, values, value } = fields.field(path);
+  const isSingle = names < 2 && values < 2;
+  if (isSingle && (values === 0 || value !== undefined)) return value ?? undefined;
+
+  const expected = 'only once, as a number or a text of up to 1,000 characters';
+  const rule = `The body must have the field ${path} ${expected}`;
+  throw new AmbiguousField(`${rule}: a rate limit depends on it.`);
+}
+
+/**
+ * The fields of a body whose reading has ended with an unexpected error. Each limit that uses them
+ * gets the error, so that its own settings decide on the request, and other limits still apply.
+ */
+export function failedFields(error: unknown): RequestFields {
+  const fail = (): never => {
+    throw error;
+  };
+  return {
+    field: fail,
+    get json() {
+      return fail();
+    },
+    get content() {
+      return fail();
+    },
+    get files() {
+      return fail();
+    },
+  };
+}

@@ -1,0 +1,38 @@
+/** Hashes keys that are secret or long. Stores contain the hashes, so their format is fixed. */
+import { hash } from 'node:crypto';
+import { remembered } from '../remembered.ts';
+
+const HASH_TAG = 'sha256=';
+
+/** Matches a result of {@link hashText}. */
+export const HASHED = /^sha256=[\w-]{22}$/;
+
+/** The length of the longest text that is stored without being hashed. */
+export const MAX_PLAIN = 64;
+
+const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+/** In base64url, 16 bytes are 21 whole digits and the two highest bits of the next digit. */
+const WHOLE_DIGITS = 21;
+const LAST_DIGIT_MASK = 0b110000;
+
+/** Returns whether a pattern contains a hash. */
+export function hasHash(pattern: string): boolean {
+  return pattern.includes(HASH_TAG);
+}
+
+/**
+ * Returns `sha256=` and the first 16 bytes of the text's hash in base64url. The hash has no salt,
+ * because all instances must agree on it, and an operator who has the key must be able to compute
+ * it.
+ */
+export const hashText = remembered((text) => {
+  // Cutting the digits is four times as fast as slicing a buffer.
+  const digest = hash('sha256', text, 'base64url');
+  const lastDigit = BASE64URL.indexOf(digest.charAt(WHOLE_DIGITS)) & LAST_DIGIT_MASK;
+  return HASH_TAG + digest.slice(0, WHOLE_DIGITS) + BASE64URL.charAt(lastDigit);
+});
+
+/** Returns the hash of a text that is longer than {@link MAX_PLAIN}, or else the text itself. */
+export function hashLong(text: string): string {
+  return text.length <= MAX_PLAIN ? text : hashText(text);
+}

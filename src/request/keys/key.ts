@@ -1,0 +1,369 @@
+/** The key of a limit says whose requests are counted together. */
+import assert from 'node:assert/strict';
+import { unescape as percentDecoded } from 'node:querystring';
+import type { KeySource, LimitConfig } from '../../config/config.ts';
+import { formatKind } from '../../config/key-sources.ts';
+import { canonicalIp } from '../../core/ip-address.ts';
+import { canonicalAuthorization } from '../authorization.ts';
+import { isAuthorization, isCredential, withoutBearer } from '../credential-sources.ts';
+import type { Identity, LimitedRequest } from '../limited-request.ts';
+import { countedAddress, IPV4_BITS } from './counted-address.ts';
+import { HASHED, hashLong, hashText } from './key-hash.ts';
+import { cutForName } from './key-names.ts';
+import type { AddressPrefixes, SourceReader } from './key-sources.ts';
+import { keyReaderOf } from './key-sources.ts';
+import { escapeValue, normalizeEscapes } from './key-text.ts';
+
+/** One source of a part of the key. */
+interface Alternative {
+  readonly source: KeySource;
+  readonly read: SourceReader;
+  /** The tag that operators write, such as `ip=`. It is empty for the first source of a part. */
+  readonly writtenTag: string;
+  /**
+   * The tag in keys. All credentials of a part have the tag of its first credential, because
+   * clients choose where they send their credential.
+   */
+  readonly tag: string;
+  /** Whether this is one of several credentials of a part. They are compared without `Bearer`. */
+  readonly isShared: boolean;
+}
+
+/** The sources of one part of the key. The first source with a value counts. */
+type Part = readonly Alternative[];
+
+/** The settings of a limit that refine its key. */
+type KeySettings = Partial<Pick<LimitConfig, 'ipv4Prefix' | 'showKey'>>;
+
+/** A user agent is never a secret, so it is shown without `showKey`. */
+const USER_AGENT: KeySource = { kind: 'header', name: 'user-agent' };
+
+/** Matches patterns for schemes whose values do not become `Bearer …` in keys. */
+const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
+
+/** Matches capital letters that are not digits of an escape. */
+const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
+
+/**
+ * Reads the key of a limit from requests, and converts keys between their two formats.
+ *
+ * The *text* of a key consists of its parts, joined with `,`. In values, `,`, `=`, `%`, spaces and
+ * everything outside printable ASCII are percent-encoded (UTF-8). If a part has several sources,
+ * values of the first one have no prefix. Others have a tag, such as `ip=10.0.0.1`, so that a
+ * header value cannot be mistaken for an address. Different keys never have the same text.
+ *
+ * Stores, peers and lists of busiest keys contain only the *ID* of a key. Parts from headers,
+ * cookies and query parameters may be credentials, so the ID has `sha256=` and 128 bits of their
+ * hash instead. If it is still too long, it is hashed as a whole. A hash cannot be mistaken for a
+ * value, because `=` is encoded in values.
+ *
+ * The *name* of a key is only for display. It has the values that the limit declares to be no
+ * secret, and hashes for all other values that may be credentials.
+ */
+export class KeyReader {
+  /** Whether keys can have a name. */
+  readonly hasNames: boolean;
+  readonly #parts: readonly Part[];
+  readonly #hasCredentials: boolean;
+  readonly #hasSchemes: boolean;
+  readonly #prefixes: AddressPrefixes;
+  readonly #shownSources: ReadonlySet<KeySource>;
+
+  /**
+   * Creates the reader of a key with these sources for each part.
+   *
+   * @param isRequired whether requests without the key are denied
+   */
+  constructor(
+    parts: readonly (readonly KeySource[])[],
+    ipv6Prefix: number,
+    isRequired = false,
+    { ipv4Prefix = IPV4_BITS, showKey = [] }: KeySettings = {},
+  ) {
+    this.#prefixes = { ipv4: ipv4Prefix, ipv6: ipv6Prefix };
+    this.#parts = parts.map((sources) => partOf(sources, this.#prefixes, isRequired));
+    this.#hasCredentials = parts.flat().some(isSecret);
+    this.#hasSchemes = this.#parts.flat().some(keepsScheme);
+
+    const declared = [USER_AGENT, ...showKey.flat()];
+    const shown = parts.flat().filter((source) => declared.some((each) => isAlike(each, source)));
+    this.#shownSources = new Set(shown);
+    this.hasNames = shown.length > 0;
+  }
+
+  /** Creates the reader of the key of a limit. */
+  static ofLimit(limit: LimitConfig): KeyReader {
+    return new KeyReader(limit.key, limit.ipv6Prefix, limit.whenMissing === 'deny', limit);
+  }
+
+  /** Whether several IPv4 addresses share a key. */
+  get hasIpv4Networks(): boolean {
+    return this.#prefixes.ipv4 < IPV4_BITS;
+  }
+
+  /** Returns the part of a client address by which this key counts. */
+  countedAddress(address: string): string {
+    return countedAddress(address, this.#prefixes.ipv6, this.#prefixes.ipv4);
+  }
+
+  /**
+   * Returns the text of the request's key, or `undefined` if all sources of a part are missing.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
+  read(request: LimitedRequest, identity?: Identity): string | undefined {
+    let key: string | undefined;
+    for (const part of this.#parts) {
+      const text = readPart(part, request, identity);
+      if (text === undefined) return undefined;
+      key = key === undefined ? text : `${key},${text}`;
+    }
+    return key;
+  }
+
+  /**
+   * Returns the text of a key that an application gives: a text or number for each part, as its
+   * first source would read it. A limit with one part counts by the combination of several values.
+   *
+   * @throws TypeError if a value is empty or of another type, or the number of values is wrong
+   */
+  textOf(given: readonly unknown[]): string {
+    const count = this.#parts.length;
+    const texts = given.map((value) => (isKeyValue(value) ? String(value) : ''));
+    const values = count === 1 && texts.length > 1 ? [texts.map(escapeValue).join(',')] : texts;
+    if (values.length !== count || texts.includes('')) {
+      const parts = count === 1 ? '' : ` for each of the ${count} parts`;
+      throw new TypeError(`key: must be a text or whole number${parts}, and not empty`);
+    }
+
+    return values.map((value, index) => this.#textOfPart(value, index)).join(',');
+  }
+
+  #textOfPart(value: string, index: number): string {
+    const first = this.#parts[index]?.[0];
+    assert(first !== undefined, 'each part of a key has a source');
+
+    const { source, isShared } = first;
+    if (source.kind === 'global') return source.kind;
+    if (source.kind === 'ip') {
+      const clientIp = canonicalIp(value);
+      // Anything but an address, such as the name of a user, may be personal.
+      return clientIp === undefined ? hashText(value) : this.countedAddress(clientIp);
+    }
+
+    const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
+    return escapeValue(isShared ? withoutBearer(canonical) : canonical);
+  }
+
+  /** Names the first missing part of the key, such as `header x-api-key`, if there is one. */
+  missing(request: LimitedRequest, identity?: Identity): string | undefined {
+    const missing = this.#parts.find((part) => readPart(part, request, identity) === undefined);
+    const names = missing?.map(({ source }) =>
+      'name' in source ? `${source.kind} ${source.name}` : source.kind,
+    );
+    // A claim is a source for each issuer.
+    return names && [...new Set(names)].join(' or ');
+  }
+
+  /** Returns whether the request's key contains its address, so that no other client shares it. */
+  hasAddress(request: LimitedRequest, identity?: Identity): boolean {
+    return this.#parts.some(
+      (part) => part.find(({ read }) => read(request, identity))?.source.kind === 'ip',
+    );
+  }
+
+  /** Returns the ID of a key, which may be given as its text or as its ID. */
+  idOf(key: string): string {
+    return hashLong(this.hashCredentials(key));
+  }
+
+  /**
+   * Returns the name of a key in the notation of texts, or `undefined` if none of its values may
+   * be shown. Long values are cut. `key` can also be a name, whose values are then hidden if
+   * this reader does not show them.
+   */
+  nameOf(key: string): string | undefined {
+    let showsValue = false;
+    const name = this.#mapParts(key, (text, part) => {
+      const used = alternativeOf(text, part);
+      if (used === undefined) return hashText(text);
+
+      if (this.#shownSources.has(used.source)) showsValue = true;
+      else if (isSecret(used.source)) return hashText(text);
+
+      return used.tag + cutForName(text.slice(used.tag.length), this.#parts.length);
+    });
+    return showsValue ? name : undefined;
+  }
+
+  /**
+   * Returns the text of a key without the scheme `Bearer`. Counters by `header:authorization` have
+   * the scheme in their names, but operators and the records of customers name the bare credential.
+   */
+  bare(key: string): string {
+    return this.#hasSchemes ? this.#mapParts(key, barePart) : key;
+  }
+
+  /** Returns the text of a key with `Bearer` before each bare credential of `Authorization`. */
+  withBearer(key: string): string {
+    return this.#hasSchemes ? this.#mapParts(key, partWithBearer) : key;
+  }
+
+  /**
+   * Returns a key as records name its parts: bare, and with hashes in place of credentials. The
+   * result is not shortened.
+   */
+  asInRecords(key: string): string {
+    return this.#hasCredentials ? this.#mapParts(key, partAsInRecords) : key;
+  }
+
+  /** Replaces each part that may be a credential by its hash. */
+  hashCredentials(key: string): string {
+    return this.#hasCredentials ? this.#mapParts(key, hashIfSecret) : key;
+  }
+
+  /**
+   * Converts a key or pattern as written by an operator to the format of texts. Encodes characters
+   * that texts cannot contain: spaces, non-ASCII, a `%` without an escape, an `=` without a tag,
+   * and a `,` if the key has one part. Keeps `*`.
+   */
+  normalize(text: string): string {
+    if (HASHED.test(text)) return text;
+
+    const encoded = normalizeEscapes(text);
+    const whole = this.#parts.length === 1 ? encoded.replaceAll(',', '%2C') : encoded;
+    return this.#mapParts(whole, normalizePart);
+  }
+
+  /** The tag of client addresses in each part: '', `ip=`, or `undefined` if it has no address. */
+  get addressTags(): readonly (string | undefined)[] {
+    return this.#parts.map((part) => part.find(({ source }) => source.kind === 'ip')?.tag);
+  }
+
+  /** Replaces the texts of all parts of a key, except hashes. */
+  #mapParts(key: string, replace: (text: string, part: Part) => string): string {
+    const texts = this.#parts.length === 1 ? [key] : key.split(',');
+    // An operator can write more parts than the key has.
+    return texts
+      .map((text, i) => (HASHED.test(text) ? text : replace(text, this.#parts[i] ?? [])))
+      .join(',');
+  }
+}
+
+function partOf(
+  sources: readonly KeySource[],
+  prefixes: AddressPrefixes,
+  isRequired: boolean,
+): Part {
+  // Only sources with a usual name of a credential share counters. If all did, a cookie
+  // `visitor=alice` would use up the quota of the user Alice.
+  const hasSeveralCredentials = sources.filter(isCredential).length > 1;
+  let credentialTag: string | undefined;
+
+  return sources.map((source, i) => {
+    const writtenTag = i === 0 ? '' : tagOf(source);
+    const isShared = hasSeveralCredentials && isCredential(source);
+    let tag = writtenTag;
+    if (isShared) {
+      credentialTag ??= writtenTag;
+      tag = credentialTag;
+    }
+
+    const isOptional = !isRequired && i === sources.length - 1;
+    const read = keyReaderOf(source, prefixes, isOptional);
+    return { source, read, writtenTag, tag, isShared };
+  });
+}
+
+function tagOf(source: KeySource): string {
+  return 'name' in source
+    ? `${formatKind(source)}:${escapeValue(source.name)}=`
+    : `${source.kind}=`;
+}
+
+function readPart(part: Part, request: LimitedRequest, identity?: Identity): string | undefined {
+  for (const { read, tag, isShared } of part) {
+    const value = read(request, identity);
+    if (value) return tag + escapeValue(isShared ? withoutBearer(value) : value);
+  }
+  return undefined;
+}
+
+/** Returns the source that the text of a part is from, or `undefined` if its tag is unknown. */
+function alternativeOf(text: string, part: Part): Alternative | undefined {
+  if (!text.includes('=')) return part[0];
+  return part.find(({ writtenTag }) => writtenTag !== '' && text.startsWith(writtenTag));
+}
+
+function hashIfSecret(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  return used !== undefined && isSecret(used.source) ? hashText(text) : text;
+}
+
+function keepsScheme({ source, isShared }: Alternative): boolean {
+  return isAuthorization(source) && !isShared;
+}
+
+function barePart(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  if (used === undefined || !keepsScheme(used)) return text;
+  return used.tag + withoutBearer(text.slice(used.tag.length));
+}
+
+function partWithBearer(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  const hasScheme = text.includes('%20');
+  if (used === undefined || !keepsScheme(used) || hasScheme) return text;
+  return `${used.tag}Bearer%20${text.slice(used.tag.length)}`;
+}
+
+function partAsInRecords(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  if (used === undefined || !isCredential(used.source)) return hashIfSecret(text, part);
+
+  // The tag is only needed to distinguish the hash from the hashes of other sources.
+  const hash = hashText(barePart(text, part).slice(used.tag.length));
+  const needsTag = part.some(({ source }) => isSecret(source) && !isCredential(source));
+  return needsTag ? used.tag + hash : hash;
+}
+
+/** Spells an operator's text of one part as it would be read from a request. */
+function normalizePart(text: string, part: Part): string {
+  const used = alternativeOf(text, part);
+  let value = text.slice(used?.writtenTag.length).replaceAll('=', '%3D');
+
+  // Without a known tag, the `=` belongs to a value of the first source.
+  const alternative = used ?? part[0];
+  if (alternative === undefined) return value;
+
+  const candidates = alternative.isShared ? part : [alternative];
+  if (candidates.some(({ source }) => isAuthorization(source))) value = withCanonicalScheme(value);
+  if (alternative.isShared) value = withoutBearer(value);
+  if (used === undefined) return value;
+
+  if (used.source.kind === 'body') {
+    value = value.replace(UNESCAPED_CAPITALS, (letter) => letter.toLowerCase());
+  }
+  return used.tag + value;
+}
+
+/** Applies {@link canonicalAuthorization} to the text of a key or pattern. */
+function withCanonicalScheme(text: string): string {
+  if (!text.includes('%20') || PATTERN_OF_OTHER_SCHEME.test(text)) return text;
+  return escapeValue(canonicalAuthorization(percentDecoded(text)));
+}
+
+/** Returns whether values of this source may be credentials. */
+function isSecret({ kind }: KeySource): boolean {
+  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
+}
+
+/** Returns whether two sources have the same kind and name. Issuers of claims may differ. */
+function isAlike(a: KeySource, b: KeySource): boolean {
+  if (a.kind !== b.kind) return false;
+  return 'name' in a && 'name' in b ? a.name === b.name : true;
+}
+
+function isKeyValue(value: unknown): boolean {
+  return typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value);
+}

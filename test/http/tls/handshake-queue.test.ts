@@ -1,0 +1,167 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { Duplex } from 'node:stream';
+import type { TestContext } from 'node:test';
+import { after, before, describe, it } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { connect } from 'node:tls';
+import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
+import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import { HandshakeQueue } from '../../../src/http/tls/handshake-queue.ts';
+import type { GatewayOptions } from '../../proxy/helpers.ts';
+import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
+import type { Certificates } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+
+describe('HandshakeQueue', () => {
+  /** Returns the addresses that are served in each turn, if a handshake takes 1 ms. */
+  async function turnsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
+    const { clock, skip } = stoppedClock();
+    const queue = new HandshakeQueue(clock);
+    // The first handshake of a turn does not wait.
+    queue.add('first', () => {});
+    let served = '';
+    for (const address of addresses) {
+      queue.add(address, () => {
+        served += address;
+        process.nextTick(skip, 1);
+      });
+    }
+
+    const turns: string[] = [];
+    while (turns.join('').length < addresses.length) {
+      skip(otherWorkMs);
+      await nextTurn();
+      turns.push(served);
+      served = '';
+    }
+    return turns;
+  }
+
+  it('begins few handshakes per turn, and lets addresses take turns', async () => {
+    assert.deepEqual(await turnsOf('aaaabbc', 0), ['ab', 'ca', 'ba', 'a']);
+  });
+
+  it('gives handshakes as much time as other work takes, up to a limit', async () => {
+    const counts = async (otherWorkMs: number): Promise<number[]> =>
+      (await turnsOf('a'.repeat(12), otherWorkMs)).map((turn) => turn.length);
+    assert.deepEqual(await counts(5), [5, 5, 2]);
+    assert.deepEqual(await counts(100), [10, 2]);
+  });
+
+  it('pauses while connections are accepted, but not for long', async () => {
+    const { clock, skip } = stoppedClock();
+    const queue = new HandshakeQueue(clock);
+    let served = '';
+    // Like Node.js, the test accepts one connection in each turn.
+    for (const address of 'aaaaaaaaab') {
+      assert.equal(served, '');
+      queue.connectionAccepted();
+      queue.add(address, () => {
+        served += address;
+        process.nextTick(skip, 1);
+      });
+      skip(1);
+      await nextTurn();
+    }
+    assert.equal(served, 'ab');
+  });
+
+  it('begins a handshake at once if it is idle, and skips abandoned ones', async () => {
+    const queue = new HandshakeQueue(stoppedClock().clock);
+    const begun: string[] = [];
+    const abandoned = (): void => void begun.push('abandoned');
+    queue.add('a', () => begun.push('first'));
+    queue.add('a', abandoned);
+    queue.remove('a', abandoned);
+    await nextTurn();
+    queue.add('a', () => begun.push('later'));
+    assert.deepEqual(begun, ['first', 'later']);
+  });
+});
+
+describe('a burst of TLS handshakes', () => {
+  let files: Certificates;
+  let hello: Buffer;
+  before(async () => {
+    files = await createCertificates();
+    hello = await new Promise((write) => connect({ socket: new Duplex({ read() {}, write }) }));
+  });
+  after(() => files.remove());
+
+  /** Starts a gateway, and observes which addresses join its queue. */
+  async function start(t: TestContext, options: GatewayOptions = {}) {
+    const add = t.mock.method(HandshakeQueue.prototype, 'add');
+    const cert = readFileSync(files.cert, 'utf8');
+    const certificates = [{ cert, key: readFileSync(files.key, 'utf8'), hosts: [] }];
+    const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
+    const running = await startGateway(t, { tls, ...options });
+    return { ...running, queued: () => add.mock.calls.map((call) => call.arguments[0]) };
+  }
+
+  it('queues only complete hellos, so that stalled clients hold up nobody', async (t) => {
+    const { port, queued } = await start(t);
+    const clients = await Promise.all(Array.from({ length: 20 }, () => RawClient.open(t, port)));
+    for (const { socket } of clients) socket.write(hello.subarray(0, -1));
+
+    const newcomer = connect({ host: '127.0.0.1', port, ca: readFileSync(files.ca) });
+    t.after(() => newcomer.destroy());
+    await once(newcomer, 'secureConnect');
+    assert.equal(queued().length, 1);
+
+    for (const { socket } of clients) socket.write(hello.subarray(-1));
+    for (const client of clients) await client.until((text) => text.startsWith('\x16\x03\x03'));
+    assert.equal(queued().length, 1 + clients.length);
+  });
+
+  it('takes turns by the network in the PROXY header', async (t) => {
+    const { port, queued } = await start(t, {
+      server: { proxyProtocol: true },
+      trustedProxies: ['127.0.0.1/32'],
+    });
+    for (const address of ['2001:db8::1', '2001:db8::2']) {
+      const client = await RawClient.open(t, port);
+      client.send(`PROXY TCP6 ${address} ::1 50000 443\r\n${hello.toString('latin1')}`);
+      await client.until((text) => text.startsWith('\x16\x03\x03'));
+    }
+    assert.deepEqual(queued(), ['2001:db8::/56', '2001:db8::/56']);
+  });
+
+  it('closes connections that leave or time out while they wait', async (t) => {
+    const closed: string[] = [];
+    const { clock, skip } = stoppedClock();
+    const { port, gateway, queued } = await start(t, {
+      clock: { ...clock, endOfTurn: () => {} },
+      telemetry: { connectionClosed: (reason) => void closed.push(reason) },
+      server: { headersTimeoutMs: 100 },
+    });
+    // The turn never ends, so all handshakes stay in the queue.
+    const first = await RawClient.open(t, port);
+    first.socket.end(hello);
+    await first.closed();
+    await until(() => gateway.connections === 0, 'the end of the first connection');
+
+    const leaving = await RawClient.open(t, port);
+    const waiting = await RawClient.open(t, port);
+    for (const { socket } of [leaving, waiting]) socket.write(hello);
+    await until(() => queued().length === 3, 'all hellos');
+
+    leaving.socket.end();
+    await until(() => gateway.connections === 1, 'the end of one connection');
+    skip(10_000);
+    assert.equal(await waiting.closed(), '');
+    await until(() => gateway.connections === 0, 'the end of both connections');
+    assert.deepEqual(closed, ['tls']);
+  });
+
+  it('counts incomplete hellos toward the memory of connections', async (t) => {
+    const closed: string[] = [];
+    const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+    const { port } = await start(t, { telemetry, connectionBytes: 15_000 });
+    const client = await RawClient.open(t, port);
+    client.send(`\x16\x03\x01\x40\x00${'\x01'.repeat(16_000)}`);
+    await client.closed();
+    assert.deepEqual(closed, ['memory']);
+  });
+});

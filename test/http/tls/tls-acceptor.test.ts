@@ -1,0 +1,422 @@
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import type { RequestOptions } from 'node:https';
+import { request } from 'node:https';
+import { dirname, join } from 'node:path';
+import { Duplex } from 'node:stream';
+import type { TestContext } from 'node:test';
+import { after, before, describe, it } from 'node:test';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { connect } from 'node:tls';
+import { promisify } from 'node:util';
+import type { ListenerTls } from '../../../src/config/config.ts';
+import { hostsOf } from '../../../src/config/pem-files.ts';
+import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
+import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import {
+  echo,
+  limitSet,
+  RawClient,
+  startGateway,
+  startRawUpstream,
+  startUpstream,
+  until,
+  values,
+} from '../../proxy/helpers.ts';
+import type { Certificates, KeyPair } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+import { freePort } from '../../support/free-port.ts';
+import { openSession } from '../../support/node-http2.ts';
+import { requireServer } from '../../support/servers.ts';
+
+let files: Certificates;
+let ca: string;
+before(async () => {
+  files = await createCertificates();
+  ca = readFileSync(files.ca, 'utf8');
+});
+after(() => files.remove());
+
+function tlsWith(pairs: readonly KeyPair[], changes: Partial<ListenerTls> = {}): ListenerTls {
+  const certificates = pairs.map(({ cert, key }) => {
+    const text = readFileSync(cert, 'utf8');
+    return { cert: text, key: readFileSync(key, 'utf8'), hosts: hostsOf(text) };
+  });
+  return { ...defaultsOf(listenerTlsSettings.settings), certificates, ...changes };
+}
+
+async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
+  const upstream = await startUpstream(t, echo);
+  return startGateway(t, { servers: [upstream.origin], tls: tlsWith([files]), ...options });
+}
+
+async function get(
+  port: number,
+  options: RequestOptions = {},
+): Promise<{ status: number; body: string }> {
+  const sent = request({ host: '127.0.0.1', port, ca, agent: false, ...options }).end();
+  const [response] = await once(sent, 'response');
+  let body = '';
+  for await (const chunk of response) body += chunk;
+  return { status: response.statusCode, body };
+}
+
+async function handshake(
+  t: TestContext,
+  port: number,
+  options: ConnectionOptions = {},
+): Promise<TLSSocket> {
+  const socket = connect({ host: '127.0.0.1', port, ca, ...options });
+  t.after(() => socket.destroy());
+  await once(socket, 'secureConnect');
+  return socket;
+}
+
+describe('a TLS listener', () => {
+  it('serves HTTP/1.1, and tells the upstream that the client uses HTTPS', async (t) => {
+    const { port, event } = await start(t);
+    const { status, body } = await get(port, { path: '/a' });
+    assert.equal(status, 200);
+    assert.deepEqual(values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-proto'), [
+      'https',
+    ]);
+    assert.equal((await event(0)).outcome, 'allowed');
+  });
+
+  it('sends large responses completely before it closes the connection', async (t) => {
+    const bodies = Array.from({ length: 12 }, (_, i) =>
+      randomBytes(10_000 + i * 30_000).toString('hex'),
+    );
+    const upstream = await startUpstream(t, ({ url }, response) =>
+      response.end(bodies[Number(url?.slice(1))]),
+    );
+    const { port, event } = await start(t, { servers: [upstream.origin] });
+    const responses = await Promise.all(bodies.map((_, i) => get(port, { path: `/${i}` })));
+    assert.ok(responses.every(({ body }, i) => body === bodies[i]));
+    for (const i of bodies.keys()) assert.equal((await event(i)).outcome, 'allowed');
+  });
+
+  it('serves HTTP/2 to clients that offer it', async (t) => {
+    const { port } = await start(t);
+    const session = openSession(t, `https://127.0.0.1:${port}`, { ca });
+    const stream = session.request({ ':path': '/b' });
+    let body = '';
+    for await (const chunk of stream) body += chunk;
+    const { url, rawHeaders } = JSON.parse(body) as Echoed;
+    assert.equal(url, '/b');
+    assert.deepEqual(
+      [values(rawHeaders, 'x-forwarded-proto'), values(rawHeaders, 'via')],
+      [['https'], ['2 sluice']],
+    );
+  });
+
+  it('chooses the certificate by the requested host, and the first one for others', async (t) => {
+    const more = await Promise.all([
+      files.issue('a', 'DNS:a.test,DNS:www.a.test'),
+      files.issue('b', 'DNS:*.B.test'),
+    ]);
+    const { port } = await start(t, { tls: tlsWith([files, ...more]) });
+    const subject = async (servername: string): Promise<string | string[] | undefined> => {
+      const socket = await handshake(t, port, { servername, checkServerIdentity: () => undefined });
+      return socket.getPeerCertificate().subject.CN;
+    };
+    assert.equal(await subject('www.A.test'), 'a');
+    assert.equal(await subject('x.b.test'), 'b');
+    assert.equal(await subject('x.y.b.test'), 'server');
+    assert.equal(await subject('b.test'), 'server');
+    assert.equal(await subject('elsewhere.test'), 'server');
+  });
+
+  it('accepts TLS 1.2 and 1.3, but nothing older', async (t) => {
+    const { port } = await start(t);
+    for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
+      const socket = await handshake(t, port, { minVersion: version, maxVersion: version });
+      assert.equal(socket.getProtocol(), version);
+    }
+    const old = { minVersion: 'TLSv1', maxVersion: 'TLSv1.1', ciphers: 'ALL:@SECLEVEL=0' } as const;
+    await assert.rejects(handshake(t, port, old));
+  });
+
+  it('accepts only ciphers with forward secrecy', async (t) => {
+    // Only an RSA key permits a key exchange without forward secrecy.
+    const dir = dirname(files.ca);
+    const pair = { cert: join(dir, 'rsa.pem'), key: join(dir, 'rsa.key') };
+    const selfSigned = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=localhost'];
+    const output = ['-out', pair.cert, '-keyout', pair.key];
+    await promisify(execFile)(requireServer('openssl'), [...selfSigned, ...output]);
+    const { port } = await start(t, { tls: tlsWith([pair]) });
+
+    const client = { maxVersion: 'TLSv1.2', rejectUnauthorized: false } as const;
+    await handshake(t, port, { ...client, ciphers: 'ECDHE-RSA-AES128-GCM-SHA256' });
+    await assert.rejects(handshake(t, port, { ...client, ciphers: 'kRSA' }), /handshake failure/);
+  });
+
+  it('resumes sessions after its certificates were replaced', async (t) => {
+    const { port, gateway, snapshot } = await start(t);
+    const tls = tlsWith([await files.issue('new', 'IP:127.0.0.1')]);
+    for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
+      const first = connect({ host: '127.0.0.1', port, ca, maxVersion: version });
+      t.after(() => first.destroy());
+      const [session] = (await once(first, 'session')) as [Buffer];
+      gateway.apply(snapshot({ tls }));
+      const second = await handshake(t, port, { session, maxVersion: version });
+      assert.equal(second.isSessionReused(), true, version);
+    }
+    assert.equal((await handshake(t, port)).getPeerCertificate().subject.CN, 'new');
+  });
+
+  it('resumes only sessions that began after its ticket keys were replaced', async (t) => {
+    const tls = tlsWith([files, await files.issue('other', 'DNS:other.test')]);
+    const { port, gateway, snapshot } = await start(t, { tls });
+    const address = { host: '127.0.0.1', port: 0 };
+    const service = await gateway.serveAt(address, () => {}, 'listen', { tls: () => tls });
+    const clients: (ConnectionOptions & { port: number })[] = [
+      { port, maxVersion: 'TLSv1.2' },
+      { port, maxVersion: 'TLSv1.3' },
+      { port, servername: 'other.test' },
+      { port: service.port },
+    ];
+
+    for (const client of clients) {
+      const newSession = async (): Promise<Buffer> => {
+        const socket = connect({ host: '127.0.0.1', ca, ...client });
+        t.after(() => socket.destroy());
+        const [session] = await once(socket, 'session');
+        return session;
+      };
+      const resumes = async (session: Buffer): Promise<boolean> =>
+        (await handshake(t, client.port, { ...client, session })).isSessionReused();
+
+      const earlier = await newSession();
+      assert.equal(await resumes(earlier), true);
+
+      gateway.useTicketKeys(randomBytes(48));
+      assert.equal(await resumes(earlier), false);
+
+      const later = await newSession();
+      gateway.apply(snapshot({ tls }));
+      assert.equal(await resumes(later), true);
+    }
+  });
+
+  it('explains to clients without TLS that they need it', async (t) => {
+    const { port, event } = await start(t);
+    const request = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
+    for (const [i, start] of ['', 'PROXY TCP4 203.0.113.9 127.0.0.1 50000 443\r\n'].entries()) {
+      const client = await RawClient.open(t, port);
+      client.send(start + request);
+      const text = await client.closed();
+      assert.match(
+        text,
+        /^HTTP\/1\.1 400 .*"detail":"This port requires HTTPS\. Use https:\/\/ in the URL\."/s,
+      );
+      assert.equal((await event(i)).error, 'plain_http');
+    }
+  });
+
+  it('closes and counts failed handshakes, but does not count disconnects', async (t) => {
+    const closed: string[] = [];
+    const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+    const { port, gateway } = await start(t, { telemetry });
+    const [invalid, silent] = await Promise.all([1, 2].map(() => RawClient.open(t, port)));
+    silent?.socket.destroy();
+    invalid?.send('\x16\x03\x01\x00\x05hello');
+    await invalid?.closed();
+    await until(() => gateway.connections === 0, 'the end of all connections');
+    assert.deepEqual(closed, ['tls']);
+  });
+
+  it('closes connections whose handshake exceeds headersTimeout', async (t) => {
+    const closed: string[] = [];
+    const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+    const { port } = await start(t, { telemetry, server: { headersTimeoutMs: 100 } });
+    const slow = await RawClient.open(t, port);
+    slow.send('\x16\x03\x01');
+    await slow.closed();
+    assert.deepEqual(closed, ['tls']);
+  });
+
+  it('takes the client address from a PROXY header before the handshake', async (t) => {
+    const { port, event } = await start(t, {
+      server: { proxyProtocol: true },
+      trustedProxies: ['127.0.0.1/32'],
+    });
+    const { socket } = await RawClient.open(t, port);
+    socket.removeAllListeners('data');
+    socket.write('PROXY TCP4 203.0.113.9 127.0.0.1 50000 443\r\n');
+    const client = new RawClient(await handshake(t, port, { socket }));
+    client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    assert.match(await client.closed(), /^HTTP\/1\.1 200 /);
+    assert.equal((await event(0)).clientIp, '203.0.113.9');
+  });
+
+  it('verifies client certificates, and passes them to limits and the upstream', async (t) => {
+    const alice = await files.issue('alice', 'DNS:alice.test');
+    const keys: (string | undefined)[] = [];
+    const limits = limitSet(({ certificate }) => {
+      keys.push(certificate);
+      return UNLIMITED;
+    });
+    const { port, event } = await start(t, { tls: tlsWith([files], { clientCa: ca }), limits });
+    const headers = { 'client-cert': ':Zm9yZ2Vk:' };
+    const own = { cert: readFileSync(alice.cert, 'utf8'), key: readFileSync(alice.key) };
+    const sent = JSON.parse((await get(port, { ...own, headers })).body) as Echoed;
+    const der = own.cert.replaceAll(/-----.*-----|\s/g, '');
+    assert.deepEqual(values(sent.rawHeaders, 'client-cert'), [`:${der}:`]);
+    assert.deepEqual(keys, ['CN=alice']);
+
+    const anonymous = await get(port, { headers });
+    assert.equal(anonymous.status, 403);
+    assert.match(anonymous.body, /"code":"client_certificate"/);
+    assert.equal((await event(1)).error, 'client_certificate');
+    const stranger = await createCertificates();
+    t.after(() => stranger.remove());
+    const foreign = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
+    assert.equal((await get(port, foreign)).status, 403);
+  });
+
+  it('serves clients without a valid certificate if it is optional', async (t) => {
+    const stranger = await createCertificates();
+    t.after(() => stranger.remove());
+    const { port } = await start(t, {
+      tls: tlsWith([files], { clientCa: ca, clientAuth: 'optional' }),
+    });
+    const foreign = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
+    for (const credentials of [{}, foreign]) {
+      const { status, body } = await get(port, {
+        ...credentials,
+        headers: { 'client-cert': ':Zm9yZ2Vk:' },
+      });
+      assert.equal(status, 200);
+      assert.deepEqual(values((JSON.parse(body) as Echoed).rawHeaders, 'client-cert'), []);
+    }
+  });
+
+  it('forgets sessions when the authorities of clients change', async (t) => {
+    const alice = await files.issue('alice-2', 'DNS:alice.test');
+    const own = { cert: readFileSync(alice.cert), key: readFileSync(alice.key) };
+    const { port, gateway, snapshot } = await start(t, { tls: tlsWith([files], { clientCa: ca }) });
+    const stranger = await createCertificates();
+    t.after(() => stranger.remove());
+    for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+      gateway.apply(snapshot({ tls: tlsWith([files], { clientCa: ca }) }));
+      const first = connect({ host: '127.0.0.1', port, ca, maxVersion, ...own });
+      t.after(() => first.destroy());
+      const [session] = (await once(first, 'session')) as [Buffer];
+      assert.equal(
+        (await handshake(t, port, { session, maxVersion, ...own })).isSessionReused(),
+        true,
+      );
+      gateway.apply(
+        snapshot({ tls: tlsWith([files], { clientCa: readFileSync(stranger.ca, 'utf8') }) }),
+      );
+      const client = new RawClient(await handshake(t, port, { session, maxVersion, ...own }));
+      client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+      assert.match(await client.closed(), /^HTTP\/1\.1 403 /);
+    }
+  });
+
+  it('redirects plain HTTP on a second port', async (t) => {
+    const { gateway, event, port: used } = await start(t);
+    const port = await freePort();
+    await gateway.redirectFrom({ host: '127.0.0.1', port });
+    await assert.rejects(gateway.redirectFrom({ host: '127.0.0.1', port: used }), /address in use/);
+    const client = await RawClient.open(t, port);
+    client.send('POST /a%20b?c=d HTTP/1.1\r\nHost: Shop.test:80\r\nContent-Length: 0\r\n\r\n');
+    const text = await client.until((received) => received.endsWith('\r\n\r\n'));
+    assert.match(text, /^HTTP\/1\.1 308 .*\r\nLocation: https:\/\/shop\.test\/a%20b\?c=d\r\n/s);
+    assert.equal((await event(0)).outcome, 'allowed');
+    await gateway.redirectFrom(undefined);
+    await assert.rejects(RawClient.open(t, port));
+  });
+
+  it('counts the memory of TLS toward the limit for connections', async (t) => {
+    const closed: string[] = [];
+    const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+    const { port, gateway } = await start(t, { telemetry, connectionBytes: 200_000 });
+    await Promise.all(Array.from({ length: 8 }, () => handshake(t, port)));
+    await until(() => gateway.connections <= 4, 'closed connections');
+    assert.ok(closed.includes('memory'));
+  });
+
+  it('rejects renegotiation', async (t) => {
+    const { port } = await start(t);
+    const socket = await handshake(t, port, { maxVersion: 'TLSv1.2' });
+    const result = new Promise<NodeJS.ErrnoException | null>((resolve) => {
+      socket.on('error', resolve);
+      socket.renegotiate({}, resolve);
+    });
+    assert.equal((await result)?.code, 'ERR_SSL_NO_RENEGOTIATION');
+  });
+
+  it('joins small records that arrive together, in their order', async (t) => {
+    let pieces = 0;
+    let received = '';
+    let isForwarded = false;
+    const upstream = await startUpstream(t, (incoming, response) => {
+      isForwarded = true;
+      incoming.on('data', (chunk) => {
+        pieces++;
+        received += chunk;
+      });
+      incoming.on('end', () => response.end());
+    });
+    const { port } = await start(t, { servers: [upstream.origin] });
+    const { socket: raw } = await RawClient.open(t, port);
+    raw.removeAllListeners('data');
+    let held: Buffer[] | undefined;
+    const wire = new Duplex({
+      read: () => {},
+      write: (chunk: Buffer, _, done) => {
+        if (held === undefined) raw.write(chunk);
+        else held.push(chunk);
+        done();
+      },
+    });
+    raw.on('data', (chunk) => wire.push(chunk));
+    const socket = await handshake(t, port, { socket: wire });
+    const client = new RawClient(socket);
+    client.send(
+      'POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n',
+    );
+    await until(() => isForwarded, 'the request');
+    held = [];
+    const records = Array.from({ length: 3_000 }, (_, i) =>
+      String(i % 7).repeat(i % 1_000 === 0 ? 3_000 : 1),
+    );
+    const body = records.join('');
+    for (const record of [`${body.length.toString(16)}\r\n`, ...records, '\r\n0\r\n\r\n']) {
+      await new Promise((done) => socket.write(record, done));
+    }
+    raw.write(Buffer.concat(held));
+    held = undefined;
+    assert.match(await client.closed(), /^HTTP\/1\.1 200 /);
+    assert.ok(received === body);
+    assert.ok(pieces < 300, `${pieces} pieces`);
+  });
+
+  it('tunnels WebSockets', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) => {
+      socket.once('data', () => {
+        socket.write(
+          'HTTP/1.1 101 Switching Protocols\r\n' +
+            'Connection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello',
+        );
+        socket.pipe(socket);
+      });
+    });
+    const { port } = await start(t, { servers: [upstream.origin] });
+    const client = new RawClient(await handshake(t, port));
+    client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+    await client.until((text) => text.endsWith('hello'));
+    client.send(', again');
+    await client.until((text) => text.endsWith('hello, again'));
+    client.socket.end();
+    await client.closed();
+  });
+});

@@ -1,0 +1,168 @@
+/** Tests the reader that finds single fields in JSON that arrives in pieces. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
+import { randomRuns } from '../../support/random-runs.ts';
+
+function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
+  const fields = new JsonFields(new JsonPaths(paths));
+  const bytes = Buffer.from(text);
+  for (let i = 0; i < bytes.length; i += size) fields.write(bytes.subarray(i, i + size));
+  return fields;
+}
+
+test('finds fields at their path only', () => {
+  const text =
+    '{"choices":[{"usage":1,"text":"\\"usage\\":2"}],"usage":{"total_tokens":3,"x":{"usage":4}}}';
+  for (const size of [1, 2, 3, 7, 1_000]) {
+    const fields = read(text, ['usage.total_tokens', 'usage', 'total_tokens'], size);
+    assert.equal(fields.state, 'complete');
+    assert.equal(fields.field('usage.total_tokens').value, 3);
+    assert.equal(fields.field('total_tokens').value, undefined);
+    assert.equal(fields.field('usage').names, 1);
+  }
+});
+
+test('reads strings, numbers and booleans', () => {
+  const text = '{"a": "\\u00e9\\ud83d\\ude00\\n", "b": -1.5e3 , "c":true,"d":null,"e":12}';
+  for (const size of [1, 5, 1_000]) {
+    const fields = read(text, ['a', 'b', 'c', 'd', 'e', 'f'], size);
+    assert.deepEqual(
+      ['a', 'b', 'c', 'd', 'e', 'f'].map((path) => fields.field(path).value),
+      ['é😀\n', -1500, true, null, 12, undefined],
+    );
+  }
+});
+
+test('counts names and values, in every spelling', () => {
+  const spellings = [
+    'user_name',
+    'UserName',
+    'user\\u004eame',
+    'uſername',
+    'user-name',
+    'username\\u0000x',
+    'ＵＳＥＲname',
+  ];
+  for (const name of spellings) {
+    const fields = read(`{"user_name":"a","${name}":"b"}`, ['user_name']);
+    assert.equal(fields.field('user_name').names, 2, name);
+  }
+  const prompts = read('{"prompt":["a","b"],"ids":[[1,2],[3]],"none":[],"object":{"$ne":1}}', [
+    'prompt',
+    'ids',
+    'none',
+    'object',
+  ]);
+  const countsOf = (path: string): readonly unknown[] => {
+    const { names, values, arrays, value } = prompts.field(path);
+    return [names, values, arrays, value];
+  };
+  assert.deepEqual(countsOf('prompt'), [1, 2, 1, 'a']);
+  assert.deepEqual(countsOf('ids'), [1, 3, 3, 1]);
+  assert.deepEqual(countsOf('none'), [1, 0, 1, undefined]);
+  assert.deepEqual(countsOf('object'), [1, 1, 0, undefined]);
+});
+
+test('does not keep long values', () => {
+  const fields = read(
+    `{"a":"${'x'.repeat(1_022)}","b":"${'x'.repeat(1_023)}","c":1}`,
+    ['a', 'b', 'c'],
+    100,
+  );
+  assert.equal(String(fields.field('a').value).length, 1_022);
+  assert.deepEqual(
+    [fields.field('b').value, fields.field('b').values, fields.field('c').value],
+    [undefined, 1, 1],
+  );
+});
+
+test('reports texts that are invalid or incomplete', () => {
+  const invalid = [
+    '[1]',
+    '1',
+    '"a"',
+    '{"a":1}{',
+    '{"a":1}x',
+    "{'a':1}",
+    '{a:1}',
+    '{"a" 1}',
+    '{"a":1]',
+    '{]',
+    '{"a":/**/1}',
+  ];
+  invalid.push(
+    '{"a":1 "b":2}',
+    '{"a":[1,2}}',
+    '{"a":"\\x"}',
+    '{"a":NaN}',
+    '{"a":01}',
+    '{"a":"\n"}',
+    '\ufeff{}',
+  );
+  invalid.push(`{"b":${'['.repeat(2_000)}`);
+  for (const text of invalid) assert.equal(read(text, ['a']).state, 'invalid', text.slice(0, 20));
+  for (const text of ['', ' ', '{', '{"a', '{"a":', '{"a":1', '{"a":"\\']) {
+    assert.doesNotMatch(read(text, ['a']).state, /complete|invalid/, text);
+  }
+});
+
+test('agrees with JSON.parse on every valid text, in pieces of any size', () => {
+  fc.assert(
+    fc.property(
+      fc.dictionary(fc.string(), fc.jsonValue()),
+      fc.jsonValue(),
+      fc.integer({ min: 1, max: 20 }),
+      (object, value, size) => {
+        const text = JSON.stringify(
+          { ...object, wanted: undefined, 'x.y': 1, outer: { wanted: value } },
+          null,
+          size % 3,
+        );
+        const fields = read(text, ['outer.wanted'], size);
+        assert.equal(fields.state, 'complete');
+        const { names, values, arrays } = fields.field('outer.wanted');
+        assert.equal(names, 1);
+        if (typeof value !== 'object' || value === null) {
+          assert.deepEqual(
+            [values, arrays, fields.field('outer.wanted').value],
+            [1, 0, Object.is(value, -0) ? 0 : value],
+          );
+        }
+      },
+    ),
+    { numRuns: randomRuns(1_000) },
+  );
+});
+
+test('accepts every JSON object', () => {
+  fc.assert(
+    fc.property(
+      fc.string({ unit: fc.constantFrom('{', '}', '[', ']', '"', ':', ',', 'a', '1', '\\', ' ') }),
+      (text) => {
+        let value: unknown;
+        try {
+          value = JSON.parse(text);
+        } catch {}
+        const isObject = typeof value === 'object' && value !== null && !Array.isArray(value);
+        if (isObject) assert.equal(read(text, ['a']).state, 'complete', text);
+      },
+    ),
+    { numRuns: randomRuns(1_000) },
+  );
+});
+
+test('reads several objects with other text between them', () => {
+  const text =
+    'event: a\ndata: {"a":{"b":1}}\n\n: comment\n\ndata:{"a":{}}{"a":{"b":2}}\n\ndata: [DONE]\n\n';
+  for (const size of [1, 5, 1_000]) {
+    const values: unknown[] = [];
+    const fields = new JsonFields(new JsonPaths(['a.b']), () =>
+      values.push(fields.field('a.b').value),
+    );
+    for (let i = 0; i < text.length; i += size) fields.write(Buffer.from(text.slice(i, i + size)));
+    assert.deepEqual(values, [1, undefined, 2]);
+    assert.equal(fields.state, 'start');
+  }
+});
