@@ -18,9 +18,9 @@ import type {
 } from 'fastify';
 import { fastify } from 'fastify';
 import { reasonOf } from '../core/errors.ts';
-import { STATUS_CODES } from '../core/http.ts';
-import { canonicalIp } from '../core/ip-address.ts';
 import { ErrorLog } from '../core/logger.ts';
+import { STATUS_CODES } from '../core/network/http.ts';
+import { canonicalIp } from '../core/network/ip-address.ts';
 import type { OpenConnection } from '../http/connections/connection-limits.ts';
 import { ConnectionLimits } from '../http/connections/connection-limits.ts';
 import type { Problem } from '../http/problems/problem-error.ts';

@@ -4,7 +4,7 @@
  */
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
-import { CidrSet } from '../core/ip-address.ts';
+import { CidrSet } from '../core/network/ip-address.ts';
 import { kindOfClient } from '../customers/client-id.ts';
 import { clientRankOf } from '../limiter/client-rank.ts';
 

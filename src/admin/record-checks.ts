@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { formatPart, formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
-import { CidrSet, canonicalIp } from '../core/ip-address.ts';
+import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import { formatRate } from '../core/units.ts';
 import { isReadFrom, parseClient } from '../customers/client-id.ts';
 import type {

@@ -4,7 +4,7 @@ import { isWildcard, readAddress } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
-import { request } from '../core/http.ts';
+import { request } from '../core/network/http.ts';
 import { usageError } from './program.ts';
 
 const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 9090 };

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../core/clock.ts';
 import { reasonOf, SluiceError } from '../core/errors.ts';
-import { printable } from '../core/printable.ts';
+import { printable } from '../core/text/printable.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import type { Crowd } from './crowd-table.ts';

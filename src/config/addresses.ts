@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
-import { UNIX_PEER } from '../core/ip-address.ts';
+import { UNIX_PEER } from '../core/network/ip-address.ts';
 import type { Address } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
 

@@ -3,9 +3,9 @@
  * are converted to milliseconds, bytes, and parsed rates and addresses.
  */
 import ipaddr from 'ipaddr.js';
-import { isForwardable, KNOWN_METHODS } from '../core/http.ts';
-import { hostPatternError, pathPatternError } from '../core/patterns.ts';
-import { suggest } from '../core/suggest.ts';
+import { isForwardable, KNOWN_METHODS } from '../core/network/http.ts';
+import { hostPatternError, pathPatternError } from '../core/text/patterns.ts';
+import { suggest } from '../core/text/suggest.ts';
 import {
   DAY_MS,
   DURATION_HINT,

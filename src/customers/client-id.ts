@@ -9,7 +9,7 @@
 import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
-import { ipv4Bits } from '../core/ip-address.ts';
+import { ipv4Bits } from '../core/network/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
 import {
   CREDENTIALS,

@@ -1,7 +1,7 @@
 /** The first step of a call: finds the limit, the counter and the cost of each descriptor. */
 import assert from 'node:assert/strict';
 import type { RateLimitSettings } from '../config/config.ts';
-import { hashIfLong } from '../core/long-text.ts';
+import { hashIfLong } from '../core/text/long-text.ts';
 import type { LimitMatch, LimitTree, RateLimit } from './config/limit-tree.ts';
 import type { Hits } from './counting/hit-counters.ts';
 import type { LimitHits } from './limit-hits.ts';

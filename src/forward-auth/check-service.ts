@@ -4,9 +4,9 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../core/clock.ts';
-import { fieldValue } from '../core/http.ts';
 import type { Logger } from '../core/logger.ts';
 import { OutageLog } from '../core/logger.ts';
+import { fieldValue } from '../core/network/http.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';

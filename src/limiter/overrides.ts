@@ -7,8 +7,8 @@
  */
 import { isIPv4 } from 'node:net';
 import { BoundedCache } from '../core/bounded-cache.ts';
-import { CidrSet } from '../core/ip-address.ts';
-import { compileGlob } from '../core/patterns.ts';
+import { CidrSet } from '../core/network/ip-address.ts';
+import { compileGlob } from '../core/text/patterns.ts';
 import type { KeyReader } from '../request/keys/key.ts';
 import { hasHash } from '../request/keys/key-hash.ts';
 

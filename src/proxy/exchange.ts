@@ -29,8 +29,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
-import { STATUS_CODES } from '../core/http.ts';
 import type { ErrorLog } from '../core/logger.ts';
+import { STATUS_CODES } from '../core/network/http.ts';
 import type { RequestEvent, RequestTrace, Tracer, UpstreamWait } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';

@@ -10,9 +10,9 @@
  * Each host pattern has a radix tree of paths, because thousands of routes often share a prefix.
  */
 import type { RouteConfig } from '../config/config.ts';
-import type { Ordered } from '../core/pattern-index.ts';
-import { earlier, FirstByMethod, PatternIndex } from '../core/pattern-index.ts';
-import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/patterns.ts';
+import type { Ordered } from '../core/text/pattern-index.ts';
+import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index.ts';
+import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/request-decision.ts';
 import type { NormalPath } from '../request/normalize-path.ts';

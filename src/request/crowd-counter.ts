@@ -1,6 +1,6 @@
 /** Counts the addresses, networks and user agents of all requests, whatever their limits are. */
 import type { Clock, Timer } from '../core/clock.ts';
-import { fieldValue } from '../core/http.ts';
+import { fieldValue } from '../core/network/http.ts';
 import type { Random } from '../core/random.ts';
 import { detached } from '../http/http-syntax.ts';
 import { MAX_CROWD_NAME_LENGTH } from '../telemetry/crowd-messages.ts';

@@ -14,8 +14,8 @@
  * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for
  * upstreams that compare paths in this way.
  */
-import type { PathMode } from '../core/patterns.ts';
-import { loosePath } from '../core/patterns.ts';
+import type { PathMode } from '../core/text/patterns.ts';
+import { loosePath } from '../core/text/patterns.ts';
 import { hexValue } from '../http/characters.ts';
 import { escapeByte, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
 

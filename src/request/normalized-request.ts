@@ -1,5 +1,5 @@
-import { canonicalIp } from '../core/ip-address.ts';
-import type { PathMode } from '../core/patterns.ts';
+import { canonicalIp } from '../core/network/ip-address.ts';
+import type { PathMode } from '../core/text/patterns.ts';
 import type { HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
 import { detached, isReadAs } from '../http/http-syntax.ts';

@@ -4,7 +4,7 @@
  * A repeated header counts from the right, like X-Forwarded-For. If it were ignored, a blocked
  * client would only have to send the header, too.
  */
-import { CidrSet, canonicalIp } from '../core/ip-address.ts';
+import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import type { RequestHead } from '../http/http-message.ts';
 import { detached } from '../http/http-syntax.ts';
 import { joinedValues } from './flat-fields.ts';

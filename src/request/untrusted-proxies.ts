@@ -6,9 +6,9 @@
 
 import assert from 'node:assert';
 import type { Clock } from '../core/clock.ts';
-import type { CidrSet } from '../core/ip-address.ts';
-import { UNIX_PEER } from '../core/ip-address.ts';
 import type { Logger } from '../core/logger.ts';
+import type { CidrSet } from '../core/network/ip-address.ts';
+import { UNIX_PEER } from '../core/network/ip-address.ts';
 import { detached } from '../http/http-syntax.ts';
 import { forwardedAddress } from './trusted-proxies.ts';
 

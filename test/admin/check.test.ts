@@ -1,7 +1,7 @@
 /** Forward auth on the admin listener: other proxies ask whether a request is allowed. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fieldValue } from '../../src/core/http.ts';
+import { fieldValue } from '../../src/core/network/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';

@@ -1,7 +1,7 @@
 /** Who may use the admin listener, with and without tokens, and what other sites cannot do. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fieldValue } from '../../src/core/http.ts';
+import { fieldValue } from '../../src/core/network/http.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
 const TOKEN = 'correct-horse-battery';

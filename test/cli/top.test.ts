@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
 import { topLines } from '../../src/cli/top-table.ts';
-import { printable } from '../../src/core/printable.ts';
+import { printable } from '../../src/core/text/printable.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';

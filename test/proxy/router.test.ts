@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { loosePath } from '../../src/core/patterns.ts';
+import { loosePath } from '../../src/core/text/patterns.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';

@@ -1,9 +1,9 @@
 /** Tests the warnings about load balancers whose clients share one counter. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { CidrSet } from '../../src/core/ip-address.ts';
 import type { Logger } from '../../src/core/logger.ts';
 import { silentLogger } from '../../src/core/logger.ts';
+import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
 import { echo, exchange, startGateway, startUpstream } from '../proxy/helpers.ts';

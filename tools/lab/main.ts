@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { createProgram, print, runProgram, usageError } from '../../src/cli/program.ts';
 import { reasonOf, SluiceError } from '../../src/core/errors.ts';
 import { isReplicated, SHARING_NAMES } from '../../src/core/sharings.ts';
-import { didYouMean } from '../../src/core/suggest.ts';
+import { didYouMean } from '../../src/core/text/suggest.ts';
 import { formatDuration, parseDuration, parseRate } from '../../src/core/units.ts';
 import { formatConclusion } from './conclusion.ts';
 import { describeScenario, SCENARIOS } from './scenarios.ts';

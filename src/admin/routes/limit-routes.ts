@@ -4,7 +4,7 @@ import { Type } from 'typebox';
 import type { Config } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
-import { suggest } from '../../core/suggest.ts';
+import { suggest } from '../../core/text/suggest.ts';
 import { formatRate } from '../../core/units.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';

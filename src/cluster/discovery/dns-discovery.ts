@@ -4,9 +4,9 @@ import { lookup } from 'node:dns/promises';
 import { formatAddress } from '../../config/addresses.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
-import { followName } from '../../core/dns-names.ts';
-import { canonicalIp } from '../../core/ip-address.ts';
 import type { Logger } from '../../core/logger.ts';
+import { followName } from '../../core/network/dns-names.ts';
+import { canonicalIp } from '../../core/network/ip-address.ts';
 import type { Discovery } from './discovery.ts';
 
 /** The settings and dependencies of {@link DnsDiscovery}. */

@@ -10,7 +10,7 @@ import { expiredOn } from '../../config/pem-files.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
-import { Agent as PlainAgent, request } from '../../core/http.ts';
+import { Agent as PlainAgent, request } from '../../core/network/http.ts';
 
 /** Endpoints, credentials and TLS settings. */
 export interface EtcdAccess {

@@ -1,6 +1,6 @@
 /** Checks that clients and other programs cannot get around the authentication of the admin API. */
 import { MAIN_TOKEN_NAME } from '../../core/admin-scopes.ts';
-import { canonicalIp } from '../../core/ip-address.ts';
+import { canonicalIp } from '../../core/network/ip-address.ts';
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
 import type { Address } from '../config.ts';
 import type { Subject } from './subject.ts';

@@ -1,5 +1,5 @@
 /** Checks that involve several settings. They run once each setting is valid. */
-import { didYouMean } from '../../core/suggest.ts';
+import { didYouMean } from '../../core/text/suggest.ts';
 import type { KeySource } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkAdmin } from './check-admin.ts';

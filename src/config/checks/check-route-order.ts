@@ -5,10 +5,10 @@
  * Paths are compared in one of two modes. `exact` takes them as written. `loose` ignores their
  * spelling: case, trailing slashes and ;parameters.
  */
-import type { Ordered } from '../../core/pattern-index.ts';
-import { earlier, FirstByMethod, PatternIndex } from '../../core/pattern-index.ts';
-import type { PathMode } from '../../core/patterns.ts';
-import { ANY_SEGMENT, loosePattern } from '../../core/patterns.ts';
+import type { Ordered } from '../../core/text/pattern-index.ts';
+import { earlier, FirstByMethod, PatternIndex } from '../../core/text/pattern-index.ts';
+import type { PathMode } from '../../core/text/patterns.ts';
+import { ANY_SEGMENT, loosePattern } from '../../core/text/patterns.ts';
 import { routeName } from '../config.ts';
 import type { FileShape, RouteShape } from '../schema.ts';
 import type { Subject } from './subject.ts';

@@ -2,8 +2,8 @@
  * request are looked up level by level. */
 import assert from 'node:assert/strict';
 import { SluiceError } from '../../core/errors.ts';
-import { cutIfLong, hashIfLong } from '../../core/long-text.ts';
-import { compileGlob } from '../../core/patterns.ts';
+import { cutIfLong, hashIfLong } from '../../core/text/long-text.ts';
+import { compileGlob } from '../../core/text/patterns.ts';
 
 /** The limits of one file, or of one resource of an xDS server. */
 export interface DomainConfig {

@@ -3,7 +3,7 @@
 import { Buffer } from 'node:buffer';
 import { isIP } from 'node:net';
 import { canonicalHost } from '../../config/addresses.ts';
-import { fieldValue } from '../../core/http.ts';
+import { fieldValue } from '../../core/network/http.ts';
 import { grpcTimeout, statusFields } from '../../http/grpc.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { HeldBytes } from '../../http/http2/held-bytes.ts';

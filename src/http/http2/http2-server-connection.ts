@@ -1,6 +1,6 @@
 /** Turns the streams of a client's HTTP/2 connection into requests for the gateway. */
 import { Buffer } from 'node:buffer';
-import { isForwardable } from '../../core/http.ts';
+import { isForwardable } from '../../core/network/http.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   CarrierUser,

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';
-import { fieldValue } from '../../core/http.ts';
+import { fieldValue } from '../../core/network/http.ts';
 
 const DECODERS = new Map<string, (() => Transform) | undefined>([
   ['gzip', zlib.createGunzip],

@@ -1,6 +1,6 @@
 /** Collects what a response says about its cost while it passes, once for all limits. */
 import type { Buffer } from 'node:buffer';
-import { fieldValue } from '../../core/http.ts';
+import { fieldValue } from '../../core/network/http.ts';
 import { LlmResponse } from './llm/llm-response.ts';
 import { ResponseFields } from './response-fields.ts';
 

@@ -1,6 +1,6 @@
 /** Follows the 429 of an upstream: the keys of the request pause for as long as it asks. */
 import type { Clock } from '../../core/clock.ts';
-import { fieldValue } from '../../core/http.ts';
+import { fieldValue } from '../../core/network/http.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { RequestDecision } from '../request-decision.ts';
 import type { WaitingRoom } from './waiting-room.ts';

@@ -3,7 +3,7 @@ import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { ServerConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
-import { fieldValue } from '../../core/http.ts';
+import { fieldValue } from '../../core/network/http.ts';
 import type { UpstreamWait } from '../../core/telemetry.ts';
 import { grpcTimeout } from '../../http/grpc.ts';
 import type { ClientRequest, ClientResponse, HttpVersion } from '../../http/http-message.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { HeaderChanges } from '../../config/config.ts';
-import { UNIX_PEER } from '../../core/ip-address.ts';
+import { UNIX_PEER } from '../../core/network/ip-address.ts';
 import type { ClientConnection } from '../../http/connections/client-connection.ts';
 import type { CredentialNames } from '../../http/credential-names.ts';
 import type { RequestHead, ResponseHead } from '../../http/http-message.ts';

@@ -4,7 +4,7 @@ import { lookup as resolve, resolveSrv } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
-import { followName } from '../../core/dns-names.ts';
+import { followName } from '../../core/network/dns-names.ts';
 import type { ServerState } from '../../core/telemetry.ts';
 import type { ServerAddress } from '../../http/upstream-client.ts';
 import { answerLookup, lookUpAgain, srvAddresses } from './address-lookup.ts';

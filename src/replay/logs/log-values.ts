@@ -1,5 +1,5 @@
 /** Reads the values that several log formats write in the same way. */
-import { canonicalIp } from '../../core/ip-address.ts';
+import { canonicalIp } from '../../core/network/ip-address.ts';
 import type { LogEntry } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 

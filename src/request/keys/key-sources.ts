@@ -1,6 +1,6 @@
 /** Reads the value of one source of a key, such as a header or a claim, from requests. */
 import type { ClaimSource, KeySource } from '../../config/config.ts';
-import { KNOWN_METHODS } from '../../core/http.ts';
+import { KNOWN_METHODS } from '../../core/network/http.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { folded } from '../body/json-fields.ts';
 import type { Claims } from '../claims.ts';

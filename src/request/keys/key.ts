@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
 import type { KeySource, LimitConfig } from '../../config/config.ts';
 import { formatKind } from '../../config/key-sources.ts';
-import { canonicalIp } from '../../core/ip-address.ts';
+import { canonicalIp } from '../../core/network/ip-address.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { isAuthorization, isCredential, withoutBearer } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';

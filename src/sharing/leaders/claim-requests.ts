@@ -1,8 +1,8 @@
 /** Sends the requests of claims, with one message for all partitions that are wanted of a peer. */
 import { sleep } from '../../core/clock.ts';
 import { PeerError, UnsentRequestError, WireError } from '../../core/errors.ts';
-import type { ClaimAnswer, Messages, Responses, WantedPartition } from './messages.ts';
 import type { LeaderContext } from './partition.ts';
+import type { ClaimAnswer, Messages, Responses, WantedPartition } from './wire/messages.ts';
 
 /**
  * Why a request has no response. `stopped`: the machine of the peer has refused the connection.

@@ -12,9 +12,9 @@ import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Check } from '../strategy.ts';
-import { ListReader } from './list-reader.ts';
-import { policyFields, readPolicy, readState, stateFields } from './policy-codec.ts';
 import type { SavedCounter } from './types.ts';
+import { ListReader } from './wire/list-reader.ts';
+import { policyFields, readPolicy, readState, stateFields } from './wire/policy-codec.ts';
 
 /**
  * The end of the lease of each permit, in Unix milliseconds. The ends ascend, because a renewed

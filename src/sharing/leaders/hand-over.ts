@@ -1,12 +1,12 @@
 /** Answers the claims of peers, and sends them counters page by page. */
 import type { Peer } from '../../cluster/cluster.ts';
 import { WireError } from '../../core/errors.ts';
-import type { ClaimAnswer, Page, WantedPartition } from './messages.ts';
-import { PAGE_BYTES, pageAt, roomFor } from './pages.ts';
+import { isHigher } from './candidates/ranking.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
-import { isHigher } from './ranking.ts';
 import type { SavedCounter } from './types.ts';
+import type { ClaimAnswer, Page, WantedPartition } from './wire/messages.ts';
+import { PAGE_BYTES, pageAt, roomFor } from './wire/pages.ts';
 
 /** The dependencies of {@link HandOver}. */
 export interface HandOverOptions extends LeaderContext {

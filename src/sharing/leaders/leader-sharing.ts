@@ -9,10 +9,10 @@ import type { CounterMemory } from '../counter-map.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import { Leadership } from './leadership.ts';
 import { Ledger } from './ledger.ts';
-import { ListReader } from './list-reader.ts';
-import { PeerLink } from './peer-link.ts';
 import { PeerStore } from './peer-store.ts';
 import type { Candidates } from './types.ts';
+import { ListReader } from './wire/list-reader.ts';
+import { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link LeaderSharing}. */
 export interface LeaderSharingOptions {

@@ -5,7 +5,9 @@ import { sleep } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { ClaimResult, LeaderStats } from '../../core/telemetry.ts';
-import { AnnouncedPeers } from './announced-peers.ts';
+import { AnnouncedPeers } from './candidates/announced-peers.ts';
+import { isHigher, Ranking } from './candidates/ranking.ts';
+import { Reachability } from './candidates/reachability.ts';
 import type { ClaimOptions, ClaimOutcome } from './claim.ts';
 import { Claim } from './claim.ts';
 import { ClaimBackoff } from './claim-backoff.ts';
@@ -13,17 +15,15 @@ import { ClaimRequests } from './claim-requests.ts';
 import { Confirmation } from './confirmation.ts';
 import { HandOver } from './hand-over.ts';
 import type { Ledger } from './ledger.ts';
-import type { Report } from './messages.ts';
-import { Protocol } from './messages.ts';
 import type { Claiming, LeaderContext, Leading, Partition } from './partition.ts';
 import { FOLLOWING, Partitions } from './partition.ts';
-import type { PeerLink } from './peer-link.ts';
-import { isHigher, Ranking } from './ranking.ts';
-import { Reachability } from './reachability.ts';
 import { Replication } from './replication.ts';
 import { Reports } from './reports.ts';
 import { Restore } from './restore.ts';
 import type { Candidates } from './types.ts';
+import type { Report } from './wire/messages.ts';
+import { Protocol } from './wire/messages.ts';
+import type { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link Leadership}. */
 export interface LeadershipOptions {

@@ -24,12 +24,12 @@ import type { CounterView } from '../strategy.ts';
 import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import { partitionOf } from './ledger.ts';
-import { ListReader } from './list-reader.ts';
-import type { Operation } from './operations.ts';
-import { CHECK, operationNamed, PEEK, RESET, RESTORE, SETTLE } from './operations.ts';
-import type { Answer, Call } from './peer-calls.ts';
-import { PeerCalls, STOPPED_DURING_CALL } from './peer-calls.ts';
-import type { PeerLink } from './peer-link.ts';
+import { ListReader } from './wire/list-reader.ts';
+import type { Operation } from './wire/operations.ts';
+import { CHECK, operationNamed, PEEK, RESET, RESTORE, SETTLE } from './wire/operations.ts';
+import type { Answer, Call } from './wire/peer-calls.ts';
+import { PeerCalls, STOPPED_DURING_CALL } from './wire/peer-calls.ts';
+import type { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link PeerStore}. */
 export interface PeerStoreOptions {

@@ -1,7 +1,8 @@
 /** Keeps a copy of the counters of each partition on a second instance, the backup. */
-import type { Replicate, Responses } from './messages.ts';
-import { pageAt } from './pages.ts';
+
 import type { LeaderContext, Leading, Partition } from './partition.ts';
+import type { Replicate, Responses } from './wire/messages.ts';
+import { pageAt } from './wire/pages.ts';
 
 /** The dependencies of {@link Replication}. */
 export interface ReplicationOptions extends LeaderContext {

@@ -1,9 +1,9 @@
 /** Reports to peers what this instance leads, and learns what they lead. */
 import type { Member, Peer } from '../../cluster/cluster.ts';
-import type { LedPartition, Report } from './messages.ts';
-import { digestOf } from './messages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
+import type { LedPartition, Report } from './wire/messages.ts';
+import { digestOf } from './wire/messages.ts';
 
 /** The dependencies of {@link Reports}. */
 export interface ReportsOptions extends LeaderContext {

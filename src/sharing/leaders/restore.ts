@@ -1,10 +1,10 @@
 /** Brings counters back to a leader that lacks them: from data files, and from returning peers. */
 import { sleep } from '../../core/clock.ts';
 import { partitionOf } from './ledger.ts';
-import type { Offer, OfferResult } from './messages.ts';
-import { pagesOf } from './pages.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { SavedCounter } from './types.ts';
+import type { Offer, OfferResult } from './wire/messages.ts';
+import { pagesOf } from './wire/pages.ts';
 
 /** The dependencies of {@link Restore}. */
 export interface RestoreOptions extends LeaderContext {

@@ -2,7 +2,7 @@
 import type { StoreError } from '../../core/errors.ts';
 import type { Check, Decision, Reservation } from '../strategy.ts';
 import { NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
-import type { Accounts } from './accounts.ts';
+import type { Accounts } from './accounts/accounts.ts';
 import type { CheckGroup, GroupReply } from './counter-store.ts';
 import type { Permits } from './permits.ts';
 import type { Repair } from './repair.ts';

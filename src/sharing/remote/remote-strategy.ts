@@ -7,7 +7,7 @@ import type { SharingName } from '../../core/types.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters } from '../strategy.ts';
-import { Accounts } from './accounts.ts';
+import { Accounts } from './accounts/accounts.ts';
 import { CheckQueue } from './check-queue.ts';
 import type { CounterReset, LeaseRequest, Phase } from './counter-store.ts';
 import type { RequestGroup } from './decisions.ts';

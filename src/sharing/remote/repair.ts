@@ -1,8 +1,8 @@
 /** Sends what the store lacks after an outage or a loss of data. */
 import assert from 'node:assert/strict';
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { Account } from './account.ts';
-import type { Accounts } from './accounts.ts';
+import type { Account } from './accounts/account.ts';
+import type { Accounts } from './accounts/accounts.ts';
 import type { SettleQueue } from './settle-queue.ts';
 import type { TimedStore } from './store-errors.ts';
 import {

@@ -1,11 +1,12 @@
 /** The spans of one sampled request, and their attributes. */
-import { cutIfLong } from '../../core/long-text.ts';
+
 import type {
   LimitDecision,
   RequestEvent,
   RequestTrace,
   TracedRequest,
 } from '../../core/telemetry.ts';
+import { cutIfLong } from '../../core/text/long-text.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type { Attributes, Span, SpanExporter } from './span-exporter.ts';
 import type { Ids, TraceContext } from './trace-context.ts';

@@ -4,7 +4,7 @@ import type { EtcdAccess } from '../../../src/cluster/etcd/etcd-client.ts';
 import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Logger } from '../../../src/core/logger.ts';
-import { RegisteredCandidates } from '../../../src/sharing/leaders/registered-candidates.ts';
+import { RegisteredCandidates } from '../../../src/sharing/leaders/candidates/registered-candidates.ts';
 import type { Etcd } from '../../support/etcd.ts';
 import { PeerNet } from '../../support/peer-net.ts';
 import type { Relay } from '../../support/relay.ts';

@@ -1,7 +1,7 @@
 /** The hash of an address must group clients as limits do. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { canonicalIp } from '../../../src/core/ip-address.ts';
+import { canonicalIp } from '../../../src/core/network/ip-address.ts';
 import { addressHash } from '../../../src/request/keys/address-hash.ts';
 import { countedAddress } from '../../../src/request/keys/counted-address.ts';
 

@@ -1,7 +1,7 @@
 /** Fleets whose instances all start at the same time, in the simulator. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
+import { PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
 import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 

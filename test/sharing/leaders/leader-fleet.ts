@@ -12,9 +12,9 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Leadership } from '../../../src/sharing/leaders/leadership.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { listOf, PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
 import type { Candidates, Kind } from '../../../src/sharing/leaders/types.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
+import { listOf, PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 import type { VirtualInstance } from '../../cluster/membership/virtual-cluster.ts';
 import { VirtualFleet } from '../../cluster/membership/virtual-cluster.ts';
 

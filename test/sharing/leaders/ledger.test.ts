@@ -8,10 +8,16 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { ListReader } from '../../../src/sharing/leaders/list-reader.ts';
-import type { Operation } from '../../../src/sharing/leaders/operations.ts';
-import { CHECK, PEEK, RESET, RESTORE, SETTLE } from '../../../src/sharing/leaders/operations.ts';
 import type { Json } from '../../../src/sharing/leaders/types.ts';
+import { ListReader } from '../../../src/sharing/leaders/wire/list-reader.ts';
+import type { Operation } from '../../../src/sharing/leaders/wire/operations.ts';
+import {
+  CHECK,
+  PEEK,
+  RESET,
+  RESTORE,
+  SETTLE,
+} from '../../../src/sharing/leaders/wire/operations.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type {

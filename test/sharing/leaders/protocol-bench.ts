@@ -8,12 +8,12 @@ import type { Channel, MemberState, Receiver } from '../../../src/cluster/cluste
 import { PeerError } from '../../../src/core/errors.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { isHigher, Ranking } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { Protocol } from '../../../src/sharing/leaders/messages.ts';
 import type { LeaderContext, Leading, Partition } from '../../../src/sharing/leaders/partition.ts';
 import { Partitions } from '../../../src/sharing/leaders/partition.ts';
-import { PeerLink } from '../../../src/sharing/leaders/peer-link.ts';
-import { isHigher, Ranking } from '../../../src/sharing/leaders/ranking.ts';
+import { Protocol } from '../../../src/sharing/leaders/wire/messages.ts';
+import { PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 
 /** All counters have this key, and so belong to one partition. */
 const KEY = 'client';

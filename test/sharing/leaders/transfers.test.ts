@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
+import { isHigher } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { pagesOf } from '../../../src/sharing/leaders/pages.ts';
-import { isHigher } from '../../../src/sharing/leaders/ranking.ts';
 import type { SavedCounter } from '../../../src/sharing/leaders/types.ts';
+import { pagesOf } from '../../../src/sharing/leaders/wire/pages.ts';
 import type { Leader } from './leader-fleet.ts';
 import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';
 

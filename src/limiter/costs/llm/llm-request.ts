@@ -9,7 +9,7 @@
  * request without the field. This is not remembered, because the models behind one server differ.
  */
 import { Buffer } from 'node:buffer';
-import { fieldValue } from '../../../core/http.ts';
+import { fieldValue } from '../../../core/network/http.ts';
 import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';

@@ -3,7 +3,7 @@
  * object, an array of objects, server-sent events, or one object on each line.
  */
 import type { Buffer } from 'node:buffer';
-import { fieldValue } from '../../../core/http.ts';
+import { fieldValue } from '../../../core/network/http.ts';
 import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
 import { BodyDecoder } from '../body-decoder.ts';
 import {

@@ -1,0 +1,123 @@
+/** Determines which instances may lead under the strategy `leader`, by registering in etcd. */
+import type { Membership } from '../../../cluster/cluster.ts';
+import type { RegistryStore } from '../../../cluster/discovery/registry-discovery.ts';
+import type { Clock, Timer } from '../../../core/clock.ts';
+import { withDeadline } from '../../../core/clock.ts';
+import { StoreError } from '../../../core/errors.ts';
+import type { Logger } from '../../../core/logger.ts';
+import { OutageLog } from '../../../core/logger.ts';
+import type { Candidates } from '../types.ts';
+
+/** The settings and dependencies of {@link RegisteredCandidates}. */
+export interface RegisteredCandidatesOptions {
+  readonly store: RegistryStore;
+  readonly membership: Membership;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+const INTERVAL_MS = 1_000;
+const LEASE_MS = 5_000;
+/** A registration is valid for this part of its time here, because clocks may differ in speed. */
+const SAFE_PART = 0.9;
+const TIMEOUT_MS = 1_000;
+
+/**
+ * The instances that are registered in etcd may lead: all instances agree on them, so a network
+ * partition cannot have two leaders for a key. Without etcd, this instance leads until its
+ * registration may have ended.
+ */
+export class RegisteredCandidates implements Candidates {
+  readonly mustAnswer = true;
+  isWithdrawn = false;
+  readonly #options: RegisteredCandidatesOptions;
+  readonly #log: OutageLog;
+  #addresses: readonly string[] = [];
+  /** The monotonic time until which the registration is certainly valid. */
+  #validUntil = Number.NEGATIVE_INFINITY;
+  #timer: Timer | undefined;
+  #renewing: Promise<void> | undefined;
+
+  constructor(options: RegisteredCandidatesOptions) {
+    const { clock, logger } = options;
+    this.#options = options;
+    this.#log = new OutageLog({
+      clock,
+      logger,
+      failing: 'etcd unavailable: this instance soon decides on no key any more',
+      working: 'etcd available',
+    });
+  }
+
+  get addresses(): readonly string[] {
+    return this.#addresses;
+  }
+
+  get mayLead(): boolean {
+    return !this.isWithdrawn && this.#options.clock.monotonic() < this.#validUntil;
+  }
+
+  /** Resolves when this instance is registered, or etcd is unavailable. */
+  async start(): Promise<void> {
+    this.#timer = this.#options.clock.every(INTERVAL_MS, () => void this.#renew());
+    await this.#renew();
+  }
+
+  /** Stops leading, and removes the registration, so that other instances can lead at once. */
+  async stop(): Promise<void> {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    await this.#renewing;
+    await this.#unregister();
+  }
+
+  async #unregister(): Promise<void> {
+    const { store, membership, clock } = this.#options;
+    this.#validUntil = Number.NEGATIVE_INFINITY;
+
+    // If this fails, the registration expires.
+    const left = store.leave(membership.self.address);
+    await withDeadline(clock, TIMEOUT_MS, left, noReply).catch(() => {});
+  }
+
+  async renew(): Promise<boolean> {
+    const validBefore = this.#validUntil;
+    if (this.#timer !== undefined) await this.#renew();
+    return this.#validUntil > validBefore;
+  }
+
+  #renew(): Promise<void> {
+    this.#renewing ??= this.#register().finally(() => {
+      this.#renewing = undefined;
+    });
+    return this.#renewing;
+  }
+
+  async #register(): Promise<void> {
+    const { store, membership, clock } = this.#options;
+    // An instance that no peer can reach must not lead.
+    if (!membership.isReached && membership.peers.length > 0) return;
+    if (this.isWithdrawn) {
+      if (clock.monotonic() < this.#validUntil) await this.#unregister();
+      return;
+    }
+
+    const sentAt = clock.monotonic();
+    try {
+      const reply = store.beat(membership.self.address, LEASE_MS);
+      const { addresses } = await withDeadline(clock, TIMEOUT_MS, reply, noReply);
+      this.#validUntil = sentAt + LEASE_MS * SAFE_PART;
+
+      // The ranking is updated whenever the array is replaced.
+      const sorted = [...addresses].sort();
+      if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;
+      this.#log.works();
+    } catch (error) {
+      this.#log.failed(error);
+    }
+  }
+}
+
+function noReply(): Error {
+  return new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
+}

@@ -1,0 +1,211 @@
+/** Sends calls to peers, and matches their answers. It does not know what the calls mean. */
+import type { Membership, Peer } from '../../../cluster/cluster.ts';
+import type { Clock } from '../../../core/clock.ts';
+import { StoreError, WireError } from '../../../core/errors.ts';
+import type { Json } from '../types.ts';
+import { ListReader } from './list-reader.ts';
+import type { PeerLink } from './peer-link.ts';
+
+/** Asks a peer to execute an operation of `operations.ts`. */
+export interface Call {
+  readonly operation: string;
+  readonly request: Json;
+}
+
+/** The outcome of a call. Only after `done` has anything been charged. */
+export type Answer<Reply = Json> =
+  | { readonly result: 'done'; readonly reply: Reply }
+  | { readonly result: 'moved'; readonly leader: string }
+  | { readonly result: 'failed'; readonly reason: string };
+
+/** The settings and dependencies of {@link PeerCalls}. */
+export interface PeerCallsOptions {
+  readonly membership: Membership;
+  readonly link: PeerLink;
+  readonly clock: Clock;
+  /** The maximum duration of a check, in milliseconds. */
+  readonly timeoutMs: number;
+  /** Answers the call of a peer. A promise must not reject. */
+  readonly answer: (call: Call) => Answer | Promise<Answer>;
+  /** Finds out whether a slow peer still runs, and updates the membership if it does not. */
+  readonly verify: (address: string) => Promise<void>;
+}
+
+/** The calls and answers for one peer. Each starts with the serial number of its call. */
+interface OutgoingMessage {
+  readonly to: Peer;
+  readonly calls: Json[];
+  readonly answers: Json[];
+}
+
+/** After this time without an answer, the peer has perhaps crashed. */
+const SLOW_MS = 30;
+/**
+ * A call waits this much longer than its check, because a late answer corrects what the fallback
+ * has assumed. Then the call fails as a timeout, and its answer is ignored.
+ */
+const LATE_ANSWER_MS = 1_000;
+
+const STOPPED: Answer = {
+  result: 'failed',
+  reason: 'the instance that decided on this key has stopped',
+};
+
+/** The peer may have executed the call, and copied the result to the next leader. */
+export const STOPPED_DURING_CALL = {
+  result: 'failed',
+  reason: 'the instance that decided on this key has stopped before it replied',
+} as const;
+
+/**
+ * All calls and answers of one turn of the event loop to one peer are one message, if they fit:
+ * `[incarnation, calls, answers]`. The incarnation names the process that the message is meant for,
+ * so that the next process at its address does not act on it. No call is sent twice.
+ *
+ * A call without an answer ends in one of two ways. If the peer has stopped, the call resolves as
+ * `failed`, and counts as not charged: the caller may send the cost to the next leader. If the peer
+ * is only silent, the call rejects with a timeout. That peer may have charged the cost, so the
+ * caller must not send it again.
+ */
+export class PeerCalls {
+  readonly #options: PeerCallsOptions;
+  /** The calls without an answer, by serial number. */
+  readonly #pending = new Map<number, (answer: Answer) => void>();
+  #lastSerial = 0;
+  /** The messages of this turn, by address. */
+  #outgoing = new Map<string, OutgoingMessage>();
+  /** Whether `together` is running, which sends the messages itself when it ends. */
+  #isTogether = false;
+
+  constructor(options: PeerCallsOptions) {
+    this.#options = options;
+    options.link.on('call', (from, body) => {
+      this.together(() => this.#receive(from, new ListReader(body)));
+      // The answers travel in a message of their own, not in a response.
+      return null;
+    });
+  }
+
+  /** Calls `send`, and sends the calls that it makes at once instead of at the end of the turn. */
+  together(send: () => void): void {
+    this.#isTogether = true;
+    try {
+      send();
+    } finally {
+      this.#isTogether = false;
+      this.#flush();
+    }
+  }
+
+  /**
+   * Sends a call to a peer, and resolves with its answer.
+   * @throws StoreError SLUICE_STORE_TIMEOUT if the peer is silent, and may have executed the call
+   */
+  ask(address: string, { operation, request }: Call): Promise<Answer> {
+    const { clock, verify, timeoutMs } = this.#options;
+    const to = this.#peerAt(address);
+    if (to === undefined) return Promise.resolve(STOPPED);
+
+    this.#lastSerial += 1;
+    const serial = this.#lastSerial;
+    return new Promise((resolve, reject) => {
+      let timer = clock.after(SLOW_MS, () => {
+        timer = clock.after(timeoutMs + LATE_ANSWER_MS - SLOW_MS, () => {
+          this.#pending.delete(serial);
+          reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
+        });
+        void verify(address).then(() => {
+          const hasStopped = this.#peerAt(address)?.incarnation !== to.incarnation;
+          if (hasStopped) this.#pending.get(serial)?.(STOPPED_DURING_CALL);
+        });
+      });
+
+      this.#pending.set(serial, (answer) => {
+        this.#pending.delete(serial);
+        timer.cancel();
+        resolve(answer);
+      });
+      this.#messageTo(to).calls.push([serial, operation, request]);
+    });
+  }
+
+  #peerAt(address: string): Peer | undefined {
+    return this.#options.membership.peers.find((peer) => peer.address === address);
+  }
+
+  #receive(from: Peer, message: ListReader): void {
+    const isForThisProcess = message.value() === this.#options.membership.self.incarnation;
+    const calls = message.list();
+    const answers = message.list();
+
+    while (isForThisProcess && answers.hasMore) {
+      const fields = answers.list();
+      const serial = fields.count();
+      const answer = readAnswer(fields);
+      this.#pending.get(serial)?.(answer);
+    }
+
+    while (calls.hasMore) {
+      const fields = calls.list();
+      const serial = fields.count();
+      const call: Call = { operation: fields.text(), request: fields.value() };
+      const answer = isForThisProcess ? this.#options.answer(call) : STOPPED;
+      if (answer instanceof Promise) void answer.then((late) => this.#reply(from, serial, late));
+      else this.#reply(from, serial, answer);
+    }
+  }
+
+  #reply(to: Peer, serial: number, answer: Answer): void {
+    this.#messageTo(to).answers.push([serial, answer.result, detailOf(answer)]);
+  }
+
+  /** Returns the message of this turn to a peer, and makes sure that it will be sent. */
+  #messageTo(to: Peer): OutgoingMessage {
+    const known = this.#outgoing.get(to.address);
+    if (known !== undefined) return known;
+
+    if (!this.#isTogether && this.#outgoing.size === 0) {
+      this.#options.clock.endOfTurn(() => this.#flush());
+    }
+    const message: OutgoingMessage = { to, calls: [], answers: [] };
+    this.#outgoing.set(to.address, message);
+    return message;
+  }
+
+  #flush(): void {
+    if (this.#outgoing.size === 0) return;
+    const outgoing = this.#outgoing;
+    this.#outgoing = new Map();
+    for (const message of outgoing.values()) this.#send(message);
+  }
+
+  /** Halves a message that the peer would reject as too large, until its parts fit. */
+  #send({ to, calls, answers }: OutgoingMessage): void {
+    const { link } = this.#options;
+    const body = [to.incarnation, calls, answers];
+    if (calls.length + answers.length === 1) {
+      link.send(to.address, 'call', body);
+      return;
+    }
+    if (link.sendIfFits(to.address, 'call', body)) return;
+
+    // The opposite rounding also separates one call from one answer.
+    const callsEnd = Math.ceil(calls.length / 2);
+    const answersEnd = Math.floor(answers.length / 2);
+    this.#send({ to, calls: calls.slice(0, callsEnd), answers: answers.slice(0, answersEnd) });
+    this.#send({ to, calls: calls.slice(callsEnd), answers: answers.slice(answersEnd) });
+  }
+}
+
+function detailOf(answer: Answer): Json {
+  if (answer.result === 'done') return answer.reply;
+  return answer.result === 'moved' ? answer.leader : answer.reason;
+}
+
+function readAnswer(fields: ListReader): Answer {
+  const result = fields.text();
+  if (result === 'done') return { result, reply: fields.value() };
+  if (result === 'moved') return { result, leader: fields.text() };
+  if (result === 'failed') return { result, reason: fields.text() };
+  throw new WireError('has a malformed reply');
+}

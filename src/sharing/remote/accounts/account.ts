@@ -1,0 +1,76 @@
+/** All that an instance knows about one counter of a store. `accounts.ts` decides by it. */
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../../algorithms/registry.ts';
+import type { CounterEntry } from '../../counter-map.ts';
+import type { Denial } from './denial.ts';
+import type { Fallback } from './fallback.ts';
+import type { Lease } from './lease.ts';
+
+/** The heap size of an account without its key, as measured. */
+export const ACCOUNT_BYTES = 400;
+
+/** When an operator has reset a counter. Charges from before the reset have no effect. */
+export interface Reset {
+  /** When this instance learned of the reset, by the monotonic clock. */
+  readonly heardAt: number;
+  /** The time of the reset, by the clock of the store. */
+  readonly time: number;
+}
+
+/** Most counters are never reset, and share this object. */
+export const NEVER_RESET: Reset = {
+  heardAt: Number.NEGATIVE_INFINITY,
+  time: Number.NEGATIVE_INFINITY,
+};
+
+/**
+ * The denial, the lease and the fallback of a counter are kept in one place, because separate
+ * records would disagree in rare moments. Times are those of the store, except for `expiresAt`.
+ */
+export class Account implements CounterEntry {
+  expiresAt = 0;
+  used = false;
+  pinned = false;
+  bytes = ACCOUNT_BYTES;
+  readonly counter: string;
+  readonly slot: number;
+  /** The policy of the last reply. */
+  policy: WindowedPolicy;
+  /** The counter after the last reply, with later corrections that the store probably has. */
+  state: WindowedState | undefined = undefined;
+  /** When `state` last learned of units. It is only restored after a loss that began by then. */
+  learnedAt = 0;
+  /** The time of the last reply that `state` has followed. A later reset makes `state` invalid. */
+  believedAt = 0;
+  /**
+   * Until when the store should have the counter, by its last reply and by its clock. `state` can
+   * last longer, because it also has units that the store may never have received.
+   */
+  storedUntil = 0;
+  /** The last denial by the store, which is repeated for a short time. */
+  denial: Denial | undefined = undefined;
+  /** The units that the store has charged ahead of demand. */
+  lease: Lease | undefined = undefined;
+  /** Exists from the first decision without the store until the store has all units. */
+  fallback: Fallback | undefined = undefined;
+  /** Whether the store has lost the counter, and it is not restored yet. */
+  isLost = false;
+  reset = NEVER_RESET;
+
+  constructor(counter: string, slot: number, policy: WindowedPolicy) {
+    this.counter = counter;
+    this.slot = slot;
+    this.policy = policy;
+  }
+
+  /** Removes units from `state` that the store has charged at `at`. */
+  refund(units: number, at: number): void {
+    const { policy, state } = this;
+    if (state !== undefined) this.state = algorithmOf(policy).refund(policy, state, units, at);
+  }
+
+  /** Keeps the account in memory at least until this monotonic time. */
+  keepUntil(time: number): void {
+    if (time > this.expiresAt) this.expiresAt = time;
+  }
+}

@@ -1,0 +1,228 @@
+/**
+ * Decides without the store where possible, by what this instance knows about each counter. Each
+ * part uses only the parts below it:
+ *
+ *     Replies, Restore     what the store replies to checks and to restores
+ *     Corrections          refunds and further charges
+ *     Leases, Fallbacks    units that are charged ahead of demand, or after an outage
+ *     AccountTable         one `Account` for each counter
+ */
+import assert from 'node:assert/strict';
+import type { WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { Clock } from '../../../core/clock.ts';
+import type { Telemetry } from '../../../core/telemetry.ts';
+import type { Check, Decision, Reservation } from '../../strategy.ts';
+import { needsOf } from '../../strategy.ts';
+import type { CounterReset, GroupReply, LeaseRequest } from '../counter-store.ts';
+import type { SettleQueue } from '../settle-queue.ts';
+import type { Account } from './account.ts';
+import type { AccountTableOptions, SlotNodes } from './account-table.ts';
+import { AccountTable } from './account-table.ts';
+import { Corrections } from './corrections.ts';
+import { repeatDenial } from './denial.ts';
+import { Fallbacks } from './fallbacks.ts';
+import { Leases, needsUnitsOf } from './leases.ts';
+import { Replies } from './replies.ts';
+import type { RestoreOptions } from './restore.ts';
+import { Restore } from './restore.ts';
+
+/** The settings and dependencies of {@link Accounts}. */
+export interface AccountsOptions extends AccountTableOptions {
+  readonly clock: Clock;
+  readonly telemetry: Telemetry;
+  /** The maximum duration of a check. */
+  readonly timeoutMs: number;
+  /** A fallback that begins within this time after another continues with the same share. */
+  readonly relapseMs: number;
+  readonly nodes: SlotNodes;
+  readonly queue: SettleQueue;
+  readonly liveInstances: () => number;
+  /** A random number, different on each instance. */
+  readonly seed: number;
+  /** Requests units for the lease of a busy counter. */
+  readonly refill: (check: Check, request: LeaseRequest) => void;
+  /** Is called when a reply shows that the store lacks a counter before its expiry. */
+  readonly onMissing?: (counter: string) => void;
+}
+
+/** The number of accounts that one sweep examines for expiry. */
+const SWEEP_STEPS = 1_000;
+
+/**
+ * The accounts of an instance. They decide without the store if they can: from leased units, from a
+ * denial that was just received, and by their last known state while the store is unavailable.
+ */
+export class Accounts {
+  readonly #clock: Clock;
+  readonly #table: AccountTable;
+  readonly #leases: Leases;
+  readonly #fallbacks: Fallbacks;
+  readonly #corrections: Corrections;
+  readonly #replies: Replies;
+  readonly #restoreOptions: RestoreOptions;
+
+  constructor(options: AccountsOptions) {
+    const instanceCount = (): number => Math.max(1, Math.floor(options.liveInstances()) || 1);
+    const table = new AccountTable(options);
+    const leases = new Leases({ ...options, table, instanceCount });
+    const fallbacks = new Fallbacks({ ...options, table, instanceCount });
+    const corrections = new Corrections({ ...options, table, leases, fallbacks });
+
+    this.#clock = options.clock;
+    this.#table = table;
+    this.#leases = leases;
+    this.#fallbacks = fallbacks;
+    this.#corrections = corrections;
+    this.#replies = new Replies({ ...options, table, leases, fallbacks, corrections });
+    this.#restoreOptions = { ...options, fallbacks, corrections };
+  }
+
+  /** The accounts that `Repair` has to send to the store, by slot. */
+  get pending(): ReadonlyMap<number, ReadonlySet<Account>> {
+    return this.#table.pending;
+  }
+
+  /** Returns all accounts. */
+  values(): Iterable<Account> {
+    return this.#table.values();
+  }
+
+  /**
+   * Decides in memory if leases cover all checks, or if a denial is known. Returns undefined if the
+   * store must decide.
+   */
+  reserve(checks: readonly Check[]): Reservation | undefined {
+    const now = this.#clock.monotonic();
+    let isCovered = true;
+    let denials: (Decision | undefined)[] | undefined;
+    for (let i = 0; i < checks.length; i++) {
+      const check = checks[i];
+      assert(check !== undefined, 'the index is within the checks');
+      const account = this.#table.get(check.counter);
+      // Leases and denials only hold for the policy under which the store has decided.
+      const isKnown = account?.policy === check.policy;
+      if (isKnown && this.#leases.covers(account.lease, check, now)) continue;
+      if (isKnown && needsUnitsOf(account.lease, check)) {
+        // The store receives the leased units before the check.
+        this.#leases.end(account);
+        account.denial = undefined;
+      }
+
+      const decision = isKnown ? repeatDenial(account.denial, needsOf(check), now) : undefined;
+      if (decision === undefined) {
+        isCovered = false;
+        continue;
+      }
+
+      account?.lease?.count(check.cost, now);
+      denials ??= new Array<Decision | undefined>(checks.length).fill(undefined);
+      denials[i] = decision;
+      if (!check.shadow) return { allowed: false, decisions: denials };
+    }
+
+    if (!isCovered) return undefined;
+    return {
+      allowed: true,
+      decisions: checks.map((check, i) => denials?.[i] ?? this.#leases.use(check, now)),
+    };
+  }
+
+  /** Returns the denial that a check would get from memory, if there is one. */
+  knownDenial(check: Check): Decision | undefined {
+    const account = this.#table.get(check.counter);
+    const now = this.#clock.monotonic();
+    if (account?.policy !== check.policy) return undefined;
+
+    const { lease, denial } = account;
+    if (this.#leases.covers(lease, check, now) || needsUnitsOf(lease, check)) return undefined;
+    return repeatDenial(denial, needsOf(check), now);
+  }
+
+  /** See {@link Leases.requestsFor}. */
+  leaseRequests(checks: readonly Check[]): readonly (LeaseRequest | undefined)[] | undefined {
+    return this.#leases.requestsFor(checks);
+  }
+
+  /** See {@link Leases.pendingFor}. */
+  pendingLease(checks: readonly Check[]): Promise<void> | undefined {
+    return this.#leases.pendingFor(checks);
+  }
+
+  /** See {@link Fallbacks.decide}. */
+  decideFallback(check: Check, policy: WindowedPolicy, isLate: boolean): Decision {
+    return this.#fallbacks.decide(check, policy, isLate);
+  }
+
+  /** See {@link Replies.observe}. */
+  observe(
+    checks: readonly Check[],
+    replies: GroupReply,
+    sentAt: number,
+    sentWall: number,
+  ): Reservation {
+    return this.#replies.observe(checks, replies, sentAt, sentWall);
+  }
+
+  /** See {@link Replies.observeLate}. */
+  observeLate(checks: readonly Check[], fallback: Reservation, replies: GroupReply): void {
+    this.#replies.observeLate(checks, fallback, replies);
+  }
+
+  /** See {@link Corrections.settle}. */
+  settle(check: Check, decision: Decision, units: number): void {
+    this.#corrections.settle(check, decision, units);
+  }
+
+  /** See {@link Fallbacks.unsentOf}. */
+  unsentOf(account: Account): number {
+    return this.#fallbacks.unsentOf(account);
+  }
+
+  /** Returns what to send to the store for an account, with its unsent units if `charges`. */
+  startRestore(account: Account, charges: boolean): Restore {
+    return new Restore(this.#restoreOptions, account, charges);
+  }
+
+  /** See {@link AccountTable.markLost}. */
+  markLost(account: Account): void {
+    this.#table.markLost(account);
+  }
+
+  /** Notes that nothing has to be sent for the counter anymore, and ends its fallback. */
+  markRepaired(account: Account): void {
+    this.#fallbacks.end(account);
+    this.#table.removePending(account);
+  }
+
+  /**
+   * Discards what was known about a counter before its reset. What the account has learned since
+   * stays, so the news may be late, out of order, or arrive twice. The store ignores older
+   * corrections by itself.
+   */
+  forget({ counter, at }: CounterReset): void {
+    const account = this.#table.get(counter);
+    if (account === undefined) return;
+
+    const { lease, fallback } = account;
+    if (at >= account.reset.time) account.reset = { heardAt: this.#clock.monotonic(), time: at };
+    if (lease !== undefined && lease.chargedAt <= at) this.#leases.discard(account);
+    if (account.believedAt > at) return;
+
+    if (fallback === undefined || fallback.unsent.newestAt < at) this.#fallbacks.discard(account);
+    account.state = undefined;
+    account.denial = undefined;
+    account.isLost = false;
+  }
+
+  /** Returns the units of leases that have ended, and removes expired accounts. */
+  sweep(): void {
+    this.#leases.sweep();
+    this.#table.dropExpired(this.#clock.monotonic(), SWEEP_STEPS);
+    this.#fallbacks.sweep(SWEEP_STEPS);
+  }
+
+  /** Returns all leased units. */
+  close(): void {
+    this.#leases.close();
+  }
+}

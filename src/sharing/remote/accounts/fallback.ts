@@ -1,0 +1,71 @@
+/** One counter as this instance imagines it while the store is unavailable. */
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../../algorithms/registry.ts';
+import { Delivery } from './delivery.ts';
+
+/**
+ * The `state` decides on requests, and `unsent` counts what the store is still to get. A number
+ * does not expire, so it is capped by the units that `state` still counts. Times are those of the
+ * store unless stated otherwise.
+ */
+export class Fallback {
+  /** The number of the fallback, and of its first delivery. */
+  readonly id: number;
+  /** Each unit is charged this many times, because the other instances probably allow as much. */
+  readonly instances: number;
+  state: WindowedState | undefined;
+  unsent: Delivery;
+  /** Whether units were sent since the last reply to a restore. The outage may then continue. */
+  isUnanswered = false;
+
+  constructor(id: number, instances: number, state: WindowedState | undefined) {
+    this.id = id;
+    this.instances = instances;
+    this.state = state;
+    this.unsent = new Delivery(id, id);
+  }
+
+  /** Returns the whole units that the store does not have yet, and that still count at `now`. */
+  unsentUnits(policy: WindowedPolicy, now: number): number {
+    const counting = usedIn(policy, this.state, now) / this.instances;
+    return Math.round(Math.min(this.unsent.units, counting));
+  }
+
+  /** Charges `state` for units of this instance, even above the limit. */
+  charge(policy: WindowedPolicy, units: number, at: number, now: number): WindowedState {
+    const unitsOfAll = units * this.instances;
+    this.state = algorithmOf(policy).decide(policy, this.state, unitsOfAll, now, at).next;
+    return this.state;
+  }
+
+  /** Refunds unsent units, as far as they still count. */
+  refundUnsent(policy: WindowedPolicy, units: number, at: number, now: number): void {
+    const usedBefore = usedIn(policy, this.state, now);
+    this.#refund(policy, units * this.instances, at);
+    const refunded = (usedBefore - usedIn(policy, this.state, now)) / this.instances;
+    this.unsent.units = Math.max(0, this.unsent.units - refunded);
+  }
+
+  /**
+   * Removes units from `state` that are not among the unsent ones. It keeps the unsent units,
+   * because `state` lacks what the store has charged since the fallback began.
+   */
+  release(policy: WindowedPolicy, units: number, at: number, now: number): void {
+    const others = usedIn(policy, this.state, now) - this.unsent.units * this.instances;
+    if (others > 0) this.#refund(policy, Math.min(units, Math.round(others)), at);
+  }
+
+  #refund(policy: WindowedPolicy, units: number, at: number): void {
+    if (this.state === undefined) return;
+    this.state = algorithmOf(policy).refund(policy, this.state, units, at);
+  }
+}
+
+/** Returns the units that a state counts at `now`. */
+export function usedIn(
+  policy: WindowedPolicy,
+  state: WindowedState | undefined,
+  now: number,
+): number {
+  return state === undefined ? 0 : algorithmOf(policy).used(policy, state, now);
+}

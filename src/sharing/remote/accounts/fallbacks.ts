@@ -1,0 +1,219 @@
+/** Decides with `onFailure: local` while the store is unavailable. */
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../../algorithms/registry.ts';
+import { BoundedCache } from '../../../core/bounded-cache.ts';
+import type { Clock } from '../../../core/clock.ts';
+import { hash } from '../../../core/hash.ts';
+import type { Check, Decision } from '../../strategy.ts';
+import { needsOf } from '../../strategy.ts';
+import type { Account } from './account.ts';
+import type { AccountTable, SlotNodes } from './account-table.ts';
+import { Delivery } from './delivery.ts';
+import { EndedFallbacks } from './ended-fallbacks.ts';
+import { Fallback, usedIn } from './fallback.ts';
+
+/** The settings and dependencies of {@link Fallbacks}. */
+export interface FallbacksOptions {
+  readonly clock: Clock;
+  readonly table: AccountTable;
+  readonly nodes: SlotNodes;
+  /** A fallback that begins within this time after another continues with the same share. */
+  readonly relapseMs: number;
+  /** Returns the number of instances that share counters, which is at least 1. */
+  readonly instanceCount: () => number;
+  /** A random number, different on each instance. */
+  readonly seed: number;
+}
+
+/** The number of different values of {@link hash}. */
+const HASH_RANGE = 2 ** 32;
+/** A request that outlasts half as many later deliveries may keep its whole reservation. */
+const MAX_SENT_DELIVERIES = 100_000;
+
+/**
+ * Gives each instance its share of what a counter had left, and keeps the units that it allows
+ * until the store has them. Each decision names the {@link Delivery} of its units. It does so by a
+ * number, because decisions are copied, for example to worker processes.
+ */
+export class Fallbacks {
+  readonly #options: FallbacksOptions;
+  readonly #clock: Clock;
+  readonly #ended: EndedFallbacks;
+  readonly #sent = new BoundedCache<number, Delivery>(MAX_SENT_DELIVERIES);
+  #lastId = 0;
+
+  constructor(options: FallbacksOptions) {
+    this.#options = options;
+    this.#clock = options.clock;
+    this.#ended = new EndedFallbacks(options.clock, options.relapseMs);
+  }
+
+  /**
+   * Decides on a check by the share of this instance.
+   * @param isLate whether the store has probably charged the check, but not replied in time
+   */
+  decide(check: Check, policy: WindowedPolicy, isLate: boolean): Decision {
+    const { counter, cost, needs } = check;
+    const account = this.#options.table.open(counter, policy);
+    const algorithm = algorithmOf(policy);
+    const now = this.#options.nodes.timeIn(account.slot);
+    account.policy = policy;
+    const fallback = this.#start(account);
+
+    const units = cost * fallback.instances;
+    const needsOfAll = needs === undefined ? Math.max(1, units) : needs * fallback.instances;
+    let decision = algorithm.decide(policy, fallback.state, units, now, undefined, needsOfAll);
+    // What is left cannot be divided evenly: as many instances as possible allow one more request.
+    if (!decision.allowed && decision.remaining >= needsOf(check)) {
+      const lot = hash(counter, this.#options.seed) / HASH_RANGE;
+      if (lot * needsOfAll < decision.remaining)
+        decision = algorithm.decide(policy, fallback.state, units, now, now);
+    }
+
+    const { allowed, remaining, retryAfterMs, resetMs, at } = decision;
+    let delivery: Delivery | undefined;
+    if (allowed) {
+      fallback.state = decision.next;
+      this.#keep(account, decision.next, now);
+      delivery = isLate ? this.#newDelivery(fallback) : fallback.unsent;
+      delivery.add(cost, at);
+      if (isLate) this.#assumeCharged(account, fallback, delivery);
+    }
+
+    return {
+      allowed,
+      remaining: Math.floor(remaining / fallback.instances),
+      retryAfterMs,
+      resetMs,
+      at,
+      by: 'local',
+      permit: undefined,
+      delivery: cost > 0 ? delivery?.id : undefined,
+    };
+  }
+
+  /** Records the units of a check that has timed out, which the store has probably charged. */
+  #assumeCharged(account: Account, fallback: Fallback, delivery: Delivery): void {
+    const { policy, state } = account;
+    const { units, newestAt: at } = delivery;
+    account.state = algorithmOf(policy).decide(policy, state, units, at, at).next;
+    account.learnedAt = at;
+
+    delivery.isAssumed = true;
+    this.#send(fallback, delivery, units, at);
+  }
+
+  /** Adds unsent units to the decision that was made at `at`, and returns their delivery. */
+  charge(account: Account, units: number, at: number): Delivery {
+    const now = this.#options.nodes.timeIn(account.slot);
+    const fallback = this.#start(account);
+    this.#keep(account, fallback.charge(account.policy, units, at, now), now);
+    fallback.unsent.add(units, at);
+    return fallback.unsent;
+  }
+
+  /** Returns the delivery of a decision, or undefined if it has no units or they expired unsent. */
+  deliveryOf({ fallback }: Account, { delivery: id }: Decision): Delivery | undefined {
+    if (id === undefined) return undefined;
+    return fallback?.unsent.id === id ? fallback.unsent : this.#sent.get(id);
+  }
+
+  /** Returns the units that were allowed without the store, and that it does not have yet. */
+  unsentOf({ policy, fallback, slot }: Account): number {
+    return fallback?.unsentUnits(policy, this.#options.nodes.timeIn(slot)) ?? 0;
+  }
+
+  /** Takes the unsent units for a restore. Returns undefined if the account has no fallback. */
+  take(account: Account): Delivery | undefined {
+    const { policy, fallback, slot } = account;
+    if (fallback === undefined) return undefined;
+
+    const now = this.#options.nodes.timeIn(slot);
+    const delivery = fallback.unsent;
+    this.#send(fallback, delivery, fallback.unsentUnits(policy, now), now);
+    fallback.unsent = this.#newDelivery(fallback);
+    return delivery;
+  }
+
+  /** Makes units unsent again that the store has not charged, unless a reset has ended them. */
+  putBack(account: Account, delivery: Delivery): void {
+    const { status, units, newestAt } = delivery;
+    if (status.kind !== 'unanswered' || newestAt < account.reset.time) return;
+
+    const fallback = this.#start(account);
+    if (fallback.id !== delivery.fallbackId) {
+      const now = this.#options.nodes.timeIn(account.slot);
+      this.#keep(account, fallback.charge(account.policy, units, status.sentAt, now), now);
+    }
+    delivery.returnTo(fallback.unsent);
+  }
+
+  #newDelivery(fallback: Fallback): Delivery {
+    this.#lastId += 1;
+    return new Delivery(this.#lastId, fallback.id);
+  }
+
+  #send(fallback: Fallback, delivery: Delivery, units: number, now: number): void {
+    delivery.send(units, now);
+    fallback.isUnanswered = true;
+    this.#sent.set(delivery.id, delivery);
+  }
+
+  /** Keeps the unused part of a reservation from reducing the share in the next fallback. */
+  refundEnded(account: Account, units: number, { by, at }: Decision): void {
+    const ended = this.#ended.get(account);
+    if (ended === undefined) return;
+
+    const { policy } = account;
+    const charged = by === 'local' ? units * ended.instances : units;
+    ended.state = algorithmOf(policy).refund(policy, ended.state, charged, at);
+  }
+
+  /** Ends the fallback of an account. The next fallback continues it if it begins soon. */
+  end(account: Account): void {
+    this.#ended.add(account);
+    account.fallback = undefined;
+  }
+
+  /** Drops the fallback of an account, with its unsent units. */
+  discard(account: Account): void {
+    this.#ended.delete(account);
+    account.fallback = undefined;
+  }
+
+  /** Forgets at most `maxCount` fallbacks that have ended long enough ago. */
+  sweep(maxCount: number): void {
+    this.#ended.dropExpired(maxCount);
+  }
+
+  #start(account: Account): Fallback {
+    if (account.fallback === undefined) {
+      const { policy } = account;
+      const state = this.#firstState(account);
+      this.#ended.delete(account);
+      const capacity = algorithmOf(policy).capacity(policy);
+      const instances = Math.min(this.#options.instanceCount(), capacity);
+      this.#lastId += 1;
+      account.fallback = new Fallback(this.#lastId, instances, state);
+      // Repair removes the fallback after the outage, so it must also find one without units.
+      this.#options.table.addPending(account);
+    }
+    return account.fallback;
+  }
+
+  /** Returns the last known state, or that of a recent fallback if that state has less room. */
+  #firstState(account: Account): WindowedState | undefined {
+    const { policy, state, slot } = account;
+    const ended = this.#ended.get(account);
+    if (ended === undefined) return state;
+
+    const now = this.#options.nodes.timeIn(slot);
+    return usedIn(policy, ended.state, now) > usedIn(policy, state, now) ? ended.state : state;
+  }
+
+  #keep(account: Account, state: WindowedState, now: number): void {
+    const { policy } = account;
+    const lifetimeMs = algorithmOf(policy).expiresAt(policy, state) - now;
+    account.keepUntil(this.#clock.monotonic() + lifetimeMs);
+  }
+}

@@ -1,0 +1,257 @@
+/** Updates the accounts by the replies of the store, and notices counters that it has lost. */
+import assert from 'node:assert/strict';
+import type {
+  CounterDecision,
+  WindowedPolicy,
+  WindowedState,
+} from '../../../algorithms/algorithm.ts';
+import { algorithmOf } from '../../../algorithms/registry.ts';
+import type { Clock } from '../../../core/clock.ts';
+import type { Check, Decision, Reservation } from '../../strategy.ts';
+import { needsOf } from '../../strategy.ts';
+import type { CheckReply, GroupReply } from '../counter-store.ts';
+import type { SettleQueue } from '../settle-queue.ts';
+import type { Account } from './account.ts';
+import { ACCOUNT_BYTES } from './account.ts';
+import type { AccountTable, SlotNodes } from './account-table.ts';
+import type { Corrections } from './corrections.ts';
+import { denialAfter } from './denial.ts';
+import type { Fallbacks } from './fallbacks.ts';
+import type { Leases } from './leases.ts';
+
+/** The dependencies of {@link Replies}. */
+export interface RepliesOptions {
+  readonly clock: Clock;
+  readonly nodes: SlotNodes;
+  readonly table: AccountTable;
+  readonly queue: SettleQueue;
+  readonly leases: Leases;
+  readonly fallbacks: Fallbacks;
+  readonly corrections: Corrections;
+  /** Is called when a reply shows that the store lacks a counter before its expiry. */
+  readonly onMissing?: (counter: string) => void;
+}
+
+/** An account follows each reply, unless the reply is about a counter that the store has lost. */
+export class Replies {
+  readonly #options: RepliesOptions;
+  readonly #clock: Clock;
+
+  constructor(options: RepliesOptions) {
+    this.#options = options;
+    this.#clock = options.clock;
+  }
+
+  /**
+   * Records the replies to the checks of one request, and returns the reservation to use. It
+   * differs from the replies if the store has lost a counter. The checks were sent at `sentAt` by
+   * the monotonic clock, and at `sentWall` by the wall clock.
+   */
+  observe(
+    checks: readonly Check[],
+    replies: GroupReply,
+    sentAt: number,
+    sentWall: number,
+  ): Reservation {
+    let corrected: (Decision | undefined)[] | undefined;
+    for (let i = 0; i < checks.length; i++) {
+      const check = checkAt(checks, i);
+      const reply = replyAt(replies, i);
+      // If another check has denied the request, the reply describes a charge that did not happen.
+      if (!('windowMs' in check.policy) || (reply.allowed && !replies.allowed)) continue;
+      const expected = this.#observe(check, check.policy, reply, sentAt, sentWall);
+      if (expected === undefined) continue;
+      corrected ??= [...replies.decisions];
+      corrected[i] = expected;
+    }
+    return corrected === undefined ? replies : this.#correct(checks, replies, corrected);
+  }
+
+  /** Replaces decisions on lost counters, and refunds what the store should not have charged. */
+  #correct(
+    checks: readonly Check[],
+    replies: GroupReply,
+    decisions: readonly (Decision | undefined)[],
+  ): Reservation {
+    const allowed = checks.every((check, i) => check.shadow || decisions[i]?.allowed !== false);
+    if (!replies.allowed) return { allowed, decisions };
+
+    for (const [i, check] of checks.entries()) {
+      const reply = replyAt(replies, i);
+      if (!reply.allowed) continue;
+      // The store has charged a check that it should have denied, but the account has not.
+      if (decisions[i]?.allowed === false) this.#options.queue.refund(check, check.cost, reply.at);
+      else if (!allowed) this.#options.corrections.settle(check, reply, 0);
+    }
+    return { allowed, decisions };
+  }
+
+  /** Records one reply. Returns a better decision if the reply shows that the counter was lost. */
+  #observe(
+    check: Check,
+    policy: WindowedPolicy,
+    reply: CheckReply,
+    sentAt: number,
+    sentWall: number,
+  ): Decision | undefined {
+    const { counter, cost } = check;
+    const needs = needsOf(check);
+    const now = this.#clock.monotonic();
+    const known = this.#options.table.get(counter);
+    const wasResetSince =
+      known !== undefined && known.reset.heardAt >= sentAt && known.reset.time >= reply.at;
+    if (wasResetSince) return undefined;
+
+    let state: WindowedState | undefined;
+    // A reload may have changed the capacity, so only replies for the same policy can be compared.
+    if (reply.allowed && known?.state !== undefined && known.policy === policy) {
+      const algorithm = algorithmOf(policy);
+      const expected = algorithm.decide(policy, known.state, cost, reply.at, undefined, needs);
+      const lacksUnits = !expected.allowed || reply.remaining > expected.remaining;
+      if (!lacksUnits) state = withUnitsOfOthers(policy, expected, reply);
+      else if (reply.isNew || this.#mayBeLost(known))
+        return this.#observeLoss(known, reply, expected);
+    }
+    state ??= stateSeenIn(policy, known?.state, reply, cost);
+
+    const account = known ?? this.#options.table.open(counter, policy);
+    this.#updateState(account, policy, state, reply, now);
+    if (!reply.allowed) account.denial = denialAfter(account.denial, reply, needs, sentAt, now);
+    else if (account.denial !== undefined && needs >= account.denial.needs) {
+      account.denial = undefined;
+    }
+    if (check.lease) this.#options.leases.observe(account, check, reply, sentAt, sentWall, now);
+    return undefined;
+  }
+
+  /** While its node is restored, an account may be lost without being marked yet. */
+  #mayBeLost({ isLost, slot }: Account): boolean {
+    return isLost || this.#options.nodes.phaseOf(slot) === 'restoring';
+  }
+
+  /** Starts the repair of a lost counter, and returns what the store should have decided. */
+  #observeLoss(
+    account: Account,
+    { leased, at, isNew }: CheckReply,
+    expected: CounterDecision<WindowedState>,
+  ): Decision {
+    if (isNew && at < account.storedUntil) {
+      account.storedUntil = 0;
+      this.#options.onMissing?.(account.counter);
+    }
+
+    if (expected.allowed) account.state = expected.next;
+    account.learnedAt = at;
+    if (leased > 0) this.#options.queue.refund(account, leased, at);
+    this.#options.table.markLost(account);
+
+    const { allowed, remaining, retryAfterMs, resetMs } = expected;
+    return { allowed, remaining, retryAfterMs, resetMs, at, by: undefined, permit: undefined };
+  }
+
+  /** Keeps the state after a check, with the units that the reply has leased. */
+  #updateState(
+    account: Account,
+    policy: WindowedPolicy,
+    afterCheck: WindowedState,
+    { leased, at, remaining, resetMs }: CheckReply,
+    now: number,
+  ): void {
+    const algorithm = algorithmOf(policy);
+    const state =
+      leased > 0 ? algorithm.decide(policy, afterCheck, leased, at, at).next : afterCheck;
+    // The next period of a calendar does not contain the leased units.
+    if (account.policy !== policy) this.#options.leases.end(account);
+
+    account.policy = policy;
+    account.state = state;
+    account.learnedAt = at;
+    account.believedAt = at;
+    account.storedUntil = remaining < algorithm.capacity(policy) ? at + resetMs : 0;
+    account.isLost = false;
+
+    const storeAheadMs = at - now;
+    account.keepUntil(algorithm.expiresAt(policy, state) - storeAheadMs);
+    const bytes = ACCOUNT_BYTES + (algorithm.extraBytes?.(state) ?? 0);
+    this.#options.table.grow(account, bytes);
+  }
+
+  /**
+   * Records a reply after the deadline, when `fallback` has already decided. Only this reply shows
+   * whether the store has charged the checks. It then gets what it lacks, and returns the excess.
+   */
+  observeLate(checks: readonly Check[], fallback: Reservation, replies: GroupReply): void {
+    for (const [i, check] of checks.entries()) {
+      const { counter, policy } = check;
+      const decision = fallback.decisions[i];
+      if (!('windowMs' in policy) || decision === undefined) continue;
+      const reply = replyAt(replies, i);
+      const account = this.#options.table.open(counter, policy);
+      if (reply.at <= account.reset.time) continue;
+
+      if (reply.allowed && replies.allowed)
+        this.#observeLateCharge(account, check, decision, reply);
+      else this.#observeLateDenial(account, decision);
+    }
+  }
+
+  #observeLateCharge(account: Account, check: Check, decision: Decision, reply: CheckReply): void {
+    const { queue, fallbacks, corrections } = this.#options;
+    const delivery = fallbacks.deliveryOf(account, decision);
+    if (delivery !== undefined) corrections.confirm(account, delivery, reply.at);
+
+    const unwanted = Math.max(0, reply.leased) + (decision.allowed ? 0 : check.cost);
+    if (unwanted > 0) queue.refund(check, unwanted, reply.at);
+  }
+
+  /** The request may have been served although the store has charged nothing. */
+  #observeLateDenial(account: Account, decision: Decision): void {
+    const { fallbacks } = this.#options;
+    const delivery = fallbacks.deliveryOf(account, decision);
+    if (delivery === undefined) return;
+
+    if (account.believedAt <= decision.at) account.refund(delivery.units, decision.at);
+    fallbacks.putBack(account, delivery);
+  }
+}
+
+function checkAt(checks: readonly Check[], index: number): Check {
+  const check = checks[index];
+  assert(check !== undefined, 'the index is within the checks');
+  return check;
+}
+
+function replyAt({ decisions }: GroupReply, index: number): CheckReply {
+  const reply = decisions[index];
+  assert(reply !== undefined, 'a store replies to each check');
+  return reply;
+}
+
+/** Adds what other instances have charged since the last reply. It avoids copying the state. */
+function withUnitsOfOthers(
+  policy: WindowedPolicy,
+  expected: CounterDecision<WindowedState>,
+  reply: CheckReply,
+): WindowedState {
+  const units = expected.remaining - reply.remaining;
+  if (units === 0) return expected.next;
+  return algorithmOf(policy).decide(policy, expected.next, units, reply.at).next;
+}
+
+/** Estimates the state of a counter from a reply that the last known state does not explain. */
+function stateSeenIn(
+  policy: WindowedPolicy,
+  lastKnown: WindowedState | undefined,
+  { allowed, remaining, resetMs, at }: CheckReply,
+  cost: number,
+): WindowedState {
+  // A reply does not show how far a counter is above its limit. Forgetting a known excess would
+  // make the state too low as soon as that excess is refunded.
+  const algorithm = algorithmOf(policy);
+  if (!allowed && remaining === 0 && lastKnown !== undefined) {
+    if (algorithm.used(policy, lastKnown, at) > algorithm.capacity(policy)) return lastKnown;
+  }
+
+  const isCharged = allowed && cost > 0;
+  return algorithm.observe(policy, lastKnown, remaining, resetMs, at, isCharged);
+}

@@ -1,0 +1,76 @@
+/** What one account sends to the store after an outage or a loss, and what becomes of it. */
+import { algorithmOf } from '../../../algorithms/registry.ts';
+import type { Telemetry } from '../../../core/telemetry.ts';
+import type { RestoredCounter, RestoreRequest } from '../counter-store.ts';
+import type { Account } from './account.ts';
+import type { SlotNodes } from './account-table.ts';
+import type { Corrections } from './corrections.ts';
+import type { Delivery } from './delivery.ts';
+import type { Fallbacks } from './fallbacks.ts';
+
+/** The dependencies of {@link Restore}. */
+export interface RestoreOptions {
+  readonly telemetry: Telemetry;
+  readonly nodes: SlotNodes;
+  readonly fallbacks: Fallbacks;
+  readonly corrections: Corrections;
+}
+
+/**
+ * The sender calls at most one of {@link confirm} and {@link putBack}. Until then, the units are
+ * neither sent again nor refunded.
+ */
+export class Restore {
+  readonly request: RestoreRequest;
+  readonly #options: RestoreOptions;
+  readonly #account: Account;
+  readonly #delivery: Delivery | undefined;
+  readonly #wasLost: boolean;
+
+  /** @param charges whether the restore takes the unsent units of the account */
+  constructor(options: RestoreOptions, account: Account, charges: boolean) {
+    this.#options = options;
+    this.#account = account;
+    this.#wasLost = account.isLost;
+    this.#delivery = charges ? options.fallbacks.take(account) : undefined;
+
+    const { counter, policy, state, slot } = account;
+    // Unless the counter is known to be lost, only a missing counter is restored.
+    const expected = account.isLost ? state : undefined;
+    const now = options.nodes.timeIn(slot);
+    const { remaining } = algorithmOf(policy).decide(policy, expected, 0, now);
+    const units = this.#delivery?.units ?? 0;
+    const unitsAt = Math.floor(this.#delivery?.newestAt ?? 0);
+    const stateAt = account.believedAt;
+    this.request = { counter, policy, state, stateAt, maxRemaining: remaining, units, unitsAt };
+  }
+
+  /** Records the reply of the store, however late it is. `at` is the time of that reply. */
+  confirm({ remaining, resetMs, chargedAt }: RestoredCounter, at: number): void {
+    const { telemetry, corrections } = this.#options;
+    const account = this.#account;
+    const { policy, state } = account;
+    if (at < account.reset.time) return;
+
+    const algorithm = algorithmOf(policy);
+    if (account.isLost && !this.#wasLost) {
+      // The loss was noticed after this request, so the reply may lack what only the account knows.
+      account.state = algorithm.decide(policy, state, this.request.units, at, chargedAt).next;
+    } else {
+      account.state = algorithm.observe(policy, state, remaining, resetMs, at, false);
+      account.believedAt = at;
+      if (account.isLost) telemetry.counterRestored();
+      account.isLost = false;
+    }
+
+    account.learnedAt = at;
+    if (account.fallback !== undefined) account.fallback.isUnanswered = false;
+    if (this.#delivery !== undefined) corrections.confirm(account, this.#delivery, chargedAt);
+  }
+
+  /** Makes the units unsent again, because the store has not executed the restore. */
+  putBack(): void {
+    if (this.#delivery !== undefined)
+      this.#options.fallbacks.putBack(this.#account, this.#delivery);
+  }
+}

@@ -1,0 +1,87 @@
+/** How long calls wait for a leader, in virtual time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { StoreError } from '../../../../src/core/errors.ts';
+import { PeerCalls } from '../../../../src/sharing/leaders/wire/peer-calls.ts';
+import type { Leader } from '../leader-fleet.ts';
+import { LeaderFleet } from '../leader-fleet.ts';
+
+const CALL = { operation: 'check', request: null };
+const DONE = { result: 'done', reply: 1 } as const;
+
+function callsOf({ machine: { swim, clock }, link }: Leader, timeoutMs: number): PeerCalls {
+  assert(swim && clock && link);
+  return new PeerCalls({
+    membership: swim,
+    link,
+    clock,
+    timeoutMs,
+    answer: () => DONE,
+    verify: (address) => swim.verify(address),
+  });
+}
+
+/** Calls a peer that pauses for `pauseMs`, and resolves with its answer. */
+async function askPausedPeer(timeoutMs: number, pauseMs: number): Promise<unknown> {
+  const fleet = new LeaderFleet(2);
+  const [a, b] = fleet.instances as [Leader, Leader];
+  await fleet.start(a, b);
+  callsOf(b, timeoutMs);
+  b.machine.pause(pauseMs);
+
+  const answer = callsOf(a, timeoutMs).ask(b.address, CALL);
+  answer.catch(() => {});
+  await fleet.run(pauseMs + 10);
+  return answer;
+}
+
+describe('a call to a paused peer', () => {
+  it('waits for the whole timeout', async () => {
+    assert.deepEqual(await askPausedPeer(5_000, 4_900), DONE);
+  });
+
+  it('gets an answer that is up to a second late', async () => {
+    assert.deepEqual(await askPausedPeer(1, 900), DONE);
+    assert.deepEqual(await askPausedPeer(2_000, 2_900), DONE);
+  });
+
+  it('then fails as a timeout', async () => {
+    const isTimeout = (error: unknown): boolean =>
+      error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
+    await assert.rejects(askPausedPeer(2_000, 3_100), isTimeout);
+  });
+});
+
+describe('with etcd, a call to a leader whose backup pauses', () => {
+  async function waitingCall() {
+    const fleet = new LeaderFleet(2);
+    const [a, b] = fleet.instances as [Leader, Leader];
+    const etcd = {
+      addresses: fleet.addresses,
+      mayLead: true,
+      mustAnswer: true,
+      isWithdrawn: false,
+      renew: async () => true,
+    };
+    fleet.candidates = etcd;
+    await fleet.start(a, b);
+    const partition = fleet.leaders().findIndex(([leader]) => leader === a);
+    b.machine.pause(900);
+    await fleet.run(410);
+
+    const waiting = a.leadership?.claim(partition);
+    assert(waiting);
+    return { fleet, etcd, leads: waiting.then(() => a.leadership?.leads(partition)) };
+  }
+
+  it('waits until the leader is confirmed', async () => {
+    const { fleet, leads } = await waitingCall();
+    assert.equal(await fleet.wait(leads), true);
+  });
+
+  it('ends when the instance stops leading', async () => {
+    const { fleet, etcd, leads } = await waitingCall();
+    etcd.mayLead = false;
+    assert.equal(await fleet.wait(leads), false);
+  });
+});

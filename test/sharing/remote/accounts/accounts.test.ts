@@ -1,0 +1,761 @@
+/** What an instance decides without a call to Redis. The shipped scripts run in virtual time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Policy } from '../../../../src/algorithms/algorithm.ts';
+import { sleep } from '../../../../src/core/clock.ts';
+import { StoreError } from '../../../../src/core/errors.ts';
+import { silentLogger } from '../../../../src/core/logger.ts';
+import { seededRandom } from '../../../../src/core/random.ts';
+import { silentTelemetry } from '../../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../../src/core/virtual-clock.ts';
+import type { ScriptRunner } from '../../../../src/sharing/redis/lua-script.ts';
+import { redisKeys } from '../../../../src/sharing/redis/redis-keys.ts';
+import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
+import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
+import { NotExecutedError } from '../../../../src/sharing/remote/store-errors.ts';
+import type { Check, Decision, Reservation } from '../../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../../tools/lab/simulation/redis-data.ts';
+import { check } from '../../../conformance/strategy.ts';
+
+const MINUTE = 60_000;
+const WINDOW: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: MINUTE };
+
+class Scene {
+  /** The start of a minute. */
+  readonly clock = new VirtualClock(28_333_334 * MINUTE);
+  readonly #data = new RedisData(() => this.clock.now());
+  isDown = false;
+  /** Time until a reply arrives. */
+  delayMs = 0;
+  /** Matches the scripts whose calls Redis neither runs nor answers. */
+  swallowed: RegExp | undefined;
+  /** Matches the scripts whose calls Redis refuses after 20 ms, without running them. */
+  refused: RegExp | undefined;
+  uncertainCharges = 0;
+  /** Names of the called scripts, without probes. */
+  readonly calls: string[] = [];
+  /** The counters that were reported as missing. */
+  readonly missing: string[] = [];
+
+  async start(live = 1): Promise<RemoteStrategy> {
+    const runner: ScriptRunner = {
+      slotOf: () => 0,
+      nodeOf: () => 'redis',
+      onReconnect: () => {},
+      together: (send) => send(),
+      run: async (script, keys, args) => {
+        if (this.isDown) throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+        if (this.swallowed?.test(script.name) === true) {
+          await sleep(this.clock, 1_500);
+          throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: the connection was silent');
+        }
+        if (keys[0]?.includes(':c:') === true) this.calls.push(script.name);
+        if (this.refused?.test(script.name) === true) {
+          await sleep(this.clock, 20);
+          throw new NotExecutedError('SLUICE_STORE_REPLY', 'redis: LOADING');
+        }
+        const reply = this.#data.run(script, keys, args);
+        if (this.delayMs > 0)
+          await new Promise<void>((resolve) => this.clock.after(this.delayMs, resolve));
+        return reply;
+      },
+    };
+    const strategy = new RemoteStrategy({
+      clock: this.clock,
+      random: seededRandom(live),
+      sharing: 'redis',
+      store: new RedisStore(runner, redisKeys('test')),
+      instance: `i${live}`,
+      liveInstances: () => live,
+      timeoutMs: 50,
+      telemetry: {
+        ...silentTelemetry,
+        uncertainCharges: (_reason, count) => {
+          this.uncertainCharges += count;
+        },
+      },
+      onMissing: (counter) => void this.missing.push(counter),
+      logger: silentLogger,
+    });
+    await strategy.start();
+    return strategy;
+  }
+
+  evictCounters(): void {
+    this.#data.delete(':c:');
+  }
+
+  async pass(ms: number): Promise<void> {
+    // A lone check is sent in a microtask.
+    await undefined;
+    for (let passed = 0; passed <= ms; passed += 10) {
+      this.clock.advance(Math.min(10, ms - passed));
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+  }
+
+  async reserve(strategy: RemoteStrategy, ...checks: readonly Check[]): Promise<Reservation> {
+    const reservation = strategy.reserve(checks);
+    if (reservation instanceof Promise) await this.pass(this.delayMs);
+    return reservation;
+  }
+}
+
+/** A key that has used up its limit. */
+async function denied(policy = WINDOW) {
+  const scene = new Scene();
+  const strategy = await scene.start();
+  const c = check(policy);
+  await scene.reserve(strategy, { ...c, cost: policy.limit });
+  assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  scene.calls.length = 0;
+  return { scene, strategy, c };
+}
+
+function sync(reservation: Reservation | Promise<Reservation>): Reservation {
+  assert.ok(!(reservation instanceof Promise), 'decided in memory');
+  return reservation;
+}
+
+describe('a key that Redis has denied', () => {
+  it('is denied in memory, with the time that is left', async () => {
+    const { scene, strategy, c } = await denied();
+    await scene.pass(400);
+    const [decision] = sync(strategy.reserve([c])).decisions;
+    assert.deepEqual([decision?.by, decision?.retryAfterMs], ['memory', MINUTE - 400]);
+    assert.deepEqual(strategy.knownDenial(c), decision);
+    assert.deepEqual(scene.calls, []);
+  });
+
+  it('is checked again for refunds after 0.5 s, after 1 s, and then every 2 s', async () => {
+    const { scene, strategy, c } = await denied();
+    for (let ms = 0; ms < 50_000; ms += 100) {
+      await scene.reserve(strategy, c);
+      scene.clock.advance(100);
+    }
+    assert.equal(scene.calls.length, 26);
+  });
+
+  it('may use fewer units than were denied', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    await scene.reserve(strategy, c);
+    assert.equal((await scene.reserve(strategy, { ...c, cost: 3 })).allowed, false);
+    assert.equal(sync(strategy.reserve([{ ...c, cost: 9 }])).allowed, false);
+    assert.equal((await scene.reserve(strategy, { ...c, cost: 2 })).allowed, true);
+  });
+
+  it('is checked again after a reset, a refund, and a reload with another limit', async () => {
+    const reset = await denied();
+    const done = reset.strategy.reset(reset.c);
+    await reset.scene.pass(10);
+    await done;
+    await reset.scene.pass(10);
+    assert.equal((await reset.scene.reserve(reset.strategy, reset.c)).allowed, true);
+
+    const reload = await denied();
+    const policy = { ...WINDOW, limit: 9 };
+    assert.equal(
+      (await reload.scene.reserve(reload.strategy, { ...reload.c, policy })).allowed,
+      true,
+    );
+
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const large = { ...c, cost: 3 };
+    const [decision] = (await scene.reserve(strategy, large)).decisions;
+    assert.ok(decision);
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    strategy.settle(large, decision, 1);
+    await scene.pass(10);
+    assert.equal((await scene.reserve(strategy, c)).allowed, true);
+  });
+
+  it('ignores a denial that was decided before a reset', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    await scene.reserve(strategy, { ...c, cost: 3 });
+    scene.delayMs = 20;
+    const late = strategy.reserve([c]);
+    await scene.pass(10);
+    strategy.forget({ counter: c.counter, at: scene.clock.now() });
+    await scene.pass(20);
+    assert.equal((await late).allowed, false);
+    assert.equal(strategy.knownDenial(c), undefined);
+  });
+
+  it('gets no refund from before a reset, also after a slow reply', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const [decision] = (await scene.reserve(strategy, { ...c, cost: 2 })).decisions;
+    assert.ok(decision);
+    await strategy.reset(c);
+    scene.clock.advance(1);
+    scene.delayMs = 40;
+    await scene.reserve(strategy, c);
+    strategy.settle({ ...c, cost: 2 }, decision, 0);
+    await scene.pass(10);
+    assert.ok(!scene.calls.includes('settle'));
+  });
+
+  it('gets no refund from before a reset, also after the news of an older reset', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(WINDOW);
+    const older = { counter: c.counter, at: scene.clock.now() };
+    await scene.pass(10);
+    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    assert.ok(decision);
+    await scene.pass(10);
+    await strategy.reset(c);
+    await scene.pass(10);
+    await scene.reserve(strategy, { ...c, cost: 3 });
+
+    strategy.forget(older);
+    strategy.settle(c, decision, 0);
+    scene.isDown = true;
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  });
+
+  it('charges no other limit, unless it is in shadow mode', async () => {
+    const { strategy, c } = await denied();
+    const other = check(WINDOW);
+    assert.equal(sync(strategy.reserve([other, c])).allowed, false);
+    assert.equal((await strategy.peek(other)).remaining, 3);
+    const { allowed, decisions } = sync(strategy.reserve([{ ...c, shadow: true }]));
+    assert.deepEqual([allowed, decisions[0]?.allowed], [true, false]);
+  });
+});
+
+describe('a busy key in a month of the calendar', () => {
+  const DAY = 86_400_000;
+  const LIMIT = 100_000;
+  /** Sends 1,000 requests in one second, and returns how many were allowed. */
+  async function send(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+    let allowed = 0;
+    for (let i = 0; i < 1_000; i++) {
+      if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
+      if (i % 10 === 9) await scene.pass(10);
+    }
+    assert.ok(scene.calls.length < 50, 'most requests are decided in memory');
+    scene.calls.length = 0;
+    return allowed;
+  }
+
+  it('gets back the units that were leased, but not used', async () => {
+    const scene = new Scene();
+    // Expired leases are found up to 50 ms later, here after the end of their bucket.
+    scene.clock.advance(30);
+    const strategy = await scene.start();
+    const end = scene.clock.now() + DAY;
+    const c = check(
+      { algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end },
+      { lease: true },
+    );
+    // Leases end every quarter of an hour.
+    scene.clock.advance(MINUTE - 1_330);
+    const allowed = await send(scene, strategy, c);
+    await scene.pass(1_000);
+    assert.equal((await strategy.peek(c)).remaining, LIMIT - allowed);
+  });
+
+  it('cannot use or return them in the next month, even with a slow clock', async () => {
+    for (const slowMs of [0, 200]) {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      const end = scene.clock.now() + MINUTE;
+      const month = {
+        algorithm: 'calendar-window',
+        limit: LIMIT,
+        windowMs: 31 * DAY,
+        end,
+      } as const;
+      const c = check(month, { lease: true });
+      scene.clock.advance(MINUTE - 1_000 + slowMs);
+      await send(scene, strategy, c);
+      const next = { ...c, policy: { ...month, windowMs: 28 * DAY, end: end + 28 * DAY } };
+      const allowed = await send(scene, strategy, next);
+      await scene.pass(1_000);
+      assert.equal((await strategy.peek(next)).remaining, LIMIT - allowed);
+    }
+  });
+});
+
+describe('a check that needs only a part of its cost', () => {
+  const TOKENS: Policy = { ...WINDOW, limit: 1_000 };
+  const GUESS = { cost: 500, needs: 1 };
+
+  it('is denied in memory whatever it costs, after a denial for the same needs', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(TOKENS);
+    await scene.reserve(strategy, { ...c, cost: 1_000 });
+    assert.equal((await scene.reserve(strategy, { ...c, ...GUESS })).allowed, false);
+    for (const cost of [0, 1]) assert.equal(strategy.knownDenial({ ...c, cost })?.by, 'memory');
+  });
+
+  it('can use the last units although a lease of this instance holds them', async () => {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const c = check(TOKENS, { lease: true });
+    const requests = 20;
+    for (let i = 0; i < requests; i++) await scene.reserve(strategy, c);
+    const { remaining } = await other.peek(c);
+    assert.ok(remaining < 1_000 - requests, 'units are leased');
+    await scene.reserve(other, { ...c, cost: remaining, lease: false });
+
+    const guess = { ...c, ...GUESS };
+    assert.equal((await scene.reserve(strategy, guess)).allowed, true);
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  });
+
+  it('takes the rest while Redis is down, and Redis gets the corrected charge', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    const c = check(TOKENS);
+    const guess = { ...c, ...GUESS };
+    await scene.reserve(strategy, { ...c, cost: 900 });
+
+    scene.isDown = true;
+    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    assert.ok(decision?.allowed);
+    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    strategy.settle(guess, decision, 10);
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 39);
+
+    scene.isDown = false;
+    await scene.pass(10_000);
+    assert.equal((await strategy.peek(c)).remaining, 89);
+  });
+
+  it('leaves no additional units for an outage after its refund', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check(TOKENS);
+    const guess = { ...c, ...GUESS };
+    await scene.reserve(strategy, { ...c, cost: 900 });
+    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    assert.ok(decision?.allowed);
+    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    strategy.settle(guess, decision, 10);
+    await scene.pass(10);
+
+    scene.isDown = true;
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 89);
+  });
+});
+
+describe('a new instance', () => {
+  it('lets Redis decide, even if the first reply was late', async () => {
+    const scene = new Scene();
+    scene.delayMs = 60;
+    const started = scene.start();
+    scene.delayMs = 0;
+    await scene.pass(60);
+    assert.equal((await scene.reserve(await started, check(WINDOW))).failure, undefined);
+  });
+});
+
+describe('a check whose reply is late', () => {
+  const WIDE: Policy = { ...WINDOW, limit: 100 };
+
+  it('is decided by the deadline of its caller, also after waiting for a lease', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check({ ...WINDOW, limit: 1_000 }, { lease: true });
+    await scene.reserve(strategy, c);
+    scene.swallowed = /^check/;
+    for (let i = 0; i < 5; i++) void strategy.reserve([c]);
+
+    const reserved = strategy.reserve([c], scene.clock.monotonic() + 30);
+    await scene.pass(40);
+    assert.equal((await Promise.race([reserved, undefined]))?.decisions[0]?.by, 'local');
+  });
+
+  for (const [when, ms] of [
+    ['before', 0],
+    ['after', 30],
+  ] as const) {
+    it(`gets back the unused units of a request that ends ${when} the reply`, async () => {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      scene.delayMs = 70;
+      const c = check(WIDE, { cost: 10, onFailure: 'local' });
+      const reserved = strategy.reserve([c]);
+      await scene.pass(50);
+      const [decision] = (await reserved).decisions;
+      assert.equal(decision?.by, 'local');
+      scene.delayMs = 0;
+      await scene.pass(ms);
+      strategy.settle(c, decision, 4);
+      await scene.pass(500);
+      assert.equal((await strategy.peek(c)).remaining, 96);
+    });
+  }
+
+  it('gets back all units if it was denied', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.delayMs = 70;
+    const c = check(WIDE, { cost: 10, onFailure: 'deny' });
+    const reserved = strategy.reserve([c]);
+    await scene.pass(50);
+    assert.equal((await reserved).allowed, false);
+    scene.delayMs = 0;
+    await scene.pass(500);
+    assert.equal((await strategy.peek(c)).remaining, 100);
+  });
+});
+
+describe('while Redis is down', () => {
+  /** The number of requests that an instance allows for a key. */
+  async function allowed(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+    let count = 0;
+    for (let i = 0; i < c.policy.limit; i++)
+      if ((await scene.reserve(strategy, c)).allowed) count += 1;
+    return count;
+  }
+
+  it('each instance allows its share of the rest, at least 1 for an unused key', async () => {
+    const c = check({ ...WINDOW, limit: 100 });
+    const scene = new Scene();
+    const fleet = [await scene.start(2), await scene.start(2)] as const;
+    for (const [by, cost] of [
+      [0, 20],
+      [1, 19],
+      [0, 1],
+    ] as const) {
+      await scene.reserve(fleet[by], { ...c, cost });
+    }
+    scene.isDown = true;
+    const counts = [await allowed(scene, fleet[0], c), await allowed(scene, fleet[1], c)];
+    assert.ok(
+      counts.every((count) => count === 30 || count === 31),
+      `${counts}`,
+    );
+    for (const [live, share] of [
+      [3, 33],
+      [1_000, 1],
+    ] as const) {
+      const unused = { ...c, counter: `unused by ${live}` };
+      scene.isDown = false;
+      const strategy = await scene.start(live);
+      scene.isDown = true;
+      const count = await allowed(scene, strategy, unused);
+      assert.ok(count === share || count === share + 1, `${count} with ${live} instances`);
+    }
+  });
+
+  it('charges more units of a request later, although another is refunded', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    const c = check({ ...WINDOW, limit: 100 });
+    const [first] = (await scene.reserve(strategy, c)).decisions;
+    scene.delayMs = 60;
+    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.by, 'local');
+    scene.delayMs = 0;
+    const [second] = (await scene.reserve(strategy, { ...c, cost: 9 })).decisions;
+    assert.ok(first && second);
+    strategy.settle(c, first, 5);
+    strategy.settle({ ...c, cost: 9 }, second, 0);
+    await scene.pass(1_500);
+    assert.equal((await strategy.peek(c)).remaining, 94);
+  });
+
+  it('allows requests whose units are refunded after the outage', async () => {
+    const c = check({ ...WINDOW, limit: 100 }, { cost: 40 });
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.isDown = true;
+    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    assert.ok(decision?.allowed);
+    scene.isDown = false;
+    await scene.pass(3_000);
+    assert.equal((await strategy.peek(c)).remaining, 60);
+    strategy.settle(c, decision, 10);
+    await scene.pass(10);
+    assert.equal((await strategy.peek(c)).remaining, 90);
+  });
+
+  it('keeps permits spare within the share of an instance', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start(2);
+    scene.isDown = true;
+    const c = check({ algorithm: 'concurrency', limit: 6, leaseMs: 3_000 });
+    assert.equal(await allowed(scene, strategy, { ...c, needs: 2 }), 2);
+    assert.equal(await allowed(scene, strategy, c), 1);
+  });
+
+  it('deny and allow decide without counting', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    scene.isDown = true;
+    const deny = await scene.reserve(strategy, check(WINDOW, { onFailure: 'deny' }));
+    assert.deepEqual([deny.allowed, deny.decisions[0]?.by], [false, 'deny']);
+    const allow = check(WINDOW, { onFailure: 'allow' });
+    for (let i = 0; i < 9; i++) assert.equal((await scene.reserve(strategy, allow)).allowed, true);
+  });
+
+  it('permits count afterwards, whatever the policy is', async () => {
+    for (const onFailure of ['allow', 'local'] as const) {
+      const scene = new Scene();
+      const strategy = await scene.start();
+      scene.isDown = true;
+      const c = check({ algorithm: 'concurrency', limit: 2, leaseMs: 3_000 }, { onFailure });
+      const [decision] = (await scene.reserve(strategy, c)).decisions;
+      assert.ok(decision?.permit !== undefined);
+      scene.isDown = false;
+      await scene.pass(3_000);
+      assert.equal((await strategy.peek(c)).remaining, 1);
+      strategy.settle(c, decision, 1);
+      await scene.pass(10);
+      assert.equal((await strategy.peek(c)).remaining, 2);
+    }
+  });
+});
+
+describe('a reservation that was allowed without Redis', () => {
+  const LIMIT = 1_000;
+  const TOKENS: Policy = { ...WINDOW, limit: LIMIT };
+  const SLIDING: Policy = {
+    algorithm: 'sliding-window',
+    limit: LIMIT,
+    windowMs: MINUTE,
+    buckets: 31,
+  };
+
+  /** Two instances, and one counter. */
+  async function fleet(policy: Policy = TOKENS) {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const c = check(policy);
+
+    async function reserve(cost: number, instance = strategy): Promise<Decision> {
+      const reserved = instance.reserve([{ ...c, cost }]);
+      if (reserved instanceof Promise) await scene.pass(50);
+      const [decision] = (await reserved).decisions;
+      assert.ok(decision?.allowed);
+      // Worker processes and Envoy's service settle a copy.
+      return { ...decision };
+    }
+
+    return {
+      scene,
+      strategy,
+      other,
+      c,
+      reserve,
+      settle: (decision: Decision, cost: number, units: number, instance = strategy) =>
+        instance.settle({ ...c, cost }, decision, units),
+      /** Ends all failures, and returns the units in Redis when nothing is left to send. */
+      async charged(): Promise<number> {
+        scene.isDown = false;
+        scene.swallowed = undefined;
+        scene.delayMs = 0;
+        await scene.pass(5_000);
+        return LIMIT - (await other.peek(c)).remaining;
+      },
+    };
+  }
+
+  it('takes no units of other requests if Redis never ran its check', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.swallowed = /^check/;
+    const neverRan = await reserve(100);
+    scene.isDown = true;
+    await reserve(150);
+    settle(neverRan, 100, 10);
+    // The counter is missing, so the instance restores it with what the first request has used.
+    assert.equal(await charged(), 150 + 10);
+  });
+
+  it('gets no refund in Redis if Redis never ran its check', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    await reserve(150, other);
+    scene.swallowed = /^check/;
+    const neverRan = await reserve(100);
+    assert.equal(await charged(), 150);
+    settle(neverRan, 100, 10);
+    assert.equal(await charged(), 150);
+  });
+
+  it('is reported, and neither sent again nor refunded, if Redis never ran its restore', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    await reserve(150, other);
+    scene.isDown = true;
+    const decision = await reserve(100);
+    scene.isDown = false;
+    scene.uncertainCharges = 0;
+    scene.swallowed = /^restore/;
+    await scene.pass(3_000);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 150);
+    assert.equal(scene.uncertainCharges, 1);
+  });
+
+  it('is refunded after the late reply to its restore', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    const decision = await reserve(100);
+    scene.isDown = false;
+    scene.delayMs = 2_000;
+    while (!scene.calls.includes('restore')) await scene.pass(100);
+    await scene.pass(100);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 10);
+  });
+
+  it('is refunded after Redis has refused its first restores', async () => {
+    const { scene, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    const [early, late] = [await reserve(100), await reserve(100)];
+    await scene.pass(2_500);
+    settle(early, 100, 10);
+    assert.equal(await charged(), 110);
+    settle(late, 100, 20);
+    assert.equal(await charged(), 30);
+  });
+
+  it('is refunded in the bucket in which Redis has charged it', async () => {
+    const { scene, reserve, settle, charged } = await fleet(SLIDING);
+    scene.isDown = true;
+    const decision = await reserve(100);
+    await scene.pass(4_000);
+    assert.equal(await charged(), 100);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 10);
+  });
+
+  it('is not charged after its window, and takes no units of later requests', async () => {
+    for (const endsInOutage of [true, false]) {
+      const { scene, reserve, settle, charged } = await fleet(SLIDING);
+      scene.isDown = true;
+      const old = await reserve(100);
+      scene.clock.advance(40_000);
+      await reserve(30);
+      scene.clock.advance(25_000);
+      if (!endsInOutage) assert.equal(await charged(), 30);
+      settle(old, 100, 10);
+      assert.equal(await charged(), 30);
+    }
+  });
+
+  it('is charged afterwards if Redis has denied it too late', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet();
+    const large = await reserve(950, other);
+    scene.delayMs = 70;
+    await reserve(100);
+    scene.delayMs = 0;
+    await scene.pass(30);
+    settle(large, 950, 0, other);
+    assert.equal(await charged(), 100);
+  });
+
+  it('is charged after a late denial, although older units were reset', async () => {
+    const { scene, other, c, reserve, settle, charged } = await fleet();
+    scene.isDown = true;
+    settle(await reserve(10), 10, 0);
+    scene.isDown = false;
+    await scene.pass(10);
+    await other.reset(c);
+    await scene.pass(10);
+
+    const large = await reserve(950, other);
+    scene.delayMs = 70;
+    await reserve(100);
+    scene.delayMs = 0;
+    await scene.pass(30);
+    settle(large, 950, 0, other);
+    assert.equal(await charged(), 100);
+  });
+
+  it('does not undo a reset of which it hears while Redis refuses its restore', async () => {
+    const { scene, strategy, other, c, reserve, charged } = await fleet();
+    scene.isDown = true;
+    await reserve(100);
+    scene.isDown = false;
+    await scene.pass(10);
+    const reset = { counter: c.counter, at: scene.clock.now() };
+    await other.reset(c);
+
+    scene.refused = /^restore/;
+    while (!scene.calls.includes('restore')) await scene.pass(10);
+    strategy.forget(reset);
+    scene.refused = undefined;
+    assert.equal(await charged(), 0);
+  });
+
+  it('is added to a counter whose loss is noticed while it is on its way', async () => {
+    const { scene, strategy, c, reserve, charged } = await fleet();
+    await reserve(300);
+    scene.isDown = true;
+    await reserve(100);
+    scene.isDown = false;
+    scene.evictCounters();
+
+    scene.delayMs = 20;
+    const createsCounter = strategy.reserve([c]);
+    await scene.pass(10);
+    strategy.resend();
+    await scene.pass(30);
+    await createsCounter;
+    assert.equal(await charged(), 300 + 100 + 1);
+  });
+
+  it('returns a raise completely, although Redis never ran its check', async () => {
+    for (const endsInOutage of [true, false]) {
+      const { scene, other, reserve, settle, charged } = await fleet();
+      await reserve(150, other);
+      scene.swallowed = /^check/;
+      const decision = await reserve(10);
+      settle(decision, 10, 300);
+      if (!endsInOutage) assert.equal(await charged(), 150 + 290);
+      settle(decision, 300, 0);
+      assert.equal(await charged(), 150);
+    }
+  });
+
+  it('gives the share of this instance back, even if its check has timed out', async () => {
+    const { scene, reserve, settle } = await fleet();
+    scene.swallowed = /^check/;
+    settle(await reserve(500), 500, 0);
+    scene.isDown = true;
+    assert.equal((await reserve(1)).remaining, 499);
+  });
+});
+
+describe('a missing counter', () => {
+  const SLIDING: Policy = { algorithm: 'sliding-window', limit: 9, windowMs: 1_000, buckets: 10 };
+
+  it('is reported before its expiry, but not after it', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    await scene.pass(3_000);
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(scene.missing, []);
+
+    scene.evictCounters();
+    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(scene.missing, ['k']);
+  });
+
+  it('is not reported if its first charge is still on the way', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const free = check(WINDOW, { cost: 0 });
+    const [decision] = (await scene.reserve(strategy, free)).decisions;
+    assert.ok(decision);
+
+    scene.isDown = true;
+    strategy.settle(free, decision, 1);
+    await scene.pass(10);
+    scene.isDown = false;
+    await scene.reserve(strategy, free);
+    assert.deepEqual(scene.missing, []);
+  });
+});
