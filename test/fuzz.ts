@@ -23,7 +23,7 @@ const TARGETS = {
     'test/http/http2/http2-request.test.ts',
     'test/http/http2/hpack.test.ts',
   ],
-  bodies: ['test/integration/fuzz.test.ts', 'test/request/body/json-fields.test.ts'],
+  bodies: ['test/integration/limits/fuzz.test.ts', 'test/request/body/json-fields.test.ts'],
   responses: ['test/proxy/upstreams/response-fuzz.test.ts'],
 };
 type Target = keyof typeof TARGETS;

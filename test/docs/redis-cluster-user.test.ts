@@ -5,7 +5,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
-import { checkOf, forever, gatewayOn, redisKey, reserveIn } from '../integration/redis-gateways.ts';
+import {
+  checkOf,
+  forever,
+  gatewayOn,
+  redisKey,
+  reserveIn,
+} from '../integration/redis/redis-gateways.ts';
 import { eventually } from '../support/eventually.ts';
 import { startRedisCluster } from '../support/redis-cluster.ts';
 import { readAclRule } from './redis-acl-rule.ts';

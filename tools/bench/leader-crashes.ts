@@ -12,8 +12,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent } from 'undici';
 import { ask } from '../../test/integration/fleet.ts';
-import type { PeerInstance } from '../../test/integration/peers-fleet.ts';
-import { startPeerFleet } from '../../test/integration/peers-fleet.ts';
+import type { PeerInstance } from '../../test/integration/peers/peers-fleet.ts';
+import { startPeerFleet } from '../../test/integration/peers/peers-fleet.ts';
 import { startEtcd } from '../../test/support/etcd.ts';
 import { startUpstream } from '../../test/support/http.ts';
 

@@ -13,7 +13,7 @@ import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { orderlyHistory } from '../../algorithms/support/arbitraries.ts';
 import type { Step } from '../../algorithms/support/history.ts';
 import { replay } from '../../algorithms/support/history.ts';
-import { checkOf } from '../../integration/redis-gateways.ts';
+import { checkOf } from '../../integration/redis/redis-gateways.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 const SCRIPTS = { check: loadScript('check'), checkSingle: loadScript('check_single') };

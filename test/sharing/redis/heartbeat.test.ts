@@ -8,7 +8,7 @@ import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
-import { gatewayOn } from '../../integration/redis-gateways.ts';
+import { gatewayOn } from '../../integration/redis/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
 import { marksOn, noMarks } from './marked-redis.ts';

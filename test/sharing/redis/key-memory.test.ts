@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import { readPage } from '../../docs/markdown.ts';
-import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis-gateways.ts';
+import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const DAY_MS = 86_400_000;

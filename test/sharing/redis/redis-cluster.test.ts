@@ -6,7 +6,7 @@ import { Redis } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import { strategyConformance } from '../../conformance/strategy.ts';
-import type { TestGateway } from '../../integration/redis-gateways.ts';
+import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
 import {
   assertOrdered,
   checkOf,
@@ -14,7 +14,7 @@ import {
   gatewayOn,
   gatewaysOn,
   redisKey,
-} from '../../integration/redis-gateways.ts';
+} from '../../integration/redis/redis-gateways.ts';
 import { startDelayProxy } from '../../support/delay-proxy.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';

@@ -5,7 +5,12 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
-import { assertOrdered, checkOf, forever, gatewayOn } from '../../integration/redis-gateways.ts';
+import {
+  assertOrdered,
+  checkOf,
+  forever,
+  gatewayOn,
+} from '../../integration/redis/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedis } from '../../support/redis.ts';
 import { requireServer } from '../../support/servers.ts';

@@ -8,7 +8,7 @@ import {
   gatewayOn,
   reserveIn,
   sentinelAddress,
-} from '../../integration/redis-gateways.ts';
+} from '../../integration/redis/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedisSentinel } from '../../support/redis-sentinel.ts';
 

@@ -9,7 +9,7 @@ import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
 import type { CounterReset } from '../../../src/sharing/remote/counter-store.ts';
-import { gatewayOn } from '../../integration/redis-gateways.ts';
+import { gatewayOn } from '../../integration/redis/redis-gateways.ts';
 import { startRedis } from '../../support/redis.ts';
 import { marksOn } from './marked-redis.ts';
 

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { TestGateway } from '../../integration/redis-gateways.ts';
+import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
 import {
   checkOf,
   forever,
   gatewayOn,
   reserveIn,
   sentinelAddress,
-} from '../../integration/redis-gateways.ts';
+} from '../../integration/redis/redis-gateways.ts';
 import { hasEnded, spawnOwned } from '../../support/child.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
@@ -92,7 +92,9 @@ describe('start', { timeout: 60_000, concurrency: 2 }, () => {
 describe('close', { timeout: 60_000 }, () => {
   it('lets the process exit while it asks a frozen cluster for its topology', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    const module = fileURLToPath(new URL('../../integration/redis-gateways.ts', import.meta.url));
+    const module = fileURLToPath(
+      new URL('../../integration/redis/redis-gateways.ts', import.meta.url),
+    );
     const script = `
       import { gatewayOn } from ${JSON.stringify(module)};
       const gateway = await gatewayOn(${JSON.stringify(cluster.addresses)}, { timeoutMs: 500 });

@@ -15,7 +15,7 @@ import type { CircuitState } from '../../../src/sharing/remote/circuit-breaker.t
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import { StoreNodes } from '../../../src/sharing/remote/store-nodes.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { checkOf, forever } from '../../integration/redis-gateways.ts';
+import { checkOf, forever } from '../../integration/redis/redis-gateways.ts';
 
 const TIMEOUT_MS = 50;
 

@@ -1,0 +1,143 @@
+/** The cards of limits, the dialog of a client and the layout of the dashboard, in a browser. */
+
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Browser, Page } from 'playwright-core';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request } from '../../support/http.ts';
+
+/** Starts an instance with one limit, which all requests use. */
+function startWith(limit: object, route: object = {}): Promise<RunningApp> {
+  return startApp({
+    admin: { listen: '127.0.0.1:0' },
+    routes: [{ respond: {}, limits: ['api'], ...route }],
+    limits: { api: { key: 'header:x-api-key', ...limit } },
+  });
+}
+
+/** Sends requests one after another, and returns their statuses. */
+async function send({ port }: RunningApp, key: string, times: number): Promise<number[]> {
+  const statuses = [];
+  for (let i = 0; i < times; i++) {
+    statuses.push((await request({ port, headers: { 'x-api-key': key } })).status);
+  }
+  return statuses;
+}
+
+async function expectText(page: Page, selector: string, text: RegExp): Promise<void> {
+  await eventually(String(text), async () => text.test(await textOf(page, selector)));
+}
+
+/** Returns the pixels that each row of cards leaves empty at its right end. */
+const HOLES = `[...document.querySelectorAll('.cards')].flatMap((cards) => {
+  const boxes = [...cards.children].map((card) => card.getBoundingClientRect());
+  const rows = Map.groupBy(boxes.filter((box) => box.width > 0), (box) => box.top);
+  const { right } = cards.getBoundingClientRect();
+  return [...rows.values()].map((row) => Math.round(Math.abs(right - row.at(-1).right)));
+})`;
+
+describe('clients on the dashboard', { timeout: 240_000 }, () => {
+  let browser: Browser;
+
+  before(async () => {
+    browser = await startBrowser();
+  });
+  after(() => browser.close());
+
+  it('shows totals that agree with the list, and what shadow mode would do', async () => {
+    await using app = await startWith({ rate: '3/1h', mode: 'shadow' });
+    await send(app, 'greedy', 13);
+    for (let i = 0; i < 7; i++) await send(app, `modest-${i}`, 1);
+
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page, errors } = watched;
+    await expectText(page, '.limit .head', /^api 20 requests, 10 would be throttled \(50%\)$/);
+    assert.match(await textOf(page, '.limit thead'), /Would be throttled/);
+    assert.equal(await page.locator('.limit tbody tr').count(), 5);
+    assert.equal(await textOf(page, '.limit .remainder'), 'Not listed: 3 requests');
+    assert.deepEqual(errors, []);
+  });
+
+  it('gives a client another rate for an hour, and takes it back', async () => {
+    await using app = await startWith({ rate: ['2/1h', '40/1d'] });
+    await send(app, 'ada', 2);
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page, errors } = watched;
+
+    await page.click('.limit .key');
+    await expectText(page, '#client-quota', /0 of 2 left/);
+    assert.equal(await page.inputValue('#c-rate'), '2/1h, 40/1d');
+    await page.fill('#c-rate', '3/1h, 40/1d');
+    await page.keyboard.press('Enter');
+    await expectText(page, '#rate-state', /^Override: 3\/1h and 40\/1d, until 20/);
+    assert.deepEqual(await send(app, 'ada', 2), [200, 429]);
+    assert.deepEqual(await send(app, 'bob', 3), [200, 200, 429]);
+
+    await page.click('#rate-remove');
+    await expectText(page, '#client-quota', /0 of 2 left/);
+    assert.equal(await textOf(page, '#rate-state'), '');
+    assert.deepEqual(errors, []);
+
+    await page.fill('#c-rate', 'often');
+    await page.click('#rate-set');
+    await expectText(page, '#client-error', /often/);
+  });
+
+  it('sets the maximum of a concurrency limit, and blocks nobody by the Enter key', async () => {
+    await using app = await startWith({ algorithm: 'concurrency', max: 8 });
+    await send(app, 'ada', 1);
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page, errors } = watched;
+
+    await page.click('.limit .key');
+    await expectText(page, '#client-quota', /of 8 left/);
+    assert.equal(await page.inputValue('#c-client'), `header:x-api-key=${hashText('ada')}`);
+    await page.press('#c-reason', 'Enter');
+    await page.fill('#c-rate', '2');
+    await page.click('#rate-set');
+    await expectText(page, '#rate-state', /^Override: 2 in flight/);
+    assert.deepEqual(await send(app, 'ada', 1), [200]);
+    assert.deepEqual(errors, []);
+  });
+
+  it('does not offer to block a whole network', async () => {
+    await using app = await startWith({ key: 'ip', ipv4Prefix: 24, rate: '5/1h' });
+    await send(app, 'ada', 1);
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page } = watched;
+
+    await page.click('.limit .key');
+    assert.equal(await textOf(page, '#client-id'), 'api: 127.0.0.0/24');
+    assert.equal(await page.inputValue('#c-client'), '');
+  });
+
+  it('explains how long a request would wait, and what decides its turn', async () => {
+    const limit = { key: 'global', rate: '5/1s', wait: '3s', fair: 'ip' };
+    await using app = await startWith(limit, { priority: 'high' });
+    await using watched = await openPage(browser, app.adminUrl);
+
+    await watched.page.click('#explain button');
+    const facts = /Priority high .*Wait at most 3\.0 s Fair takes turns as client 127\.0\.0\.1/;
+    await expectText(watched.page, '#explained', facts);
+  });
+
+  it('leaves no hole next to any number of cards', async () => {
+    await using app = await startWith({ rate: '5/1h' });
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page } = watched;
+    await expectText(page, '.limit h3', /api/);
+
+    for (let cards = 2; cards <= 5; cards++) {
+      await page.evaluate("limits.append(document.querySelector('.limit').cloneNode(true))");
+      for (const width of [1400, 900, 390]) {
+        await page.setViewportSize({ width, height: 900 });
+        const holes = await page.evaluate<number[]>(HOLES);
+        assert.deepEqual(new Set(holes), new Set([0]), `${cards} cards, ${width} pixels`);
+      }
+    }
+  });
+});

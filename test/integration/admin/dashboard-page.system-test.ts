@@ -1,0 +1,402 @@
+/** The dashboard in a real browser, with real instances, a real Redis and traffic. */
+
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import type { RequestListener } from 'node:http';
+import { after, before, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Browser, Page } from 'playwright-core';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { accessibilityErrors } from '../../admin/axe.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
+import type { Upstream } from '../../support/http.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+
+const TOKEN = 'a-token-long-enough';
+
+describe('the dashboard', { timeout: 240_000 }, () => {
+  let redis: Redis;
+  let upstream: Upstream;
+  let gateway: RunningApp;
+  let other: RunningApp;
+  let browser: Browser;
+  let running = true;
+  let isFailing = false;
+  const respond: RequestListener = (_request, response) => {
+    response.writeHead(isFailing ? 500 : 200).end('ok');
+  };
+  let traffic: Promise<void> = Promise.resolve();
+
+  before(async () => {
+    [redis, upstream, browser] = [
+      await startRedis(),
+      await startUpstream(respond),
+      await startBrowser(),
+    ];
+    const config = {
+      listen: '127.0.0.1:0',
+      admin: { listen: '127.0.0.1:0' },
+      log: { level: 'warn', access: 'off' },
+      redis: { url: redis.url, timeout: '2s' },
+      upstreams: { app: { servers: [upstream.url] } },
+      routes: [
+        { name: 'login', match: { path: '/login' }, upstream: 'app', limits: ['login', 'monthly'] },
+        { name: 'everything', upstream: 'app', limits: ['per-client'] },
+      ],
+      limits: {
+        'per-client': { key: 'header:x-api-key|ip', rate: '5/1m' },
+        login: { key: 'ip', rate: '3/1m', mode: 'shadow', sharing: 'local' },
+        monthly: { key: 'ip', rate: ['900/1m', '1000/1mo'] },
+      },
+    };
+    gateway = await startApp(config);
+    other = await startApp(config);
+    await request({
+      method: 'PUT',
+      port: gateway.adminPort,
+      path: '/v1/customers/header:x-api-key=alice',
+      headers: { 'content-type': 'application/json' },
+      body: '{"label":"Alice & Co."}',
+    });
+    traffic = (async () => {
+      for (let i = 0; running; i++) {
+        // Denials are cached for a while, so the test keeps sending checks that reach Redis.
+        const other = i % 9 === 1 ? `guest-${i}` : 'alice';
+        await request({ port: gateway.port, headers: { 'x-api-key': other } }).catch(() => {});
+        await sleep(20);
+      }
+    })();
+  });
+  after(async () => {
+    running = false;
+    await traffic;
+    await browser.close();
+    await Promise.all([gateway[Symbol.asyncDispose](), other[Symbol.asyncDispose]()]);
+    await upstream.close();
+    await redis.stop();
+  });
+
+  const live = async (page: Page): Promise<void> => {
+    await eventually('requests are shown', async () =>
+      /[1-9]/.test(await textOf(page, '.figures')),
+    );
+  };
+
+  it('shows requests, who is throttled, and each limit', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    assert.equal(await textOf(page, '#link'), 'live');
+    assert.equal(
+      await textOf(page, '#status'),
+      'Status ✓ No problems Healthy: 1 upstream, Redis, 2 instances',
+    );
+    await eventually('a throttled share', async () =>
+      /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),
+    );
+    assert.match(
+      await page.locator('#requests desc').innerHTML(),
+      /^Now .* successful, .* throttled, 0 failed/,
+    );
+    assert.match(
+      await textOf(page, '#throttled li'),
+      /^Alice & Co. [\d,]+ requests per-client since \d/,
+    );
+    const card = page.locator('.limit', { hasText: '5/1m by header:x-api-key|ip' });
+    assert.equal(await card.locator('h3').innerText(), 'per-client');
+    assert.match(await card.innerText(), /5\/1m by header:x-api-key\|ip · sliding-window · redis/);
+    assert.match(
+      await textOf(page, '.limit:has-text("monthly")'),
+      / · sliding-window · calendar · redis/,
+    );
+    const [name, requests, throttled] = (await card.locator('tbody tr').first().innerText()).split(
+      /\t/,
+    );
+    assert.equal(name?.trim(), 'Alice & Co.');
+    assert.ok(Number(requests?.replace(',', '')) > Number(throttled?.replace(',', '')));
+    assert.match(
+      await textOf(page, '#store'),
+      /Circuit breaker closed Latency .* Shared by 2 instances/,
+    );
+    assert.ok(!(await page.locator('#peers-panel').isVisible()), 'hides what does not apply');
+    assert.deepEqual(errors, []);
+  });
+
+  it('escapes hostile text', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    await page.fill('#x-headers', 'x-api-key: <img src=x onerror=alert(1)>');
+    await page.fill('#x-url', 'http://a.example/<script>alert(9)</script>');
+    await page.click('#explain button');
+    await page.waitForSelector('#explained:not([hidden])');
+    // Limits escape all but plain characters in keys.
+    assert.match(await textOf(page, '#explained'), /<img%20src%3Dx%20onerror%3Dalert\(1\)>/);
+    assert.equal(await page.locator('main img, main script').count(), 0);
+    assert.deepEqual(errors, []);
+  });
+
+  it('shows the busiest keys of all instances, or on request of this one', async () => {
+    for (let i = 0; i < 90; i++)
+      await request({ port: other.port, headers: { 'x-api-key': 'elsewhere' } });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    const card = page.locator('.limit', { hasText: 'per-client' });
+    const elsewhere = `${hashText('elsewhere').slice(7, 15)}…`;
+    await eventually('both', async () => /\(2\)/.test(await textOf(page, '#fleet-note')));
+    await eventually('the other one’s key', async () =>
+      new RegExp(`${elsewhere}\\s+90\\s+85`).test(await card.innerText()),
+    );
+    await page.uncheck('#fleet');
+    await eventually(
+      'only this instance',
+      async () => !(await card.innerText()).includes(elsewhere),
+    );
+    assert.deepEqual(errors, []);
+  });
+
+  it('warns of a load balancer that is missing in trustedProxies', async () => {
+    for (let i = 0; i < 5; i++) {
+      await request({
+        port: other.port,
+        headers: { 'x-api-key': 'lb', 'x-forwarded-for': `192.0.2.${i}` },
+      });
+    }
+    await using watched = await openPage(browser, other.adminUrl);
+    await eventually('the warning', async () =>
+      /All clients of 127\.0\.0\.1 share their limits If it is your load balancer/.test(
+        await textOf(watched.page, '#status'),
+      ),
+    );
+  });
+
+  it('explains a request by keyboard alone, and reports invalid input', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    const reached: string[] = [];
+    while (reached.length < 50 && !reached.includes('x-headers')) {
+      await page.keyboard.press('Tab');
+      reached.push(
+        await page.evaluate(
+          "document.activeElement.id || document.activeElement.className || 'BUTTON'",
+        ),
+      );
+    }
+    const fields = reached.filter((id) => id !== 'key' && id !== 'BUTTON');
+    assert.deepEqual(fields, [
+      'skip',
+      'fleet',
+      'client-add',
+      'x-method',
+      'x-url',
+      'x-address',
+      'x-headers',
+    ]);
+    await page.focus('#x-url');
+    assert.notEqual(
+      await page.evaluate("getComputedStyle(document.querySelector('#x-url')).outlineStyle"),
+      'none',
+    );
+    await page.fill('#x-url', 'nowhere');
+    await page.keyboard.press('Enter');
+    await eventually('the error is shown', async () =>
+      (await textOf(page, '#x-error')).includes('url is not an absolute http URL'),
+    );
+    assert.equal(await page.evaluate('document.activeElement.id'), 'x-url');
+    assert.equal(errors.length, 1);
+    assert.match(errors.join(), /^Failed to load resource: .* 400/, 'the browser’s own line');
+    await page.fill('#x-url', 'http://shop.example/orders?page=2');
+    await page.fill('#x-headers', 'X-Api-Key: alice');
+    await page.focus('#x-url');
+    await page.keyboard.press('Enter');
+    await page.waitForSelector('#explained:not([hidden])');
+    assert.equal(
+      await page.evaluate('document.activeElement.id'),
+      'explained',
+      'a screen reader goes on there',
+    );
+    const text = await textOf(page, '#explained');
+    assert.match(text, /Request GET shop\.example\/orders .*Route everything .*Upstream app/);
+    assert.match(text, /per-client Key alice · sharing: redis · onFailure: local/);
+    assert.match(text, /\d of 5 left.* 5\/1m sliding-window/);
+    assert.match(text, new RegExp(`Counters: per-client:w36\\.1m:${hashText('alice')}`));
+  });
+
+  it('shows the quota of a key, resets it, and blocks its client on all routes', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    const status = async (): Promise<number> =>
+      (await request({ port: other.port, path: '/login', headers: { 'x-api-key': 'alice' } }))
+        .status;
+    for (let i = 0; i < 6; i++)
+      await request({ port: gateway.port, headers: { 'x-api-key': 'bob' } });
+    const bob = hashText('bob');
+    await page.locator('#throttled button', { hasText: bob.slice(7, 15) }).click();
+    await eventually('its quota', async () =>
+      /0 of 5 left/.test(await textOf(page, '#client-quota')),
+    );
+    assert.equal(await textOf(page, '#client-id'), `per-client: ${bob}`);
+    assert.deepEqual(await accessibilityErrors(page), []);
+    await page.click('#client-reset');
+    await eventually('its full quota', async () =>
+      /5 of 5 left/.test(await textOf(page, '#client-quota')),
+    );
+    await page.keyboard.press('Escape');
+    await page.locator('#throttled button', { hasText: 'Alice' }).click();
+    await page.fill('#c-reason', 'scraping');
+    await page.click('#client-form [data-list=blocked]');
+    await eventually('it is listed', async () =>
+      new RegExp(`${hashText('alice')} blocked · until 20.* · scraping`).test(
+        await textOf(page, '#clients'),
+      ),
+    );
+    await eventually('another instance denies it', async () => (await status()) === 403);
+    await page.click('#clients button');
+    await eventually('it is not listed', async () => !(await page.locator('#clients').isVisible()));
+    await eventually('another instance allows it', async () => (await status()) !== 403);
+    assert.deepEqual(errors, []);
+  });
+
+  it('shows what a reload changed', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    const change = async (from: string, to: string): Promise<void> => {
+      writeFileSync(gateway.configFile, readFileSync(gateway.configFile, 'utf8').replace(from, to));
+      await request({ method: 'POST', port: gateway.adminPort, path: '/v1/reload' });
+    };
+    await change('5/1m', '6/1m');
+    await eventually('the change', async () =>
+      /rate 5\/1m → 6\/1m/.test(await textOf(page, '#reload')),
+    );
+    assert.equal(await page.locator('#reload del').innerText(), '5/1m');
+    assert.equal(await page.locator('#reload ins').innerText(), '6/1m');
+    await change('6/1m', 'often');
+    await eventually('the error', async () =>
+      /The new configuration is invalid .*often/.test(await textOf(page, '#status')),
+    );
+    assert.match(await textOf(page, '#reload .invalid'), /often/);
+    assert.match(await textOf(page, '#announcer'), /The new configuration is invalid/);
+    assert.deepEqual(errors, []);
+  });
+
+  for (const width of [1400, 390]) {
+    for (const colorScheme of ['light', 'dark'] as const) {
+      it(`shows a failing upstream first, ${width} pixels wide, ${colorScheme}`, async () => {
+        const viewport = { width, height: 844 };
+        await using watched = await openPage(browser, gateway.adminUrl, { viewport, colorScheme });
+        const { page, errors } = watched;
+        isFailing = true;
+        const problem = page.locator('#problems li[data-level=bad]', {
+          hasText: /^⚠app fails \d+% of its requests/,
+        });
+        await problem.waitFor();
+        const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
+        const server = page.locator('#upstreams .server');
+        assert.match(await server.innerText(), /in use, but the upstream fails requests/);
+        assert.ok(y + height < 200, `it ends at ${y + height}`);
+        assert.match(
+          await problem.innerText(),
+          /Affected routes: login, everything\nIt responds with errors/,
+        );
+        await page.fill('#x-url', `http://shop.example/${'long-'.repeat(60)}?q=${'w'.repeat(300)}`);
+        await page.click('#explain button');
+        await page.waitForSelector('#explained:not([hidden])');
+        assert.equal(
+          await page.evaluate('document.documentElement.scrollWidth - innerWidth'),
+          0,
+          'fits',
+        );
+        const heights = await page
+          .locator('.key')
+          .evaluateAll((keys) => keys.map((key) => key.clientHeight));
+        assert.ok(heights.length > 3 && Math.max(...heights) < 30, `no key wraps: ${heights}`);
+        assert.deepEqual(await accessibilityErrors(page), []);
+        assert.deepEqual(errors, []);
+      });
+    }
+  }
+
+  it('announces a Redis failure, but not each new number', async () => {
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await live(page);
+    assert.equal(await textOf(page, '#announcer'), '');
+    await redis.kill9();
+    const state =
+      'Redis is unreachable per-client, monthly: each instance counts alone ' +
+      'Last known: 2 instances';
+    await eventually('the problem', async () => (await textOf(page, '#status')).includes(state));
+    assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
+    assert.match(
+      await textOf(page, '#store'),
+      /Errors .*[1-9].* Shared by last known: 2 instances/,
+    );
+    await redis.restart();
+    await eventually('the recovery', async () =>
+      /! Calls to Redis failed .*2 instances/.test(await textOf(page, '#status')),
+    );
+    assert.deepEqual(errors, []);
+  });
+
+  it('supports a token, by the login dialog of the browser, and a prefix of a proxy', async () => {
+    const config = {
+      listen: '127.0.0.1:0',
+      admin: { listen: '127.0.0.1:0', token: TOKEN },
+      upstreams: { app: { servers: [upstream.url] } },
+      routes: [{ upstream: 'app', limits: ['l'] }],
+      limits: { l: { key: 'ip', rate: '5/1m' } },
+    };
+    await using locked = await startApp(config);
+    const outside = await request({ port: locked.adminPort });
+    assert.deepEqual(
+      [outside.status, outside.header('www-authenticate')?.split(' ')[0]],
+      [401, 'Basic'],
+    );
+    await using proxy = await startApp({
+      upstreams: { admin: { servers: [locked.adminUrl] } },
+      routes: [{ match: { path: '/ops/sluice/*' }, upstream: 'admin', replacePrefix: '/' }],
+    });
+    const ways = [
+      [`${proxy.url}/ops/sluice/`, { httpCredentials: { username: 'me', password: TOKEN } }],
+      [locked.adminUrl, { httpCredentials: { username: 'me', password: TOKEN } }],
+      [locked.adminUrl.replace('//', `//me:${TOKEN}@`), {}],
+    ] as const;
+    for (const [url, options] of ways) {
+      await using watched = await openPage(browser, url, options);
+      const { page, errors } = watched;
+      await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+      await page.click('#explain button');
+      await page.waitForSelector('#explained:not([hidden])');
+      assert.match(await textOf(page, '#explained'), /5 of 5 left/);
+      assert.deepEqual(errors, []);
+    }
+  });
+
+  it('reports when the instance is unreachable, and continues when it is back', async () => {
+    const config = (adminPort: number): object => ({
+      admin: { listen: `127.0.0.1:${adminPort}` },
+      upstreams: { app: { servers: [upstream.url] } },
+      routes: [{ upstream: 'app' }],
+    });
+    await using going = await startApp(config(0));
+    await using watched = await openPage(browser, going.adminUrl);
+    const { page } = watched;
+    await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+    await going.stop();
+    await eventually('lost', async () =>
+      /This instance is unreachable Everything below is its state of \d\d:\d\d:\d\d/.test(
+        await textOf(page, '#status'),
+      ),
+    );
+    await using _back = await startApp(config(going.adminPort));
+    await eventually('live again', async () => (await textOf(page, '#link')) === 'live');
+  });
+});

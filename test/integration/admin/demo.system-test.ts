@@ -1,0 +1,256 @@
+/** `npm run demo`, as a user runs it. */
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { stripVTControlCharacters } from 'node:util';
+import { readOptions } from '../../../tools/demo/options.ts';
+import { usualOrFreePort } from '../../../tools/demo/ports.ts';
+import { eventually } from '../../support/eventually.ts';
+import { freePort } from '../../support/free-port.ts';
+import { startUpstream } from '../../support/http.ts';
+
+const DEMO = fileURLToPath(new URL('../../../tools/demo/run.ts', import.meta.url));
+const STAND_IN = fileURLToPath(new URL('./grafana-stand-in.ts', import.meta.url));
+const WAIT = { within: 180_000, every: 50 } as const;
+const PATH = process.env['PATH'] ?? '';
+/** Without a search path, the demo finds no server, and no program that could install one. */
+const NO_SERVERS = '/nonexistent';
+
+interface Demo {
+  readonly child: ChildProcess;
+  /** The parent folder of all temporary files. */
+  readonly folder: string;
+  readonly output: () => string;
+  readonly errors: () => string;
+  /** The exit code. */
+  readonly ended: Promise<number | null>;
+}
+
+function untilPrinted(demo: Demo, text: RegExp): Promise<RegExpExecArray> {
+  const find = (): RegExpExecArray => {
+    const match = text.exec(demo.output());
+    assert.ok(match, `${demo.output()}${demo.errors()}`);
+    return match;
+  };
+  return eventually(`the demo prints ${text}`, find, WAIT);
+}
+
+/** Returns the sums of a limit in all tables of `text`, and checks their arithmetic. */
+function sumsOf(text: string, limit: string, sharing: string): number[] {
+  const sum = String.raw`(\d+) \+ (\d+) \+ (\d+) = (\d+) of 100`;
+  const row = new RegExp(String.raw`^ +${limit} +${sharing} +${sum} +[\d.]+ ms`, 'gm');
+  const sums = [...text.matchAll(row)].map(([line, first, second, third, total]) => {
+    assert.equal(Number(first) + Number(second) + Number(third), Number(total), line);
+    return Number(total);
+  });
+  assert.notEqual(sums.length, 0, `no row for ${limit} with ${sharing} in:\n${text}`);
+  return sums;
+}
+
+async function isListening(port: string): Promise<boolean> {
+  const socket = connect(Number(port), '127.0.0.1');
+  const isConnected = await once(socket, 'connect').then(
+    () => true,
+    () => false,
+  );
+  socket.destroy();
+  return isConnected;
+}
+
+/** Waits until all servers whose addresses the demo has printed are gone. */
+async function untilAllStopped(demo: Demo): Promise<void> {
+  for (const [address, port = ''] of demo.output().matchAll(/127\.0\.0\.1:(\d+)/g)) {
+    await eventually(`${address} is closed`, async () => !(await isListening(port)));
+  }
+}
+
+/** Flags that keep the demo away from the usual ports, which other tests may use. */
+async function freePortFlags(): Promise<string[]> {
+  const threePorts = async () => [await freePort(), await freePort(), await freePort()].join(',');
+  return ['--gateways', await threePorts(), '--admins', await threePorts()];
+}
+
+describe('npm run demo', () => {
+  const root = mkdtempSync(join(tmpdir(), 'sluice-demo-test-'));
+  const running = new Set<ChildProcess>();
+  after(async () => {
+    for (const child of running) child.kill('SIGKILL');
+    rmSync(root, { recursive: true, force: true });
+  });
+
+  /** In a process group of its own, as a shell starts it. */
+  function start(args: readonly string[], path = PATH, command = [process.execPath, DEMO]): Demo {
+    const folder = mkdtempSync(join(root, 'run-'));
+    const [program = '', ...programArgs] = command;
+    const child = spawn(program, [...programArgs, ...args], {
+      cwd: dirname(dirname(DEMO)),
+      detached: true,
+      env: { ...process.env, NODE_OPTIONS: '', TMPDIR: folder, PATH: path },
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
+    running.add(child);
+    const output = { stdout: '', stderr: '' };
+    for (const name of ['stdout', 'stderr'] as const) {
+      child[name]?.setEncoding('utf8').on('data', (text: string) => {
+        output[name] += text;
+      });
+    }
+    const ended = once(child, 'close').then(([code]) => {
+      running.delete(child);
+      return code as number | null;
+    });
+    return { child, folder, output: () => output.stdout, errors: () => output.stderr, ended };
+  }
+
+  it('--check: all dashboard queries return data; exits with 0 and leaves nothing', async () => {
+    const demo = start(['--check', ...(await freePortFlags())]);
+    assert.equal(await demo.ended, 0, `${demo.output()}${demo.errors()}`);
+    assert.equal(demo.errors(), '');
+    assert.match(demo.output(), /^Grafana +left out: import helm\/sluice\/dashboards/m);
+    assert.equal(
+      demo.output().match(/^ok {5}dashboard .*, 0 without data$/gm)?.length,
+      4,
+      demo.output(),
+    );
+    assert.match(demo.output(), /^ok {5}recording rules and alerts: \d+ loaded, 0 with errors/m);
+    assert.deepEqual(readdirSync(demo.folder), []);
+  });
+
+  it('tells its story on the given ports until Ctrl-C, with Grafana if installed', async () => {
+    const bin = join(root, 'bin');
+    mkdirSync(bin);
+    const grafanaServer = join(bin, 'grafana-server');
+    writeFileSync(grafanaServer, `#!/bin/sh\nexec '${process.execPath}' '${STAND_IN}' "$@"\n`);
+    chmodSync(grafanaServer, 0o755);
+    const prometheus = await freePort();
+    const grafana = await freePort();
+    const flags = ['--prometheus', `${prometheus}`, '--grafana', `${grafana}`];
+    const demo = start([...flags, ...(await freePortFlags())], `${bin}${delimiter}${PATH}`);
+
+    const [, redisPort = ''] = await untilPrinted(demo, /^Redis +redis:\/\/127\.0\.0\.1:(\d+)/m);
+    await untilPrinted(demo, /^Redis is stopped$/m);
+    assert.equal(await isListening(redisPort), false);
+    const [, dashboard] = await untilPrinted(demo, /^The attack continues\. Open (\S+),/m);
+    assert.equal(await isListening(redisPort), true);
+
+    const chapters = /^(?:price-bot attacks|Redis is stopped|Redis is started again|Your turn)$/m;
+    const [, attack = '', outage = '', recovery = ''] = demo.output().split(chapters);
+    assert.equal(Math.max(...sumsOf(attack + recovery, 'search', 'redis')), 100, demo.output());
+    assert.equal(
+      Math.max(...sumsOf(attack + outage, 'cart', 'random-leaders')),
+      100,
+      demo.output(),
+    );
+    assert.equal(Math.max(...sumsOf(attack + outage, 'checkout', 'leader')), 100, demo.output());
+    sumsOf(attack, 'products', 'mesh');
+    sumsOf(attack, 'reviews', 'gossip');
+    // Each instance rounds its third up or down.
+    assert.ok(Math.max(...sumsOf(outage, 'search', 'redis')) <= 102, outage);
+    for (const [line, served, sent] of demo.output().matchAll(/Customers: (\d+) of (\d+)/g)) {
+      assert.equal(served, sent, line);
+    }
+    assert.doesNotMatch(demo.output(), /requests failed/);
+    assert.equal(demo.output(), stripVTControlCharacters(demo.output()));
+
+    // The names of the clients have survived the outage.
+    const top = await fetch(`${dashboard}/v1/top?limit=search`);
+    assert.match(await top.text(), /"label":"price-bot"/);
+
+    const shown = (await (await fetch(`http://127.0.0.1:${grafana}/`)).json()) as {
+      datasources: { type: string; url: string }[];
+      dashboards: string[];
+    };
+    assert.deepEqual(
+      shown.datasources.map(({ type, url }) => [type, url]),
+      [['prometheus', `http://127.0.0.1:${prometheus}`]],
+    );
+    assert.equal(shown.dashboards.length, 4);
+
+    // A terminal signals the whole process group.
+    assert.ok(demo.child.pid !== undefined);
+    process.kill(-demo.child.pid, 'SIGINT');
+    assert.equal(await demo.ended, 0, demo.errors());
+    assert.deepEqual([demo.errors(), readdirSync(demo.folder)], ['', []]);
+    await untilAllStopped(demo);
+  });
+
+  it('uses random-leaders without Redis, says what is missing, and ends on SIGTERM', async () => {
+    const demo = start(await freePortFlags(), NO_SERVERS);
+    await untilPrinted(demo, /^Your turn$/m);
+
+    assert.match(demo.output(), /^Redis +not installed .*random-leaders$/m);
+    assert.match(demo.output(), /^etcd +not installed .*random-leaders$/m);
+    assert.match(demo.output(), /^Prometheus +not installed /m);
+    assert.doesNotMatch(demo.output(), /Redis is stopped/);
+    assert.equal(Math.max(...sumsOf(demo.output(), 'search', 'random-leaders')), 100);
+
+    demo.child.kill('SIGTERM');
+    assert.equal(await demo.ended, 0, demo.errors());
+    assert.deepEqual(readdirSync(demo.folder), []);
+    await untilAllStopped(demo);
+  });
+
+  it('ends all servers when npm is killed', async () => {
+    const flags = ['--prometheus', `${await freePort()}`, ...(await freePortFlags())];
+    const demo = start(flags, PATH, ['npm', 'run', 'demo', '--']);
+    await untilPrinted(demo, /^A normal day$/m);
+
+    demo.child.kill('SIGKILL');
+    await untilAllStopped(demo);
+  });
+
+  it('uses a usual port only if neither a program nor a flag has taken it', async () => {
+    await using taken = await startUpstream();
+    const free = await freePort();
+    const chosen = await freePort();
+    const options = readOptions(['--redis', `${chosen}`]);
+    assert.ok(options !== 'help');
+
+    assert.equal(await usualOrFreePort(free, options.ports), free);
+    assert.notEqual(await usualOrFreePort(taken.port, options.ports), taken.port);
+    assert.notEqual(await usualOrFreePort(chosen, options.ports), chosen);
+  });
+
+  it('reports an invalid flag, a port in use or a missing program in one line', async () => {
+    await using taken = await startUpstream();
+    const cases: readonly (readonly [args: readonly string[], code: number, line: RegExp])[] = [
+      [
+        ['--rate', '0'],
+        2,
+        /^demo: --rate takes a whole number from 1 to 5000, not "0" \(try .*\)\n$/,
+      ],
+      [
+        ['--prometheus', String(taken.port)],
+        1,
+        new RegExp(`^demo: port ${taken.port} is in use; .*\\n$`),
+      ],
+    ];
+    for (const [args, code, line] of cases) {
+      const demo = start(args);
+      assert.equal(await demo.ended, code, args.join(' '));
+      assert.match(demo.errors(), line);
+      assert.deepEqual([demo.output(), readdirSync(demo.folder)], ['', []]);
+    }
+    for (const [args, message] of [
+      [['--gateways', '1,2,3,4'], /^--gateways takes at most 3 ports, not "1,2,3,4"$/],
+      [['--redis', '70000'], /^--redis takes a whole number from 1 to 65535, not "70000"$/],
+      [['--redis', '8080', '--gateways', '8080,8081'], /^port 8080 is given twice$/],
+      [['--chekc'], /^Unknown option '--chekc'/],
+    ] as const) {
+      assert.throws(() => readOptions(args), { message });
+    }
+    const bare = start(['--check'], NO_SERVERS);
+    assert.equal(await bare.ended, 1);
+    assert.match(
+      bare.errors(),
+      /^demo: missing on this machine: redis-server, prometheus; install /m,
+    );
+  });
+});

@@ -1,0 +1,113 @@
+/** Routes with `requireCustomer`, through a running gateway. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import { startIssuer } from '../../support/issuer.ts';
+
+type Fields = Record<string, string>;
+
+const REQUIRED = { respond: {}, requireCustomer: true };
+
+function admin(app: RunningApp, method: string, path: string, body: object) {
+  const headers = { 'Content-Type': 'application/json' };
+  return request({ port: app.adminPort, method, path, headers, body: JSON.stringify(body) });
+}
+
+async function statusOf(app: RunningApp, headers: Fields, path = '/'): Promise<number> {
+  return (await request({ port: app.port, path, headers })).status;
+}
+
+test('the proxy, forward auth and explain turn away all but known customers', async () => {
+  let forwarded = 0;
+  await using upstream = await startUpstream((_request, response) => {
+    forwarded++;
+    response.end();
+  });
+  await using app = await startApp({
+    customers: 'header:x-api-key',
+    exempt: ['127.0.0.1'],
+    upstreams: { api: { servers: [upstream.url] } },
+    routes: [{ upstream: 'api', requireCustomer: true }],
+  });
+  const answers = async (headers: Fields): Promise<unknown[]> => {
+    const original = { 'X-Original-Method': 'GET', 'X-Original-URL': 'http://a/' };
+    const checked = await request({
+      port: app.adminPort,
+      path: '/v1/check',
+      headers: { ...headers, ...original, 'X-Forwarded-For': '203.0.113.7' },
+    });
+    const explained = await admin(app, 'POST', '/v1/explain', { url: 'http://a/', headers });
+    return [await statusOf(app, headers), checked.status, explained.text().includes('"401 ')];
+  };
+
+  assert.deepEqual(await answers({ 'x-api-key': 'abc' }), [401, 401, true]);
+  await admin(app, 'PUT', '/v1/customers/header:x-api-key=abc', {});
+  for (const headers of [{}, { 'x-api-key': 'invented' }, { 'x-api-key': 'bEarer abc' }]) {
+    assert.deepEqual(await answers(headers), [401, 401, true]);
+  }
+  assert.equal(forwarded, 0);
+  assert.deepEqual(await answers({ 'x-api-key': 'abc' }), [200, 200, false]);
+});
+
+test('a key in Authorization has no second quota without its scheme', async () => {
+  await using app = await startApp({
+    customers: 'header:authorization',
+    limits: { budget: { key: 'header:authorization', rate: '1/1h' } },
+    routes: [{ ...REQUIRED, limits: ['budget'] }],
+  });
+  await admin(app, 'PUT', '/v1/customers/header:authorization=abc', {});
+
+  const statuses: number[] = [];
+  for (const authorization of ['Bearer abc', 'token  abc', 'abc']) {
+    statuses.push(await statusOf(app, { authorization }));
+  }
+  assert.deepEqual(statuses, [200, 429, 401]);
+});
+
+test('preflights pass, and guesses use up the quota of their address', async () => {
+  await using app = await startApp({
+    customers: 'header:x-api-key',
+    limits: { address: { key: 'ip', rate: '1/1h' } },
+    routes: [{ ...REQUIRED, limits: ['address'] }],
+  });
+  const headers = { Origin: 'https://a', 'Access-Control-Request-Method': 'POST' };
+  assert.equal((await request({ port: app.port, method: 'OPTIONS', headers })).status, 200);
+  assert.equal(await statusOf(app, { 'x-api-key': 'a' }), 401);
+  assert.equal(await statusOf(app, { 'x-api-key': 'b' }), 429);
+});
+
+test('another spelling of the path does not avoid the requirement', async () => {
+  await using upstream = await startUpstream((_request, response) => void response.end());
+  await using app = await startApp({
+    customers: 'header:x-api-key',
+    upstreams: { api: { servers: [upstream.url] } },
+    routes: [
+      { match: { path: '/chat' }, upstream: 'api', requireCustomer: true },
+      { upstream: 'api' },
+    ],
+  });
+  assert.equal(await statusOf(app, {}, '/other'), 200);
+  for (const path of ['/chat', '/Chat/', '/chat.json', '/chat.js']) {
+    assert.equal(await statusOf(app, {}, path), 401, path);
+  }
+});
+
+test('a token needs a record, and must be valid', async () => {
+  await using issuer = await startIssuer();
+  await using app = await startApp({ jwt: issuer.jwt, customers: 'jwt:sub', routes: [REQUIRED] });
+  await admin(app, 'PUT', '/v1/customers/jwt:sub=42', {});
+
+  const statuses: number[] = [];
+  for (const claims of [{}, { sub: '43' }, { exp: 1 }]) {
+    statuses.push(await statusOf(app, { Authorization: `Bearer ${await issuer.sign(claims)}` }));
+  }
+  assert.deepEqual(statuses, [200, 401, 401]);
+});
+
+test('clients get a 503 while the records have not been received', async () => {
+  const redis = { url: 'redis://127.0.0.1:1' };
+  await using app = await startApp({ redis, customers: 'header:x-api-key', routes: [REQUIRED] });
+  assert.equal(await statusOf(app, { 'x-api-key': 'abc' }), 503);
+});

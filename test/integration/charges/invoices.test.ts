@@ -1,0 +1,177 @@
+/** Invoices name the customer however the API key is sent, and show models and money. */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+
+interface Row {
+  readonly key: string;
+  readonly label: string;
+  readonly units: number;
+  readonly from: string;
+}
+
+const KEYS = {
+  alone: 'header:authorization',
+  first: 'header:authorization|ip',
+  later: 'cookie:api_key|header:authorization',
+  shared: 'header:authorization|header:x-api-key',
+  combined: ['header:authorization', 'method'],
+};
+const OVERRIDES = [
+  { key: 'in-file', rate: '2000/1mo' },
+  { key: 'partner-*', rate: '3000/1mo' },
+];
+
+describe('a key in Authorization, without plans or customers', () => {
+  let redis: Redis;
+  let app: RunningApp;
+
+  before(async () => {
+    const limits = Object.entries(KEYS).map(([name, key]) => {
+      const overrides = name === 'alone' || name === 'first' ? OVERRIDES : [];
+      return [name, { key, rate: '1000/1mo', overrides }];
+    });
+    redis = await startRedis();
+    app = await startApp({
+      redis: { url: redis.url, timeout: '5s' },
+      routes: Object.keys(KEYS).map((name) => ({
+        match: { path: `/${name}` },
+        respond: { status: 204 },
+        limits: [name],
+      })),
+      limits: Object.fromEntries(limits),
+    });
+  });
+
+  after(async () => {
+    await app[Symbol.asyncDispose]();
+    await redis[Symbol.asyncDispose]();
+  });
+
+  async function put(path: string, value: object): Promise<void> {
+    const headers = { 'content-type': 'application/json' };
+    const body = JSON.stringify(value);
+    const reply = await request({ port: app.adminPort, method: 'PUT', path, headers, body });
+    assert.equal(reply.status, 200, reply.text());
+  }
+
+  /** Sends a request, and returns the quota that has applied to it. */
+  async function send(limit: string, authorization: string): Promise<number> {
+    const reply = await request({ port: app.port, path: `/${limit}`, headers: { authorization } });
+    return Number(/q=(\d+)/.exec(String(reply.header('ratelimit-policy')))?.[1]);
+  }
+
+  function rowOf(limit: string, label: string, units: number): Promise<Row> {
+    return eventually(`${label} has used ${units} units of ${limit}`, async () => {
+      const reply = await request({ port: app.adminPort, path: `/v1/limits/${limit}/usage` });
+      const { usage } = reply.json() as { usage: Row[] };
+      return usage.find((row) => row.label === label && row.units === units);
+    });
+  }
+
+  it('has one row with the label, the hash and the first day of its record', async () => {
+    await put('/v1/customers/header:authorization=k1', { label: 'ACME', firstDay: 20 });
+    for (const limit of Object.keys(KEYS)) {
+      for (const spelling of ['Bearer k1', 'bearer  k1', 'Token k1', 'k1']) {
+        await send(limit, spelling);
+      }
+    }
+
+    for (const limit of Object.keys(KEYS)) {
+      const { key, from } = await rowOf(limit, 'ACME', 4);
+      assert.equal(key.split(',')[0], hashText('k1'), limit);
+      assert.match(from, /-20T00:00/, limit);
+    }
+  });
+
+  it('keeps the name of its counter, and the label of a record with that hash', async () => {
+    const counterId = hashText('Bearer%20k2');
+    await put(`/v1/customers/credential=${counterId}`, { label: 'Beta' });
+    await send('alone', 'Bearer k2');
+
+    assert.equal((await rowOf('alone', 'Beta', 1)).key, counterId);
+    assert.match(String(await redis.cli('KEYS', `*:c:alone:*${counterId}`)), /sha256=/);
+  });
+
+  it('gets the override of the bare key, unless an override names the scheme', async () => {
+    for (const limit of ['alone', 'first']) {
+      assert.equal(await send(limit, 'Bearer in-file'), 2_000);
+      assert.equal(await send(limit, 'Bearer partner-1'), 3_000);
+
+      await put(`/v1/limits/${limit}/overrides/k3`, { rate: '5000/1mo' });
+      assert.equal(await send(limit, 'Bearer k3'), 5_000);
+      await put(`/v1/limits/${limit}/overrides/Bearer%20k3`, { rate: '6000/1mo' });
+      assert.equal(await send(limit, 'Bearer k3'), 6_000);
+    }
+  });
+});
+
+describe('a budget in money', () => {
+  it('is listed in dollars and by model, with estimates apart', async () => {
+    await using redis = await startRedis();
+    await using upstream = await startUpstream((message, response) => {
+      const usage = { prompt_tokens: 1_000, completion_tokens: 100 };
+      const choices = [{ message: { content: 'Hello' } }];
+      message.resume().on('end', () => {
+        response.setHeader('content-type', 'application/json');
+        response.end(
+          JSON.stringify(message.headers['x-silent'] ? { choices } : { choices, usage }),
+        );
+      });
+    });
+    await using app = await startApp({
+      redis: { url: redis.url, timeout: '5s' },
+      upstreams: { llm: { servers: [`http://127.0.0.1:${upstream.port}`] } },
+      routes: [{ upstream: 'llm', limits: ['budget'] }],
+      limits: {
+        budget: {
+          key: 'header:authorization',
+          rate: '$50/1mo',
+          cost: { 'llm-price': { defaultPrice: { input: 2, output: 10 } } },
+        },
+      },
+    });
+
+    const ask = (model: string, headers = {}) =>
+      request({
+        port: app.port,
+        method: 'POST',
+        path: '/v1/chat/completions',
+        headers: { authorization: 'Bearer k1', 'content-type': 'application/json', ...headers },
+        body: JSON.stringify({ model, messages: [{ role: 'user', content: 'Hi' }] }),
+      });
+    for (const model of ['own-ä', 'own-ä', '=own b']) await ask(model);
+    await ask('own-silent', { 'x-silent': '1' });
+
+    const path = '/v1/limits/budget/usage';
+    const list = async (query: string) => {
+      const reply = await request({ port: app.adminPort, path: path + query });
+      return (reply.json() as { usage: Record<string, unknown>[] }).usage;
+    };
+    const total = await eventually('the last request is listed', async () =>
+      (await list('')).find((row) => row['estimatedRequests'] === 1),
+    );
+    assert.partialDeepStrictEqual(total, { units: 9_000, amount: '0.009000', currency: 'USD' });
+
+    const byModel = await list('?by=model');
+    assert.deepEqual(
+      byModel.map(({ model, amount, estimatedUnits }) => [model, amount, estimatedUnits]),
+      [
+        ['own-ä', '0.006000', 0],
+        ['=own b', '0.003000', 0],
+        ['own-silent', '0.000000', total['estimatedUnits']],
+      ],
+    );
+
+    const headers = { accept: 'text/csv' };
+    const csv = await request({ port: app.adminPort, path: `${path}?by=model`, headers });
+    assert.match(csv.text(), /,estimatedRequests,amount,estimatedAmount,currency,model\r\n/);
+    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b"\r\n/);
+  });
+});

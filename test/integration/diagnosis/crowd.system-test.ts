@@ -1,0 +1,98 @@
+/** Scrapers from thousands of addresses, on real instances and in a real browser. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Crowd } from '../../../src/cli/crowd-table.ts';
+import { accessibilityErrors } from '../../admin/axe.ts';
+import { startApp } from '../../support/app.ts';
+import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
+import { runSluice, startGateway } from '../../support/gateway-process.ts';
+import { metric } from '../../support/metrics.ts';
+import { startRedis } from '../../support/redis.ts';
+
+const PATIENT = { within: 40_000 };
+const CONNECTIONS = 8;
+const SCRAPER = '<b>scraper</b>/1.0';
+const CONFIG = {
+  listen: '127.0.0.1:0',
+  admin: { listen: '127.0.0.1:0' },
+  log: { level: 'warn', access: 'off' },
+  trustedProxies: ['127.0.0.1'],
+  routes: [{ respond: {} }],
+};
+
+/** Sends one request from each of `addresses` addresses, 100 in each network. */
+async function visit(port: number, addresses: number, userAgent: string): Promise<void> {
+  const connections = Array.from({ length: CONNECTIONS }, async (_, first) => {
+    for (let i = first; i < addresses; i += CONNECTIONS) {
+      const address = `10.0.${Math.floor(i / 100)}.${i % 100}`;
+      const headers = { 'x-forwarded-for': address, 'user-agent': userAgent };
+      await (await fetch(`http://127.0.0.1:${port}/`, { headers })).arrayBuffer();
+    }
+  });
+  await Promise.all(connections);
+}
+
+async function read<T>(url: string): Promise<T> {
+  return (await (await fetch(url)).json()) as T;
+}
+
+describe('a crowd of clients', { timeout: 240_000 }, () => {
+  it('is a notice on the dashboard, whose link leads to the recipe', async () => {
+    await using browser = await startBrowser();
+    await using gateway = await startApp(CONFIG);
+    await using opened = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = opened;
+    await visit(gateway.port, 5, 'Mozilla/5.0');
+    await eventually(
+      'the usual number is known',
+      async () => {
+        const url = `${gateway.adminUrl}/v1/snapshot`;
+        const { crowd } = await read<{ crowd: { history: number[] } }>(url);
+        return crowd.history.filter((addresses) => addresses > 0).length >= 3;
+      },
+      PATIENT,
+    );
+    assert.match(await textOf(page, '#problems'), /No problems/);
+
+    await visit(gateway.port, 1_000, SCRAPER);
+    const notice = /Sudden crowd of clients [\d,]{3,} addresses.* usually \d.*<b>scraper<\/b>/;
+    await eventually(
+      'the notice',
+      async () => notice.test(await textOf(page, '#problems')),
+      PATIENT,
+    );
+    assert.match(await textOf(page, '#network-rows'), /10\.0\.\d+\.0\/24.*Other networks/);
+    assert.deepEqual(await accessibilityErrors(page), []);
+    await page.locator('#problems a').click();
+    assert.match(await textOf(page, 'section:target'), /^Scrapers.*fair: header:user-agent/);
+    assert.deepEqual(errors, []);
+  });
+
+  it('counts each address once, over workers and over instances', async () => {
+    const redis = await startRedis();
+    await using _redis = { [Symbol.asyncDispose]: () => redis.stop() };
+    const config = { ...CONFIG, redis: { url: redis.url, timeout: '2s' } };
+    await using withWorkers = await startGateway({ config: { ...config, workers: 2 } });
+    await using other = await startApp(config);
+    await visit(withWorkers.port, 40, SCRAPER);
+    await visit(withWorkers.port, 40, SCRAPER);
+    await visit(other.port, 60, SCRAPER);
+
+    for (const [url, requests, addresses] of [
+      [`${withWorkers.adminUrl}/v1/crowd`, 80, 40],
+      [`${withWorkers.adminUrl}/v1/crowd?fleet=true`, 140, 60],
+      [`${other.adminUrl}/v1/crowd?fleet=true`, 140, 60],
+    ] as const) {
+      await eventually(url, async () => (await read<Crowd>(url)).requests === requests, PATIENT);
+      assert.ok(Math.abs((await read<Crowd>(url)).addresses - addresses) <= 3, url);
+    }
+    const gauge = await metric(withWorkers.adminUrl, /^sluice_client_addresses /);
+    assert.ok(Math.abs(gauge - 40) <= 3);
+
+    const admin = `127.0.0.1:${other.adminPort}`;
+    const { stdout } = await runSluice(['top', '--admin', admin, '--crowd', '--once']);
+    assert.match(stdout, /^client addresses: about \d\d; last minute\n/);
+    assert.match(stdout, /60 +100% {2}10\.0\.0\.0\/24\n\n.*user agent\n +60 +100% {2}<b>scraper/);
+  });
+});

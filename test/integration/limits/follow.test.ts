@@ -1,0 +1,104 @@
+/** `follow`: what the 429 of an upstream does to its client, and to later requests. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { startApp } from '../../support/app.ts';
+import type { Handler, Reply } from '../../support/http.ts';
+import { request, startUpstream } from '../../support/http.ts';
+
+/** Responds with 429 if the request has a query, whose parameters become headers. */
+const provider: Handler = ({ url = '' }, response) => {
+  const [, query] = url.split('?');
+  if (query === undefined) response.end('ok');
+  else response.writeHead(429, Object.fromEntries(new URLSearchParams(query))).end('slow down');
+};
+
+async function startGateway(settings: object = {}) {
+  const servers = [await startUpstream(provider), await startUpstream(provider)];
+  const app = await startApp({
+    headers: 'both',
+    upstreams: { provider: { servers: servers.map(({ url }) => url) } },
+    routes: [{ upstream: 'provider', limits: ['provider'] }],
+    limits: { provider: { key: 'header:x-api-key', rate: '100/1h', follow: true, ...settings } },
+  });
+
+  return {
+    forwarded: () => servers.reduce((sum, { requests }) => sum + requests, 0),
+    /** With `throttled`, the provider responds with 429 and these headers. */
+    call(key: string, throttled?: Record<string, string>): Promise<Reply> {
+      const path = throttled === undefined ? '/' : `/?${new URLSearchParams(throttled)}`;
+      return request({ port: app.port, path, headers: { 'X-Api-Key': key } });
+    },
+    async [Symbol.asyncDispose]() {
+      await app[Symbol.asyncDispose]();
+      for (const server of servers) await server.close();
+    },
+  };
+}
+
+it('passes the 429 on without our quota, and does not send the request again', async () => {
+  await using gateway = await startGateway();
+  const reply = await gateway.call('a', { 'Retry-After': '30', 'X-RateLimit-Remaining': '0' });
+
+  assert.equal(reply.status, 429);
+  assert.equal(reply.text(), 'slow down');
+  assert.equal(reply.header('retry-after'), '30');
+  assert.equal(reply.header('ratelimit'), undefined);
+  assert.equal(reply.header('x-ratelimit-remaining'), '0');
+  assert.equal(gateway.forwarded(), 1);
+});
+
+it('pauses only the key, for the time that the upstream names, and at most 60 s', async () => {
+  await using gateway = await startGateway();
+  const sent = 'Sun, 06 Nov 1994 08:49:00 GMT';
+  const cases: [seconds: number, headers: Record<string, string>][] = [
+    [30, { 'Retry-After': '30' }],
+    [30, { 'Retry-After': '29.5' }],
+    [60, { 'Retry-After': '86400' }],
+    [20, { 'Retry-After': '50', 'retry-after-ms': '20000' }],
+    [50, { 'Retry-After': '50', 'retry-after-ms': 'soon' }],
+    [40, { 'Retry-After': 'Sun, 06 Nov 1994 08:49:40 GMT', Date: sent }],
+    [40, { 'Retry-After': 'Sun Nov  6 08:49:40 1994', Date: sent }],
+  ];
+
+  for (const [i, [seconds, headers]] of cases.entries()) {
+    await gateway.call(`key-${i}`, headers);
+    const denied = await gateway.call(`key-${i}`);
+
+    const rest = Number(denied.header('retry-after'));
+    assert.equal(denied.status, 429);
+    assert.ok(rest <= seconds && rest > seconds - 10, `${JSON.stringify(headers)}: ${rest} s`);
+    assert.match(denied.header('ratelimit') ?? '', /;a=0;/);
+  }
+  assert.equal(gateway.forwarded(), cases.length);
+  assert.equal((await gateway.call('other')).status, 200);
+});
+
+it('pauses nothing without a valid time', async () => {
+  await using gateway = await startGateway();
+  for (const value of ['', '0', '-5', 'soon', 'Sunday', 'Sun, 06 Nov 1994 08:49:40 GMT']) {
+    await gateway.call('a', { 'Retry-After': value });
+    assert.equal((await gateway.call('a')).status, 200, value);
+  }
+});
+
+it('with wait, a request waits for the end of a short pause, but not of a long one', async () => {
+  await using gateway = await startGateway({ wait: '20s' });
+  const before = performance.now();
+  await gateway.call('a', { 'retry-after-ms': '300' });
+  assert.equal((await gateway.call('a')).status, 200);
+  assert.ok(performance.now() - before >= 300);
+
+  await gateway.call('a', { 'Retry-After': '60' });
+  const denied = await gateway.call('a');
+  assert.equal(denied.status, 429);
+  assert.ok(Number(denied.header('retry-after')) > 45, 'it is denied at once');
+});
+
+it('pauses nothing without follow, in shadow mode, or for an unlimited key', async () => {
+  const unlimited = { overrides: [{ key: 'a', unlimited: true }] };
+  for (const settings of [{ follow: false }, { mode: 'shadow' }, unlimited]) {
+    await using gateway = await startGateway(settings);
+    await gateway.call('a', { 'Retry-After': '30' });
+    assert.equal((await gateway.call('a')).status, 200);
+  }
+});

@@ -1,0 +1,114 @@
+/** Replaces the certificates of a running instance. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { copyFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { connect as connectHttp2 } from 'node:http2';
+import { Agent, request } from 'node:https';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { connect } from 'node:tls';
+import type { RunningApp } from '../../support/app.ts';
+import { logLines, startApp } from '../../support/app.ts';
+import type { Certificates, KeyPair } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+import { eventually } from '../../support/eventually.ts';
+import { startUpstream } from '../../support/http.ts';
+import { destroySession } from '../../support/node-http2.ts';
+
+describe('certificates in files', () => {
+  let files: Certificates;
+  let ca: Buffer;
+  let used: KeyPair;
+  let upstream: Awaited<ReturnType<typeof startUpstream>>;
+  let app: RunningApp;
+  before(async () => {
+    files = await createCertificates();
+    ca = readFileSync(files.ca);
+    used = { cert: join(files.dir, 'tls.crt'), key: join(files.dir, 'tls.key') };
+    replace(files);
+    upstream = await startUpstream();
+    app = await startApp({
+      tls: { certificates: [used] },
+      upstreams: { app: { servers: [upstream.url] } },
+      routes: [{ upstream: 'app' }],
+    });
+  });
+  after(async () => {
+    await app[Symbol.asyncDispose]();
+    await upstream[Symbol.asyncDispose]();
+    files.remove();
+  });
+
+  /** Replaces the files one after the other, as certbot does. */
+  function replace(pair: KeyPair): void {
+    for (const name of ['cert', 'key'] as const) {
+      copyFileSync(pair[name], `${used[name]}.new`);
+      renameSync(`${used[name]}.new`, used[name]);
+    }
+  }
+
+  async function subject(): Promise<string | string[] | undefined> {
+    const socket = connect({ host: '127.0.0.1', port: app.port, ca });
+    await once(socket, 'secureConnect');
+    const { CN } = socket.getPeerCertificate().subject;
+    socket.destroy();
+    return CN;
+  }
+
+  it('are replaced under load without a failed request', async () => {
+    const renewed = await files.issue('renewed', 'IP:127.0.0.1');
+    const done = new AbortController();
+    const kept = new Agent({ keepAlive: true });
+    const http2 = connectHttp2(`https://127.0.0.1:${app.port}`, { ca });
+    const send = {
+      newConnection: () =>
+        statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: false })),
+      keptConnection: () =>
+        statusOf(request({ host: '127.0.0.1', port: app.port, ca, agent: kept })),
+      http2: async () => {
+        const stream = http2.request({ ':path': '/' });
+        const [headers] = (await once(stream, 'response')) as [{ ':status': number }];
+        stream.resume();
+        await once(stream, 'end');
+        return headers[':status'];
+      },
+    };
+    const clients = Object.values(send).map(async (one) => {
+      const statuses: number[] = [];
+      while (!done.signal.aborted) statuses.push(await one());
+      return statuses;
+    });
+    replace(renewed);
+    await eventually('the new certificate', async () => (await subject()) === 'renewed');
+    done.abort();
+    for (const statuses of await Promise.all(clients)) {
+      assert.ok(statuses.length > 1, `${statuses.length} requests`);
+      assert.deepEqual(
+        statuses.filter((status) => status !== 200),
+        [],
+      );
+    }
+    kept.destroy();
+    await destroySession(http2);
+  });
+
+  it('stay in use if the new ones are invalid, and the log says why', async () => {
+    const before = await subject();
+    writeFileSync(used.cert, 'oops');
+    const reasons = await eventually('a log line', () =>
+      logLines(app)
+        .filter(({ msg }) => String(msg).startsWith('reload failed'))
+        .map(({ errors }) => String(errors))
+        .find((errors) => errors.includes('no PEM')),
+    );
+    assert.match(reasons, /sluice\.yaml:\d+:\d+: ".*tls\.crt" contains no PEM certificate/);
+    assert.equal(await subject(), before);
+  });
+});
+
+async function statusOf(sent: ReturnType<typeof request>): Promise<number> {
+  const [response] = await once(sent.end(), 'response');
+  response.resume();
+  await once(response, 'end');
+  return response.statusCode;
+}

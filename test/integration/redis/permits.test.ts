@@ -1,0 +1,84 @@
+/** Requests in progress keep their permits when Redis loses its data. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { Connection, formatRequest, startUpstream } from '../../support/http.ts';
+import { metric } from '../../support/metrics.ts';
+import { startRedis } from '../../support/redis.ts';
+
+const MAX = 6;
+
+it('three instances never exceed max requests in progress when Redis restarts empty', async () => {
+  await using redis = await startRedis();
+  const inFlight = { '/local': 0, '/deny': 0 };
+  // Never responds: each request is in progress until the test ends.
+  await using upstream = await startUpstream(({ url }) => {
+    inFlight[url as keyof typeof inFlight] += 1;
+  });
+  const limit = { key: 'global', sharing: 'redis', algorithm: 'concurrency', max: MAX };
+  const config = {
+    listen: '127.0.0.1:0',
+    admin: { listen: '127.0.0.1:0' },
+    log: { level: 'error' },
+    redis: { url: redis.url, timeout: '5s', instances: 3 },
+    upstreams: { app: { servers: [upstream.url] } },
+    routes: ['local', 'deny'].map((name) => ({
+      match: { path: `/${name}` },
+      upstream: 'app',
+      limits: [name],
+    })),
+    limits: { local: { ...limit, onFailure: 'local' }, deny: { ...limit, onFailure: 'deny' } },
+  };
+  await using started = new AsyncDisposableStack();
+  const gateways = await Promise.all(
+    [0, 1, 2].map(async () => started.use(await startApp(config))),
+  );
+
+  /**
+   * Sends a request to each instance, one after the other. Resolves with the number of denied ones.
+   */
+  const offer = async (path: keyof typeof inFlight): Promise<number> => {
+    let denied = 0;
+    for (const { port } of gateways) {
+      const client = started.use(await Connection.open(port, 60_000));
+      const before = inFlight[path];
+      let answered = false;
+      client.write(formatRequest({ port, path }));
+      client.readSome().then(
+        () => {
+          answered = true;
+        },
+        () => {},
+      );
+      await eventually('it is decided', () => answered || inFlight[path] > before);
+      if (answered) denied += 1;
+    }
+    return denied;
+  };
+  for (const path of ['/local', '/deny'] as const) {
+    assert.deepEqual([await offer(path), await offer(path), await offer(path)], [0, 0, 3]);
+  }
+  for (const { adminUrl } of gateways) {
+    await eventually(
+      'the instance knows the others',
+      async () => (await metric(adminUrl, /^sluice_live_instances/)) === 3,
+    );
+  }
+
+  const decidedByRedis = (): Promise<number[]> =>
+    Promise.all(
+      gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)),
+    );
+  const before = await decidedByRedis();
+  await redis.restart();
+  await eventually(
+    'Redis decides again for every instance',
+    async () => {
+      assert.deepEqual([await offer('/local'), await offer('/deny')], [3, 3]);
+      return (await decidedByRedis()).every((count, i) => count > (before[i] ?? 0));
+    },
+    { within: 15_000, every: 50 },
+  );
+  assert.deepEqual(inFlight, { '/local': MAX, '/deny': MAX });
+});

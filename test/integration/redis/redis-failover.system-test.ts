@@ -1,0 +1,178 @@
+/**
+ * Limits hold while a primary is killed or frozen under load, and Redis decides every check again
+ * afterwards.
+ */
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { seededRandom } from '../../../src/core/random.ts';
+import { eventually } from '../../support/eventually.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import type { Load, TestGateway } from './redis-gateways.ts';
+import {
+  assertDocumentedOutcomes,
+  checkOf,
+  compareCounts,
+  fleetOn,
+  forever,
+  redisKey,
+  reserveIn,
+  sentinelAddress,
+  startLoad,
+  stored,
+  sum,
+  summary,
+  tally,
+} from './redis-gateways.ts';
+
+const GATEWAYS = 4;
+const KEYS = 40;
+const LIMIT = 60;
+const TIMEOUT_MS = 250;
+
+/** Selects counters at random, with a Zipf distribution (exponent 1) over `KEYS` counters. */
+function zipf(prefix: string, seed: number): (n: number) => string {
+  const random = seededRandom(seed);
+  const weights = Array.from({ length: KEYS }, (_, i) => 1 / (i + 1));
+  const total = sum(weights);
+  return () => {
+    let left = random.next() * total;
+    const rank = weights.findIndex((weight) => {
+      left -= weight;
+      return left < 0;
+    });
+    return `${prefix}${Math.max(0, rank)}`;
+  };
+}
+
+/** Waits until all instances together enforce the limits of 12 unused keys exactly. */
+async function untilExact(gateways: readonly TestGateway[], attempt: () => string): Promise<void> {
+  await eventually(
+    'limits are exact',
+    async () => {
+      const name = attempt();
+      const counters = Array.from({ length: 12 }, (_, i) =>
+        checkOf(`${name}:${i}`, forever(GATEWAYS - 1)),
+      );
+      const decisions = await Promise.all(
+        counters.map((one) => Promise.all(gateways.map((g) => reserveIn(g, one)))),
+      );
+      return decisions.every(
+        (each) => each.filter(({ allowed }) => allowed).length === GATEWAYS - 1,
+      );
+    },
+    { within: 30_000, every: 50 },
+  );
+}
+
+interface Outcome {
+  readonly killedAt: number;
+  readonly load: Load;
+  readonly held: ReadonlyMap<string, number>;
+}
+
+/** Sends load before and during a failure, until limits are exact and for 300 ms more. */
+async function runLoadDuringFailure(
+  gateways: readonly TestGateway[],
+  fail: () => Promise<unknown>,
+): Promise<Outcome> {
+  const policy = forever(LIMIT);
+  const load = startLoad({ gateways, policy, counter: zipf('during', 2), perSecond: 600 });
+  await eventually('500 checks have ended', () => load.seen.length > 500, { within: 20_000 });
+  const killedAt = performance.now();
+  await fail();
+  // The failure must be detected first: right after a freeze, no check has timed out yet.
+  await eventually('checks fail', () =>
+    load.seen.some(({ at, outcome }) => at > killedAt && outcome.startsWith('SLUICE')),
+  );
+  let attempts = 0;
+  await untilExact(gateways, () => `probe${attempts++}`);
+  await sleep(300);
+  await load.stop();
+  const [gateway] = gateways;
+  assert.ok(gateway);
+  return {
+    killedAt,
+    load,
+    held: await stored(
+      gateway,
+      load.seen.map(({ counter }) => counter),
+      policy,
+    ),
+  };
+}
+
+function assertLimitsHold(t: TestContext, { killedAt, load: { seen }, held }: Outcome): void {
+  t.diagnostic(`${summary(seen, killedAt, LIMIT)}; ${JSON.stringify(compareCounts(seen, held))}`);
+  assertDocumentedOutcomes(seen);
+  const { extra } = compareCounts(seen, held);
+  assert.ok(
+    seen.some(({ at, outcome }) => at > killedAt && outcome === 'SLUICE_STORE_CIRCUIT_OPEN'),
+  );
+  const unanswered = seen.filter(({ outcome }) => /TIMEOUT|CONNECTION/.test(outcome)).length;
+  assert.ok(
+    extra <= unanswered,
+    `${extra} charged without a decision, ${unanswered} checks without a reply`,
+  );
+  for (const [counter, count] of held) assert.ok(count <= LIMIT, `${counter}: ${count}`);
+  assert.ok(sum(tally(seen, 'allowed').values()) > 0);
+}
+
+async function assertExact(gateways: readonly TestGateway[]): Promise<void> {
+  // A new cluster on a busy machine may briefly report itself as down.
+  let attempts = 0;
+  await untilExact(gateways, () => `start${attempts++}`);
+  const policy = forever(LIMIT);
+  const counter = zipf('before', 1);
+  const counters = Array.from({ length: 1_600 }, (_, n) => counter(n));
+  const decisions = await Promise.all(
+    counters.map((name, n) => gateways[n % GATEWAYS]?.strategy.reserve([checkOf(name, policy)])),
+  );
+  const offered = new Map<string, number>();
+  const allowedBy = new Map<string, number>();
+  counters.forEach((name, n) => {
+    offered.set(name, (offered.get(name) ?? 0) + 1);
+    if (decisions[n]?.allowed === true) allowedBy.set(name, (allowedBy.get(name) ?? 0) + 1);
+  });
+  assert.ok(
+    [...offered.values()].some((n) => n > 2 * LIMIT) &&
+      [...offered.values()].some((n) => n < LIMIT),
+  );
+  for (const [name, n] of offered) assert.equal(allowedBy.get(name), Math.min(n, LIMIT), name);
+}
+
+const FAILURES: readonly (readonly [name: string, fail: (redis: Redis) => Promise<unknown>])[] = [
+  ['is killed', (redis) => redis.kill9()],
+  ['hangs', async (redis) => redis.freeze()],
+];
+
+describe('a primary under the load of four instances', { timeout: 90_000, concurrency: 2 }, () => {
+  for (const [name, fail] of FAILURES) {
+    it(`of a cluster ${name}: limits hold meanwhile, and exact counting resumes`, async (t) => {
+      await using cluster = await startRedisCluster();
+      await using fleet = await fleetOn(GATEWAYS, cluster.addresses, { timeoutMs: TIMEOUT_MS });
+      const { gateways } = fleet;
+      await assertExact(gateways);
+      const primary = await cluster.primaryOf(redisKey('during0'));
+      const outcome = await runLoadDuringFailure(gateways, () => fail(primary));
+      assertLimitsHold(t, outcome);
+      assert.notEqual((await cluster.primaryOf(redisKey('during0'))).port, primary.port);
+    });
+
+    it(`behind sentinels ${name}: limits hold meanwhile; exact counting resumes`, async (t) => {
+      await using sentinel = await startRedisSentinel();
+      await using fleet = await fleetOn(GATEWAYS, sentinelAddress(sentinel), {
+        timeoutMs: TIMEOUT_MS,
+      });
+      const { gateways } = fleet;
+      await assertExact(gateways);
+      const primary = await sentinel.primary();
+      const outcome = await runLoadDuringFailure(gateways, () => fail(primary));
+      assertLimitsHold(t, outcome);
+      assert.notEqual((await sentinel.primary()).port, primary.port);
+    });
+  }
+});

@@ -1,0 +1,145 @@
+/** Events in which Redis loses nothing cause no restore, no mark on invoices and no other count. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
+import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { logLines, startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request } from '../../support/http.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+import type { RedisCluster } from '../../support/redis-cluster.ts';
+import { startRedisCluster } from '../../support/redis-cluster.ts';
+
+const LIMIT = 1_000;
+const FLEET_KEY = redisKeys('sluice').fleetMarks;
+const PATIENTLY = { within: 20_000 };
+const STALL_MS = 3_000;
+const SIGNS_OF_LOSS = /^sluice_(store_rollbacks|usage_losses|\w*restored\w*)_total.* [1-9]/m;
+
+interface Usage {
+  readonly usage: readonly { readonly units: number }[];
+  readonly incompleteSince?: string;
+}
+
+function start(redis: object): Promise<RunningApp> {
+  return startApp({
+    redis: { ...redis, timeout: '10s' },
+    routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
+    limits: { monthly: { key: 'header:x-api-key', rate: `${LIMIT}/1mo` } },
+  });
+}
+
+async function spend({ port }: RunningApp): Promise<void> {
+  const reply = await request({ port, path: '/', headers: { 'x-api-key': 'a' } });
+  assert.equal(reply.status, 204);
+}
+
+/** Resolves with the units of the counter in Redis, or undefined while Redis is unavailable. */
+async function countedUnits({ adminPort }: RunningApp): Promise<number | undefined> {
+  const reply = await request({ port: adminPort, path: '/v1/limits/monthly/keys/a' });
+  const remaining = /"remaining":(\d+)/.exec(reply.text())?.[1];
+  return remaining === undefined ? undefined : LIMIT - Number(remaining);
+}
+
+async function hasCompleteUsage({ adminPort }: RunningApp, units: number): Promise<boolean> {
+  const reply = await request({ port: adminPort, path: '/v1/limits/monthly/usage' });
+  if (reply.status !== 200) return false;
+  const { usage, incompleteSince } = reply.json() as Usage;
+  return usage[0]?.units === units && incompleteSince === undefined;
+}
+
+/** Lets two instances count requests right before and after the event. */
+async function assertHarmless(redis: object, event: () => Promise<unknown>): Promise<void> {
+  await using first = await start(redis);
+  await using second = await start(redis);
+  const apps = [first, second];
+  const untilComplete = async (units: number): Promise<void> => {
+    for (const app of apps) {
+      await eventually(`${units} units are billed`, () => hasCompleteUsage(app, units), PATIENTLY);
+    }
+  };
+
+  for (const app of apps) await spend(app);
+  await untilComplete(2);
+  for (const app of apps) await spend(app);
+  await event();
+  await untilComplete(4);
+  for (const app of apps) await spend(app);
+  await untilComplete(6);
+  await eventually('6 units are counted', async () => (await countedUnits(first)) === 6, PATIENTLY);
+
+  for (const app of apps) {
+    const metrics = await request({ port: app.adminPort, path: '/metrics' });
+    assert.doesNotMatch(metrics.text(), SIGNS_OF_LOSS);
+    const alarms = logLines(app).filter(({ msg }) => /restoring|incomplete/.test(String(msg)));
+    assert.deepEqual(alarms, []);
+  }
+}
+
+function clusterSettings({ nodes }: RedisCluster): object {
+  return { cluster: nodes.map(({ url }) => url) };
+}
+
+async function hasRole(node: Redis, role: 'master' | 'slave'): Promise<boolean> {
+  return (await node.cli('ROLE')).startsWith(role);
+}
+
+describe('no loss is suspected', { timeout: 120_000 }, () => {
+  it('after BGSAVE', async () => {
+    await using redis = await startRedis();
+    await assertHarmless({ url: redis.url }, () => redis.cli('BGSAVE'));
+  });
+
+  it('after a stall', async () => {
+    await using redis = await startRedis();
+    await assertHarmless({ url: redis.url }, async () => {
+      redis.freeze();
+      await sleep(STALL_MS);
+      redis.thaw();
+    });
+  });
+
+  it('after a reconnect, when all keys but marks, counters and usage have expired', async () => {
+    await using redis = await startRedis();
+    await assertHarmless({ url: redis.url }, async () => {
+      const keys = (await redis.cli('KEYS', '*')).split('\n');
+      await redis.cli('DEL', ...keys.filter((key) => !/:(marks|c:|usage)/.test(key)));
+      await redis.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    });
+  });
+
+  it('after a clean restart with AOF', async () => {
+    await using redis = await startRedis({ args: ['--appendonly', 'yes'] });
+    await assertHarmless({ url: redis.url }, async () => {
+      await redis.cli('SHUTDOWN').catch(() => {});
+      await redis.restart();
+    });
+  });
+
+  it('after CLUSTER FAILOVER of every primary', async () => {
+    await using cluster = await startRedisCluster();
+    const replicas: Redis[] = [];
+    for (const node of cluster.nodes) if (await hasRole(node, 'slave')) replicas.push(node);
+
+    await assertHarmless(clusterSettings(cluster), async () => {
+      for (const replica of replicas) {
+        await replica.cli('CLUSTER', 'FAILOVER');
+        await eventually('the replica is promoted', () => hasRole(replica, 'master'), PATIENTLY);
+      }
+    });
+  });
+
+  it('after a resharding that moves the usage', async () => {
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    const owner = await cluster.primaryOf(FLEET_KEY);
+    const successor = cluster.nodes.find((node) => node !== owner);
+    assert.ok(successor);
+
+    await assertHarmless(clusterSettings(cluster), () =>
+      cluster.reshard([hashSlot(FLEET_KEY)], successor),
+    );
+  });
+});

@@ -1,0 +1,295 @@
+/**
+ * A Redis that rejects the instance: reported at start in one line, and later like any other
+ * failure.
+ */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { eventually } from '../../support/eventually.ts';
+import type { CommandResult } from '../../support/gateway-process.ts';
+import { runSluice, startGateway } from '../../support/gateway-process.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+import type { RedisCluster } from '../../support/redis-cluster.ts';
+import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { RedisSentinel } from '../../support/redis-sentinel.ts';
+import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+
+const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
+  listen: '127.0.0.1:0',
+  admin: { listen: '127.0.0.1:0' },
+  log: { access: 'off' },
+  redis: { timeout: '2s', keyPrefix: 'team', ...redis },
+  upstreams: { app: { servers: [upstream] } },
+  routes: [{ upstream: 'app', limits: ['l'] }],
+  limits: { l: { key: 'ip', rate: '100000/1h' } },
+});
+
+/** Runs an instance that is expected to exit by itself. */
+async function runRejected(redis: object): Promise<CommandResult> {
+  const dir = mkdtempSync(join(tmpdir(), 'sluice-rejected-'));
+  const file = join(dir, 'sluice.yaml');
+  writeFileSync(file, JSON.stringify(configOf(redis)));
+  const result = await runSluice(['run', '--config', file]);
+  rmSync(dir, { recursive: true });
+  return result;
+}
+
+async function assertRejected(redis: object, message: string): Promise<void> {
+  assert.deepEqual(await runRejected(redis), {
+    code: 2,
+    stdout: '',
+    stderr: `sluice: redis: ${message}\n`,
+  });
+}
+
+const USER = ['on', '>pw', '~team:*', '+@all'];
+const as = (user: string, redis: Redis, database = ''): object => ({
+  url: `redis://${user}@127.0.0.1:${redis.port}${database}`,
+});
+
+describe('Redis rejects the instance at start: one line, exit code 2', { concurrency: 3 }, () => {
+  let redis: Redis;
+  before(async () => {
+    redis = await startRedis();
+  });
+  after(() => redis.stop());
+
+  it('the server does not support EVALSHA', async () => {
+    await using renamed = await startRedis({ args: ['--rename-command', 'EVALSHA', ''] });
+    await assertRejected(
+      { url: `redis://127.0.0.1:${renamed.port}` },
+      'server does not support EVALSHA: enable EVAL and EVALSHA, see docs/guides/set-up-redis.md',
+    );
+  });
+
+  const DENIED: readonly (readonly [name: string, rules: readonly string[], message: string])[] = [
+    [
+      'evalsha',
+      ['-evalsha'],
+      'missing permission for evalsha (NOPERM): grant +evalsha, see docs/guides/set-up-redis.md',
+    ],
+    [
+      'zadd',
+      ['-zadd'],
+      'missing permission for zadd (NOPERM): grant +zadd, see docs/guides/set-up-redis.md',
+    ],
+    [
+      'writing',
+      ['-@write'],
+      'missing permission for set, setrange, pexpire, del, ' +
+        'zadd, zremrangebyscore, zrem (NOPERM): ' +
+        'grant +set +setrange +pexpire +del +zadd +zremrangebyscore +zrem, ' +
+        'see docs/guides/set-up-redis.md',
+    ],
+    [
+      'keys',
+      ['resetkeys', '~other:*'],
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ' +
+        'see docs/guides/set-up-redis.md',
+    ],
+    [
+      'reading',
+      ['resetkeys', '%W~team:*', '-eval', '+eval'],
+      'missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ' +
+        'see docs/guides/set-up-redis.md',
+    ],
+  ];
+  for (const [name, rules, message] of DENIED) {
+    it(`the user lacks ${name}`, async () => {
+      await redis.cli('ACL', 'SETUSER', name, ...USER, ...rules);
+      await assertRejected(as(`${name}:pw`, redis), message);
+    });
+  }
+
+  it('the password is wrong', async () => {
+    await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
+    const message =
+      'wrong username or password (WRONGPASS): ' +
+      'check username and password under redis, or in the URL';
+    await assertRejected(as('bob:wr0ng', redis), message);
+    await assertRejected({ url: redis.url, username: 'nobody', password: 'pw' }, message);
+  });
+
+  it('the password is missing', async () => {
+    await using closed = await startRedis();
+    await closed.cli('CONFIG', 'SET', 'requirepass', 'right');
+    const message =
+      'password required (NOAUTH): set username and password under redis, ' +
+      'or redis://user:password@host:port';
+    await assertRejected({ url: closed.url }, message);
+  });
+
+  it('the database does not exist', async () => {
+    await redis.cli('ACL', 'SETUSER', 'carol', ...USER);
+    const message = 'database does not exist: correct the number at the end of redis.url';
+    await assertRejected(as('carol:pw', redis, '/99'), message);
+  });
+
+  it('a user with the minimum permissions starts', async () => {
+    await redis.cli('ACL', 'SETUSER', 'dave', ...USER);
+    await using gateway = await startGateway({ config: configOf(as('dave:pw', redis)) });
+    assert.equal(await gateway.stop(), 0);
+    assert.equal(gateway.stderrWithoutGreeting(), '');
+    const left = (await redis.cli('KEYS', '*'))
+      .split('\n')
+      .filter((key) => !/^$|^team:(\{fleet\}|probe|recovery)/.test(key));
+    assert.deepEqual(left, []);
+  });
+});
+
+describe('a cluster rejects the instance', { concurrency: 2 }, () => {
+  let cluster: RedisCluster;
+  let nodes: readonly string[];
+  before(async () => {
+    cluster = await startRedisCluster({ replicas: 0 });
+    nodes = cluster.addresses.map(({ host, port }) => `redis://${host}:${port}`);
+  });
+  after(() => cluster.stop());
+  const user = { username: 'sluice', password: 'pw' };
+
+  it('one node of three lacks a command: names the node', async () => {
+    await cluster.onPrimaries('ACL', 'SETUSER', 'sluice', ...USER);
+    const [, second] = cluster.nodes;
+    await second?.cli('ACL', 'SETUSER', 'sluice', '-zrem');
+    await assertRejected(
+      { cluster: nodes, ...user },
+      `127.0.0.1:${second?.port}: missing permission for zrem (NOPERM): ` +
+        `grant +zrem, see docs/guides/set-up-redis.md`,
+    );
+  });
+
+  it('the password is wrong', async () => {
+    const { code, stderr } = await runRejected({
+      cluster: nodes,
+      username: 'sluice',
+      password: 'wr0ng',
+    });
+    assert.equal(code, 2, stderr);
+    assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
+  });
+
+  it('the user may not run CLUSTER SLOTS', async () => {
+    await cluster.onPrimaries('ACL', 'SETUSER', 'blind', ...USER, '-cluster');
+    const { code, stderr } = await runRejected({
+      cluster: nodes,
+      username: 'blind',
+      password: 'pw',
+    });
+    assert.equal(code, 2, stderr);
+    assert.match(
+      stderr,
+      /^sluice: redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*\n$/,
+    );
+  });
+});
+
+describe('a primary behind sentinels rejects the instance', () => {
+  let sentinel: RedisSentinel;
+  before(async () => {
+    sentinel = await startRedisSentinel({ replicas: 0 });
+  });
+  after(() => sentinel.stop());
+  const where = (): object => ({
+    name: sentinel.name,
+    nodes: sentinel.addresses.map(({ host, port }) => `${host}:${port}`),
+  });
+
+  it('the user lacks a command', async () => {
+    const primary = await sentinel.primary();
+    await primary.cli('ACL', 'SETUSER', 'sluice', ...USER, '-pttl');
+    await assertRejected(
+      { sentinel: where(), username: 'sluice', password: 'pw' },
+      'missing permission for pttl (NOPERM): grant +pttl, see docs/guides/set-up-redis.md',
+    );
+  });
+
+  it('the password is wrong', async () => {
+    const { code, stderr } = await runRejected({
+      sentinel: where(),
+      username: 'sluice',
+      password: 'wr0ng',
+    });
+    assert.equal(code, 2, stderr);
+    assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
+  });
+});
+
+describe('sentinels reject the instance', () => {
+  it('their password is wrong or missing, or their user lacks permissions', async () => {
+    await using sentinel = await startRedisSentinel({ replicas: 0 });
+    const where = {
+      name: sentinel.name,
+      nodes: sentinel.addresses.map(({ host, port }) => `${host}:${port}`),
+    };
+    const start = 'cannot get the primary from the sentinels:';
+    await assertRejected(
+      { sentinel: { ...where, username: 'x', password: 'y' } },
+      `${start} wrong username or password (WRONGPASS): ` +
+        `check username and password under redis.sentinel`,
+    );
+    const command = 'sentinel|get-master-addr-by-name';
+    for (const each of sentinel.sentinels) {
+      await each.cli('ACL', 'SETUSER', 'limited', 'on', '>pw', '+@all', '&*', `-${command}`);
+    }
+    await assertRejected(
+      { sentinel: { ...where, username: 'limited', password: 'pw' } },
+      `${start} missing permission for ${command} (NOPERM): grant +${command}, ` +
+        'see docs/guides/set-up-redis.md',
+    );
+  });
+
+  it('they monitor another primary: starts, and logs a warning', async () => {
+    await using sentinel = await startRedisSentinel({ replicas: 0 });
+    const nodes = sentinel.addresses.map(({ host, port }) => `${host}:${port}`);
+    await using gateway = await startGateway({
+      config: configOf({ sentinel: { name: 'other', nodes } }),
+    });
+    await eventually('the message is logged', () =>
+      gateway.stdout().includes('unknown primary: check redis.sentinel.name'),
+    );
+  });
+});
+
+describe('Redis revokes access while the instance runs', { concurrency: 2 }, () => {
+  const CHANGES: readonly (readonly [name: string, rules: readonly string[], message: RegExp])[] = [
+    ['a command', ['-evalsha'], /missing permission for evalsha \(NOPERM\)/],
+    [
+      'a command of the scripts',
+      ['-mget'],
+      /missing permission for a command or key of the Lua scripts/,
+    ],
+    ['the keys', ['resetkeys'], /missing permission for the keys \(NOPERM\)/],
+  ];
+  for (const [name, rules, message] of CHANGES) {
+    it(`${name}: warns once, applies onFailure, and counts again once it is fixed`, async () => {
+      await using redis = await startRedis();
+      await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
+      await using upstream = await startUpstream();
+      await using gateway = await startGateway({
+        config: configOf(as('bob:pw', redis), upstream.url),
+      });
+      assert.equal((await request({ port: gateway.port })).status, 200);
+      await redis.cli('ACL', 'SETUSER', 'bob', ...rules);
+      const lines = (): { msg: string; reason?: string }[] =>
+        gateway
+          .stdout()
+          .split('\n')
+          .filter((line) => line.startsWith('{') && line.includes('redis'))
+          .map((line) => JSON.parse(line) as { msg: string; reason?: string });
+      await eventually('the message is logged', async () => {
+        await request({ port: gateway.port });
+        return lines().length > 0;
+      });
+      assert.equal(lines()[0]?.msg, 'redis: circuit breaker open, applying onFailure');
+      assert.match(lines()[0]?.reason ?? '', message);
+      assert.equal(gateway.exit(), undefined);
+      await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
+      await eventually('the circuit breaker closes', () => lines().length > 1);
+      assert.equal(lines()[1]?.msg, 'redis: circuit breaker closed');
+    });
+  }
+});
