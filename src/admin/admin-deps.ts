@@ -10,10 +10,10 @@ import type { RedisUsage } from '../customers/usage/redis-usage.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
-import type { LeadingClient } from '../telemetry/leading-clients.ts';
+import type { LeadingClient } from '../diagnosis/leading-clients/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics/metrics.ts';
-import type { SlowUpstream } from '../telemetry/slow-upstreams.ts';
-import type { CrowdSummary, FleetTop, TopSummary } from '../telemetry/top-summary.ts';
+import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
+import type { CrowdSummary, FleetTop, TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { AdminRules } from './access.ts';
 import type { LimitSummary } from './schemas.ts';
 

@@ -25,7 +25,7 @@ import type { OpenConnection } from '../http/connections/connection-limits.ts';
 import { ConnectionLimits } from '../http/connections/connection-limits.ts';
 import type { Problem } from '../http/problems/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
-import { countedAddress } from '../request/keys/counted-address.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { guard, scopesOf } from './guard.ts';
 import { ProblemSchema, sendProblem } from './problems.ts';

@@ -13,7 +13,7 @@ import type {
   RecordValue,
 } from '../customers/records/record.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
-import { countedAddress } from '../request/keys/counted-address.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 function invalid(detail: string, hint?: string): ProblemError {

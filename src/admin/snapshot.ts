@@ -2,8 +2,8 @@
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
-import { ALL_LIMITS } from '../telemetry/top-keys.ts';
-import type { TopSummary } from '../telemetry/top-summary.ts';
+import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
+import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { FleetState } from './fleet-view.ts';
 import { countsIn, MAX_TOPS } from './fleet-view.ts';

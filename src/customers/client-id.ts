@@ -18,7 +18,7 @@ import {
   isCredential,
   withoutBearer,
 } from '../request/credential-sources.ts';
-import { countedAddress } from '../request/keys/counted-address.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import { hashText } from '../request/keys/key-hash.ts';
 import { readerOf } from '../request/keys/key-sources.ts';

@@ -12,7 +12,7 @@ import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
 import { Claims } from '../request/claims.ts';
-import { countedAddress } from '../request/keys/counted-address.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { IssuerKeys, RELOAD_MS } from './issuer-keys.ts';
 import { Turns } from './turns.ts';
 

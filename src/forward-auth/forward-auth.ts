@@ -16,7 +16,7 @@ import { UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest, INTERNAL_ERROR } from '../limiter/responses/problem.ts';
 import type { Router } from '../proxy/router.ts';
 import { otherSpelling } from '../request/credential-spellings.ts';
-import type { CrowdCounter } from '../request/crowd-counter.ts';
+import type { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { normalizeHost } from '../request/host.ts';
 import type { DescribedRequest, NormalizedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';

@@ -1,6 +1,6 @@
 /** Tells operators how limits have decided: in metrics, traces, logs and lists of busiest keys. */
 import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.ts';
-import type { TopKeys } from '../telemetry/top-keys.ts';
+import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';
 import type { Demands } from './demands/demands.ts';

@@ -51,7 +51,7 @@ import type { RequestDecision } from '../limiter/request-decision.ts';
 import { withCharset } from '../limiter/responses/problem.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
-import { countedAddress } from '../request/keys/counted-address.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import { loggedPath } from '../request/request-target.ts';
 import type { ActiveList } from './active-list.ts';

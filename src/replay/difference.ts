@@ -1,5 +1,5 @@
 /** `sluice replay --against`: finds the requests on which two configurations disagree. */
-import { SpaceSaving } from '../telemetry/space-saving.ts';
+import { SpaceSaving } from '../diagnosis/counting/space-saving.ts';
 import type { TimedRequest } from './logs/request-sorter.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 

@@ -4,7 +4,7 @@
  */
 import type { Config } from '../config/config.ts';
 import type { Mode } from '../core/types.ts';
-import { SpaceSaving } from '../telemetry/space-saving.ts';
+import { SpaceSaving } from '../diagnosis/counting/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
 /** The statistics of one configuration. */

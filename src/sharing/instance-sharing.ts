@@ -6,7 +6,7 @@ import { StoreError } from '../core/errors.ts';
 import { SHARINGS, usesPeers } from '../core/sharings.ts';
 import type { LeaderStats } from '../core/telemetry.ts';
 import type { SharingName } from '../core/types.ts';
-import type { FleetTop, TopSummary } from '../telemetry/top-summary.ts';
+import type { FleetTop, TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
 import { DataStatus } from './data-status.ts';
 import { FleetSizeWatch } from './fleet-size-watch.ts';

@@ -24,7 +24,7 @@ import { checkService } from '../../src/forward-auth/check-service.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { mergeCrowds } from '../../src/telemetry/top-summary.ts';
+import { mergeCrowds } from '../../src/diagnosis/top-keys/top-summary.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';
 import { request } from '../support/http.ts';

@@ -2,10 +2,10 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { problems } from '../../http/problems/openapi-problems.ts';
-import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../telemetry/crowd-messages.ts';
-import { distinctCount } from '../../telemetry/distinct-count.ts';
-import { ALL_LIMITS } from '../../telemetry/top-keys.ts';
-import type { CrowdSummary, Summary } from '../../telemetry/top-summary.ts';
+import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/crowd-messages.ts';
+import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
+import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
+import type { CrowdSummary, Summary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';

@@ -19,7 +19,7 @@ import type {
 } from '../../http/upstream-client.ts';
 import { isKnownLlmCall } from '../../limiter/costs/llm/llm-request.ts';
 import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
-import type { UpstreamClients } from '../../telemetry/upstream-clients.ts';
+import type { UpstreamClients } from '../../diagnosis/leading-clients/upstream-clients.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
@@ -37,7 +37,7 @@ import {
 import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
-import { UpstreamWork } from './upstream-work.ts';
+import { UpstreamWork } from '../../diagnosis/leading-clients/upstream-work.ts';
 import type { UsageWaitContext } from './usage-wait.ts';
 import { UsageWait } from './usage-wait.ts';
 

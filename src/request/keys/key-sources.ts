@@ -7,7 +7,7 @@ import type { Claims } from '../claims.ts';
 import { checkCredential, isAuthorization, isCredential } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
-import { countedAddress } from './counted-address.ts';
+import { countedAddress } from '../../core/network/counted-address.ts';
 
 /**
  * Returns the value of a source. A missing value is `undefined` or empty.

@@ -7,7 +7,7 @@ import { canonicalIp } from '../../core/network/ip-address.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { isAuthorization, isCredential, withoutBearer } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
-import { countedAddress, IPV4_BITS } from './counted-address.ts';
+import { countedAddress, IPV4_BITS } from '../../core/network/counted-address.ts';
 import { HASHED, hashLong, hashText } from './key-hash.ts';
 import { cutForName } from './key-names.ts';
 import type { AddressPrefixes, SourceReader } from './key-sources.ts';

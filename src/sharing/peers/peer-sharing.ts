@@ -9,7 +9,7 @@ import type { Address, PeersConfig } from '../../config/config.ts';
 import { SluiceError } from '../../core/errors.ts';
 import type { PeerTraffic } from '../../core/telemetry.ts';
 import type { PeerStates } from '../../telemetry/metrics/gauges.ts';
-import type { TopSummary } from '../../telemetry/top-summary.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { LeaderReport } from '../hosting.ts';
 import type { OwnedMembership, PeerConnections, PeerConnectionsDeps } from './peer-connections.ts';
 import { connectPeers } from './peer-connections.ts';

@@ -6,10 +6,10 @@ import { WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { SharedRequests } from '../../telemetry/top-keys.ts';
-import { readTop, writeTop } from '../../telemetry/top-messages.ts';
-import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
-import { addUpTops } from '../../telemetry/top-summary.ts';
+import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
+import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
+import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
 
 /** The dependencies of {@link PeerTopKeys}. */
 export interface PeerTopKeysOptions {

@@ -9,7 +9,7 @@ import type { Logger } from '../../core/logger.ts';
 import { silentLogger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import type { TopSummary } from '../../telemetry/top-summary.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { PROBE_NUMBERS } from '../remote/counter-store.ts';
 import { Evictions } from './evictions.ts';

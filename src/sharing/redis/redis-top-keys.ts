@@ -1,10 +1,10 @@
 /** Adds up the busiest keys of the instances that share a Redis, for the admin API. */
 import { sleep } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
-import { SharedRequests } from '../../telemetry/top-keys.ts';
-import { readTop, writeTop } from '../../telemetry/top-messages.ts';
-import type { FleetTop, SentTop, TopSummary } from '../../telemetry/top-summary.ts';
-import { addUpTops } from '../../telemetry/top-summary.ts';
+import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
+import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
+import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
 import { heartbeatIntervalMs } from './fleet-timing.ts';
 import type { HeartbeatOptions } from './heartbeat.ts';
 import { loadScript } from './lua-script.ts';

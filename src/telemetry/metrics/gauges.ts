@@ -1,7 +1,7 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
 import type { LeaderStats, UpstreamState, UpstreamWait } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
-import type { OpenWaits } from '../upstream-waits.ts';
+import type { OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { Reading } from './series.ts';
 

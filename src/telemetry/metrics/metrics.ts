@@ -18,8 +18,8 @@ import type {
 import { UNCERTAIN_CHARGE_REASONS } from '../../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../../core/types.ts';
 import type { AccessLog } from '../access-log.ts';
-import type { EndedWaits, OpenWaits } from '../upstream-waits.ts';
-import { countOf, UpstreamWaits } from '../upstream-waits.ts';
+import type { EndedWaits, OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
+import { countOf, UpstreamWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import {
   LimitSeries,
   QueueSeries,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { createLimiter } from '../../../src/library/index.ts';
-import { countedAddress } from '../../../src/request/keys/counted-address.ts';
+import { countedAddress } from '../../../src/core/network/counted-address.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import { request } from '../../support/http.ts';

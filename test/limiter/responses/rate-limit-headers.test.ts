@@ -11,7 +11,7 @@ import { policyItem } from '../../../src/limiter/responses/rate-limit-headers.ts
 import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Decision } from '../../../src/sharing/strategy.ts';
-import { TopKeys } from '../../../src/telemetry/top-keys.ts';
+import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 import { bench, field, limit } from '../setup.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };

@@ -11,7 +11,7 @@ import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts'
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
 import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
-import { SpaceSaving } from '../../../src/telemetry/space-saving.ts';
+import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';

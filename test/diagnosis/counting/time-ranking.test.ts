@@ -1,10 +1,10 @@
 /** What sampling may change in the time of a client, and what it must not change. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { seededRandom } from '../../src/core/random.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { TimeRanking } from '../../src/telemetry/time-ranking.ts';
-import { CAPACITY, TopKeys } from '../../src/telemetry/top-keys.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { TimeRanking } from '../../../src/diagnosis/counting/time-ranking.ts';
+import { CAPACITY, TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 
 /** Returns a ranking that has had so many requests of `ms` each that it starts to sample. */
 function busyRanking(ms: number): TimeRanking {

@@ -1,7 +1,7 @@
 /** Counts the most frequent keys of a stream in bounded memory. */
-import { hash } from '../core/hash.ts';
-import type { Denials, Summary } from './top-summary.ts';
-import { mostFirst } from './top-summary.ts';
+import { hash } from '../../core/hash.ts';
+import type { Denials, Summary } from '../top-keys/top-summary.ts';
+import { mostFirst } from '../top-keys/top-summary.ts';
 
 /** More cells for the keys outside the heap mean fewer collisions, and so fewer replacements. */
 const CELLS_PER_KEY = 8;

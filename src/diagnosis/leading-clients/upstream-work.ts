@@ -1,6 +1,6 @@
 /** Measures the time that an upstream spends on one request, and counts it for the client. */
 import type { Sender } from '../../limiter/request-decision.ts';
-import type { UpstreamClient, UpstreamClients } from '../../telemetry/upstream-clients.ts';
+import type { UpstreamClient, UpstreamClients } from './upstream-clients.ts';
 
 /** The time of a running request is counted in parts of at least this many milliseconds. */
 const PART_MS = 400;

@@ -1,12 +1,12 @@
 /** The number of client addresses, the busiest networks and user agents, and their messages. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { crowdReport } from '../../src/admin/routes/crowd-routes.ts';
-import { seededRandom } from '../../src/core/random.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { CrowdCounter } from '../../src/request/crowd-counter.ts';
-import { readCrowd, writeCrowd } from '../../src/telemetry/crowd-messages.ts';
-import { mergeCrowds } from '../../src/telemetry/top-summary.ts';
+import { crowdReport } from '../../../src/admin/routes/crowd-routes.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { CrowdCounter } from '../../../src/diagnosis/crowds/crowd-counter.ts';
+import { readCrowd, writeCrowd } from '../../../src/diagnosis/crowds/crowd-messages.ts';
+import { mergeCrowds } from '../../../src/diagnosis/top-keys/top-summary.ts';
 
 function startCounter() {
   const clock = new VirtualClock();

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { SpaceSaving } from '../../src/telemetry/space-saving.ts';
-import { readTop, writeTop } from '../../src/telemetry/top-messages.ts';
+import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
+import { readTop, writeTop } from '../../../src/diagnosis/top-keys/top-messages.ts';
 
 function counted(keys: readonly string[]): SpaceSaving {
   const counts = new SpaceSaving(256);

@@ -1,5 +1,5 @@
 /** Finds the upstreams that are much slower than usual, for the dashboard and for alerts. */
-import type { Clock, Timer } from '../core/clock.ts';
+import type { Clock, Timer } from '../../core/clock.ts';
 import type { Period } from './route-latency.ts';
 import { IDLE, RouteLatency } from './route-latency.ts';
 import type { EndedWaits, OpenWaits } from './upstream-waits.ts';

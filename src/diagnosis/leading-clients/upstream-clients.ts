@@ -1,7 +1,7 @@
 /** Counts how much time each upstream spends on each of its clients. */
-import type { Random } from '../core/random.ts';
-import { TimeRanking } from './time-ranking.ts';
-import { CAPACITY, PERIOD_MS } from './top-keys.ts';
+import type { Random } from '../../core/random.ts';
+import { TimeRanking } from '../counting/time-ranking.ts';
+import { CAPACITY, PERIOD_MS } from '../top-keys/top-keys.ts';
 
 /** The number of clients that are reported for each upstream and limit. */
 const REPORTED_CLIENTS = 8;

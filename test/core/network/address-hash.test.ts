@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { canonicalIp } from '../../../src/core/network/ip-address.ts';
-import { addressHash } from '../../../src/request/keys/address-hash.ts';
-import { countedAddress } from '../../../src/request/keys/counted-address.ts';
+import { addressHash } from '../../../src/core/network/address-hash.ts';
+import { countedAddress } from '../../../src/core/network/counted-address.ts';
 
 /** Every arrangement of zero and other groups, so that `::` stands in every possible place. */
 const ADDRESSES = ['1', 'ab0f'].flatMap((group) =>

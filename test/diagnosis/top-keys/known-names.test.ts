@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { MAX_MESSAGE } from '../../src/cluster/transport/tcp-transport.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { TopKeys } from '../../src/telemetry/top-keys.ts';
-import { readTop, writeTop } from '../../src/telemetry/top-messages.ts';
+import { MAX_MESSAGE } from '../../../src/cluster/transport/tcp-transport.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
+import { readTop, writeTop } from '../../../src/diagnosis/top-keys/top-messages.ts';
 
 const NAMER = { nameOf: (key: string) => key };
 

@@ -1,7 +1,7 @@
 /** When a number of client addresses is a surge. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { CrowdHistory } from '../../src/admin/crowd-history.ts';
+import { CrowdHistory } from '../../../src/diagnosis/crowds/crowd-history.ts';
 
 const STEPS_PER_MINUTE = 12;
 

@@ -1,5 +1,5 @@
 /** The text in which an instance sends its busiest keys to other instances. */
-import { readCrowd, writeCrowd } from './crowd-messages.ts';
+import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
 import type { KeyCount, SentTop, Summary } from './top-summary.ts';
 import { MAX_ROUTES } from './top-summary.ts';
 

@@ -1,11 +1,11 @@
 /** Tracks the busiest and most throttled keys of each limit, for `GET /v1/top`. */
-import type { Clock } from '../core/clock.ts';
-import type { Random } from '../core/random.ts';
-import { systemRandom } from '../core/random.ts';
+import type { Clock } from '../../core/clock.ts';
+import type { Random } from '../../core/random.ts';
+import { systemRandom } from '../../core/random.ts';
 import type { KeyNamer } from './known-names.ts';
 import { KnownNames } from './known-names.ts';
-import { SpaceSaving } from './space-saving.ts';
-import { TimeRanking } from './time-ranking.ts';
+import { SpaceSaving } from '../counting/space-saving.ts';
+import { TimeRanking } from '../counting/time-ranking.ts';
 import type { Summary, TopSummary } from './top-summary.ts';
 import { MAX_ROUTES, mergeSummaries, mergeUpstreamTimes, mostFirst } from './top-summary.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { TopKeys } from '../../src/telemetry/top-keys.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 
 describe('the keys that use the most units', () => {
   const listOf = (top: TopKeys) => top.of('l').used.keys.map(({ key, count }) => [key, count]);

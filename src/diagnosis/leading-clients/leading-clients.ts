@@ -1,5 +1,5 @@
 /** Finds the client that stands out among those that keep an upstream busy. */
-import { medianOf } from './median.ts';
+import { medianOf } from '../../core/quantiles.ts';
 import type { ClientLoad, UpstreamLoad } from './upstream-clients.ts';
 import { clientId } from './upstream-clients.ts';
 

@@ -1,6 +1,6 @@
 /** Summaries of the busiest keys, and how those of periods, workers and instances are added up. */
-import type { Sketch } from './distinct-count.ts';
-import { unionOf } from './distinct-count.ts';
+import type { Sketch } from '../crowds/distinct-count.ts';
+import { unionOf } from '../crowds/distinct-count.ts';
 
 /** The maximum number of routes that are remembered for each throttled key. */
 export const MAX_ROUTES = 3;

@@ -1,9 +1,9 @@
 /** Who stands out among the clients of an upstream, and who is only a victim. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { seededRandom } from '../../src/core/random.ts';
-import { LeadingClients, REMEMBER_MS } from '../../src/telemetry/leading-clients.ts';
-import { mergeLoads, UpstreamClients } from '../../src/telemetry/upstream-clients.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { LeadingClients, REMEMBER_MS } from '../../../src/diagnosis/leading-clients/leading-clients.ts';
+import { mergeLoads, UpstreamClients } from '../../../src/diagnosis/leading-clients/upstream-clients.ts';
 
 /** For each client, the number of its requests in one step, and the milliseconds of each. */
 type Traffic = Readonly<Record<string, readonly [requests: number, ms: number]>>;

@@ -1,11 +1,11 @@
 /** Simulated traffic on the virtual clock: what is a slow upstream, and what is not. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { seededRandom } from '../../src/core/random.ts';
-import type { UpstreamWait } from '../../src/core/telemetry.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { SlowUpstreams } from '../../src/telemetry/slow-upstreams.ts';
-import { UpstreamWaits } from '../../src/telemetry/upstream-waits.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import type { UpstreamWait } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { SlowUpstreams } from '../../../src/diagnosis/slow-upstreams/slow-upstreams.ts';
+import { UpstreamWaits } from '../../../src/diagnosis/slow-upstreams/upstream-waits.ts';
 
 const HOUR = 3_600;
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { seededRandom } from '../../src/core/random.ts';
-import { SpaceSaving } from '../../src/telemetry/space-saving.ts';
-import type { Summary } from '../../src/telemetry/top-summary.ts';
-import { mergeSummaries } from '../../src/telemetry/top-summary.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
+import type { Summary } from '../../../src/diagnosis/top-keys/top-summary.ts';
+import { mergeSummaries } from '../../../src/diagnosis/top-keys/top-summary.ts';
 
 const CAPACITY = 5;
 /** A few frequent keys and many rare ones: the typical input of a small summary. */

@@ -1,5 +1,5 @@
 /** Hashes the part of a client address by which limits count. */
-import { hash, mix } from '../../core/hash.ts';
+import { hash, mix } from '../hash.ts';
 import { GROUP_BITS, IPV6_BITS } from './counted-address.ts';
 
 const HEX_DIGIT_BITS = 4;
