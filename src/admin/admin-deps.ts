@@ -7,13 +7,13 @@ import type { UpstreamState } from '../core/telemetry.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { RedisUsage } from '../customers/usage/redis-usage.ts';
+import type { LeadingClient } from '../diagnosis/leading-clients/leading-clients.ts';
+import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
+import type { CrowdSummary, FleetTop, TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
-import type { LeadingClient } from '../diagnosis/leading-clients/leading-clients.ts';
 import type { Metrics } from '../telemetry/metrics/metrics.ts';
-import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
-import type { CrowdSummary, FleetTop, TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { AdminRules } from './access.ts';
 import type { LimitSummary } from './schemas.ts';
 

@@ -19,13 +19,13 @@ import type {
 import { fastify } from 'fastify';
 import { reasonOf } from '../core/errors.ts';
 import { ErrorLog } from '../core/logger.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { STATUS_CODES } from '../core/network/http.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import type { OpenConnection } from '../http/connections/connection-limits.ts';
 import { ConnectionLimits } from '../http/connections/connection-limits.ts';
 import type { Problem } from '../http/problems/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
-import { countedAddress } from '../core/network/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { guard, scopesOf } from './guard.ts';
 import { ProblemSchema, sendProblem } from './problems.ts';

@@ -2,12 +2,12 @@
  * The recent past of the metrics of this instance, for the chart and the rates of the dashboard.
  */
 import type { Timer } from '../core/clock.ts';
+import { CrowdHistory } from '../diagnosis/crowds/crowd-history.ts';
 import { distinctCount } from '../diagnosis/crowds/distinct-count.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
 import { RESULTS } from '../telemetry/metrics/metrics.ts';
 import { eachOf } from '../telemetry/metrics/series.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import { CrowdHistory } from '../diagnosis/crowds/crowd-history.ts';
 import type { Rates } from './rates.ts';
 import { quantiles, ratesBetween } from './rates.ts';
 

@@ -1,9 +1,11 @@
 /** Computes rates and quantiles from two readings of the metrics, as a Prometheus query would. */
+
+import { quantile } from '../core/quantiles.ts';
 import type { SharingName } from '../core/types.ts';
 import type { ResponseClass } from '../telemetry/metrics/declared-series.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
 import type { HistogramTotals } from '../telemetry/metrics/series.ts';
-import { eachOf, quantile } from '../telemetry/metrics/series.ts';
+import { eachOf } from '../telemetry/metrics/series.ts';
 
 /** The traffic and the latencies between two readings. */
 export type Rates = ReturnType<typeof ratesBetween>;

@@ -3,6 +3,7 @@ import type { Config } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { formatPart, formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import { formatRate } from '../core/units.ts';
 import { isReadFrom, parseClient } from '../customers/client-id.ts';
@@ -13,7 +14,6 @@ import type {
   RecordValue,
 } from '../customers/records/record.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
-import { countedAddress } from '../core/network/counted-address.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 function invalid(detail: string, hint?: string): ProblemError {

@@ -1,9 +1,9 @@
 /** The state of an instance in one response, `GET /v1/snapshot`, which the dashboard polls. */
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
-import type { Totals } from '../telemetry/metrics/metrics.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
+import type { Totals } from '../telemetry/metrics/metrics.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { FleetState } from './fleet-view.ts';
 import { countsIn, MAX_TOPS } from './fleet-view.ts';

@@ -9,6 +9,7 @@
 import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { ipv4Bits } from '../core/network/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
 import {
@@ -18,7 +19,6 @@ import {
   isCredential,
   withoutBearer,
 } from '../request/credential-sources.ts';
-import { countedAddress } from '../core/network/counted-address.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import { hashText } from '../request/keys/key-hash.ts';
 import { readerOf } from '../request/keys/key-sources.ts';

@@ -10,9 +10,9 @@ import { BoundedCache } from '../core/bounded-cache.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
 import { Claims } from '../request/claims.ts';
-import { countedAddress } from '../core/network/counted-address.ts';
 import { IssuerKeys, RELOAD_MS } from './issuer-keys.ts';
 import { Turns } from './turns.ts';
 

@@ -9,6 +9,7 @@
  */
 
 import type { ErrorLog } from '../core/logger.ts';
+import type { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
@@ -16,7 +17,6 @@ import { UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest, INTERNAL_ERROR } from '../limiter/responses/problem.ts';
 import type { Router } from '../proxy/router.ts';
 import { otherSpelling } from '../request/credential-spellings.ts';
-import type { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { normalizeHost } from '../request/host.ts';
 import type { DescribedRequest, NormalizedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';

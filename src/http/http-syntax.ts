@@ -352,17 +352,6 @@ export function decimal(text: string): number {
   return value;
 }
 
-/** V8 copies shorter substrings by itself (`SlicedString::kMinLength`). */
-const MIN_SLICE_LENGTH = 13;
-
-/**
- * Copies a string. A substring keeps the original string in memory, so use this to store a part of
- * a request for longer than the request.
- */
-export function detached(text: string): string {
-  return text.length < MIN_SLICE_LENGTH ? text : ` ${text}`.slice(1);
-}
-
 const HEX_UPPER = '0123456789ABCDEF';
 
 /** Returns a byte in percent-encoding, such as `%2F` for 0x2f. */

@@ -8,10 +8,10 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { BilledUnits, DecisionTrace, Telemetry } from '../core/telemetry.ts';
 import type { KeyUsage } from '../customers/usage/usage-counts.ts';
 import { modelName, NO_MODEL } from '../customers/usage/usage-counts.ts';
+import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Decision, Reservation, Strategy } from '../sharing/strategy.ts';
 import { decideWithoutCounters, UNAVAILABLE } from '../sharing/strategy.ts';
-import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { AppliedLimit, AppliedRate } from './applied-limit.ts';
 import {
   applyDemand,

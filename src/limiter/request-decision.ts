@@ -2,6 +2,7 @@
 import type { BilledUnits, DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, Priority, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
+import type { Sender } from '../diagnosis/leading-clients/upstream-work.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
@@ -115,14 +116,6 @@ export interface RequestDecision {
   readonly waitedMs?: number | undefined;
   /** Who has sent an allowed request, if limits apply to it. */
   readonly sender?: Sender | undefined;
-}
-
-/** The sender of a request, as the keys of its limits know it. */
-export interface Sender {
-  /** Returns the key that identifies the client best, unless clients share all of the keys. */
-  clientKey(): { readonly limit: { readonly name: string }; readonly keyId: string } | undefined;
-  /** Counts milliseconds of the upstream for each key. `now` is in monotonic milliseconds. */
-  countUpstreamTime(ms: number, now: number): void;
 }
 
 /** The units and permits that an allowed request holds until it ends. */

@@ -30,6 +30,7 @@
 import { Buffer } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import type { ErrorLog } from '../core/logger.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import { STATUS_CODES } from '../core/network/http.ts';
 import type { RequestEvent, RequestTrace, Tracer, UpstreamWait } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
@@ -51,7 +52,6 @@ import type { RequestDecision } from '../limiter/request-decision.ts';
 import { withCharset } from '../limiter/responses/problem.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
-import { countedAddress } from '../core/network/counted-address.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import { loggedPath } from '../request/request-target.ts';
 import type { ActiveList } from './active-list.ts';

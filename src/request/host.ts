@@ -1,8 +1,9 @@
 /** Reads the host of a request in one spelling, so that no other spelling bypasses a route. */
 import ipaddr from 'ipaddr.js';
 import { BoundedCache } from '../core/bounded-cache.ts';
+import { detached } from '../core/text/detached.ts';
 import type { HttpVersion, RequestHead } from '../http/http-message.ts';
-import { detached, HOST_NAME } from '../http/http-syntax.ts';
+import { HOST_NAME } from '../http/http-syntax.ts';
 
 /**
  * The host of a request (RFC 9112, 3.2). HTTP/1.1 requires exactly one valid Host field, HTTP/1.0

@@ -1,8 +1,9 @@
 import { canonicalIp } from '../core/network/ip-address.ts';
+import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
 import type { HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
-import { detached, isReadAs } from '../http/http-syntax.ts';
+import { isReadAs } from '../http/http-syntax.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { CLIENT_ERROR, HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { readingsOf } from './body/form-fields.ts';

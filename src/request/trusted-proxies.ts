@@ -5,8 +5,8 @@
  * client would only have to send the header, too.
  */
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
+import { detached } from '../core/text/detached.ts';
 import type { RequestHead } from '../http/http-message.ts';
-import { detached } from '../http/http-syntax.ts';
 import { joinedValues } from './flat-fields.ts';
 
 /** The networks of trusted proxies, and the header in which they name the client. */

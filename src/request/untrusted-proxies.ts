@@ -9,7 +9,7 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { CidrSet } from '../core/network/ip-address.ts';
 import { UNIX_PEER } from '../core/network/ip-address.ts';
-import { detached } from '../http/http-syntax.ts';
+import { detached } from '../core/text/detached.ts';
 import { forwardedAddress } from './trusted-proxies.ts';
 
 /**

@@ -10,6 +10,7 @@ const LAYERS = [
   'core',
   'algorithms',
   'config',
+  'diagnosis',
   'telemetry',
   'cluster',
   'sharing',

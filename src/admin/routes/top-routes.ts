@@ -2,12 +2,12 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../../customers/callers.ts';
+import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
+import type { FleetTop, Summary, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { readableName } from '../../request/keys/key-names.ts';
-import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import type { FleetTop, Summary, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { definedFields, timeText } from '../json-values.ts';

@@ -1,15 +1,15 @@
 /** Counts the addresses, networks and user agents of all requests, whatever their limits are. */
 import type { Clock, Timer } from '../../core/clock.ts';
+import { addressHash } from '../../core/network/address-hash.ts';
+import { countedAddress } from '../../core/network/counted-address.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import type { Random } from '../../core/random.ts';
-import { detached } from '../../http/http-syntax.ts';
-import { MAX_CROWD_NAME_LENGTH } from './crowd-messages.ts';
-import { addHash, emptySketch } from './distinct-count.ts';
+import { detached } from '../../core/text/detached.ts';
 import { SpaceSaving } from '../counting/space-saving.ts';
 import type { CrowdSummary } from '../top-keys/top-summary.ts';
 import { CROWD_SECONDS, mergeCrowds } from '../top-keys/top-summary.ts';
-import { addressHash } from '../../core/network/address-hash.ts';
-import { countedAddress } from '../../core/network/counted-address.ts';
+import { MAX_CROWD_NAME_LENGTH } from './crowd-messages.ts';
+import { addHash, emptySketch } from './distinct-count.ts';
 
 /** Requests leave the summary in steps of this length. */
 const STEP_SECONDS = 5;

@@ -1,8 +1,8 @@
 /** The form in which a process sends the summary of its clients to other processes. */
 import { Buffer } from 'node:buffer';
+import type { CrowdSummary, KeyCount, Summary } from '../top-keys/top-summary.ts';
 import type { Sketch } from './distinct-count.ts';
 import { MAX_RANK, REGISTERS } from './distinct-count.ts';
-import type { CrowdSummary, KeyCount, Summary } from '../top-keys/top-summary.ts';
 
 /** User agents are cut to this length. Crawlers often put their name after that of a browser. */
 export const MAX_CROWD_NAME_LENGTH = 200;

@@ -1,9 +1,16 @@
 /** Measures the time that an upstream spends on one request, and counts it for the client. */
-import type { Sender } from '../../limiter/request-decision.ts';
 import type { UpstreamClient, UpstreamClients } from './upstream-clients.ts';
 
 /** The time of a running request is counted in parts of at least this many milliseconds. */
 const PART_MS = 400;
+
+/** The sender of a request, as the keys of its limits know it. */
+export interface Sender {
+  /** Returns the key that identifies the client best, unless clients share all of the keys. */
+  clientKey(): { readonly limit: { readonly name: string }; readonly keyId: string } | undefined;
+  /** Counts milliseconds of the upstream for each key. `now` is in monotonic milliseconds. */
+  countUpstreamTime(ms: number, now: number): void;
+}
 
 /**
  * A stopwatch for one request. All times are monotonic milliseconds.

@@ -12,7 +12,7 @@
  *
  * Not detected: an upstream that is slow from the start, or that slows down over hours.
  */
-import { quantile } from '../../telemetry/metrics/series.ts';
+import { quantile } from '../../core/quantiles.ts';
 import type { WaitCounts } from './upstream-waits.ts';
 import {
   addWaits,

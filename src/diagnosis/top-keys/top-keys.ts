@@ -2,10 +2,10 @@
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import { systemRandom } from '../../core/random.ts';
-import type { KeyNamer } from './known-names.ts';
-import { KnownNames } from './known-names.ts';
 import { SpaceSaving } from '../counting/space-saving.ts';
 import { TimeRanking } from '../counting/time-ranking.ts';
+import type { KeyNamer } from './known-names.ts';
+import { KnownNames } from './known-names.ts';
 import type { Summary, TopSummary } from './top-summary.ts';
 import { MAX_ROUTES, mergeSummaries, mergeUpstreamTimes, mostFirst } from './top-summary.ts';
 

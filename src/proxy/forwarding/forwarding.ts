@@ -5,6 +5,8 @@ import type { ServerConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import type { UpstreamWait } from '../../core/telemetry.ts';
+import type { UpstreamClients } from '../../diagnosis/leading-clients/upstream-clients.ts';
+import { UpstreamWork } from '../../diagnosis/leading-clients/upstream-work.ts';
 import { grpcTimeout } from '../../http/grpc.ts';
 import type { ClientRequest, ClientResponse, HttpVersion } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
@@ -19,7 +21,6 @@ import type {
 } from '../../http/upstream-client.ts';
 import { isKnownLlmCall } from '../../limiter/costs/llm/llm-request.ts';
 import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
-import type { UpstreamClients } from '../../diagnosis/leading-clients/upstream-clients.ts';
 import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
@@ -37,7 +38,6 @@ import {
 import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
 import { Tunnel } from './tunnel.ts';
-import { UpstreamWork } from '../../diagnosis/leading-clients/upstream-work.ts';
 import type { UsageWaitContext } from './usage-wait.ts';
 import { UsageWait } from './usage-wait.ts';
 

@@ -1,5 +1,6 @@
 /** Reads the value of one source of a key, such as a header or a claim, from requests. */
 import type { ClaimSource, KeySource } from '../../config/config.ts';
+import { countedAddress } from '../../core/network/counted-address.ts';
 import { KNOWN_METHODS } from '../../core/network/http.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { folded } from '../body/json-fields.ts';
@@ -7,7 +8,6 @@ import type { Claims } from '../claims.ts';
 import { checkCredential, isAuthorization, isCredential } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
-import { countedAddress } from '../../core/network/counted-address.ts';
 
 /**
  * Returns the value of a source. A missing value is `undefined` or empty.

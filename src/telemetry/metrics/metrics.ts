@@ -17,9 +17,9 @@ import type {
 } from '../../core/telemetry.ts';
 import { UNCERTAIN_CHARGE_REASONS } from '../../core/telemetry.ts';
 import type { FailurePolicy, ReplicatedSharing, SharingName } from '../../core/types.ts';
-import type { AccessLog } from '../access-log.ts';
 import type { EndedWaits, OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import { countOf, UpstreamWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
+import type { AccessLog } from '../access-log.ts';
 import {
   LimitSeries,
   QueueSeries,

@@ -275,28 +275,6 @@ export interface HistogramTotals {
   readonly counts: readonly number[];
 }
 
-/**
- * Like `histogram_quantile` of Prometheus: interpolates within a bucket, and returns the last bound
- * for the last bucket.
- */
-export function quantile(
-  bounds: readonly number[],
-  counts: readonly number[],
-  rank: number,
-): number {
-  let below = 0;
-  for (const [i, inBucket] of counts.entries()) {
-    const upper = bounds[i];
-    if (upper === undefined) break;
-    if (inBucket > 0 && below + inBucket >= rank) {
-      const lower = bounds[i - 1] ?? 0;
-      return lower + ((upper - lower) * (rank - below)) / inBucket;
-    }
-    below += inBucket;
-  }
-  return bounds.at(-1) ?? 0;
-}
-
 /** A histogram metric, with one {@link Histogram} for each combination of label values. */
 export class HistogramFamily extends SeriesFamily<Histogram> implements Family {
   readonly type = 'histogram';

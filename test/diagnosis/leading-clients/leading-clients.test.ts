@@ -2,8 +2,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { seededRandom } from '../../../src/core/random.ts';
-import { LeadingClients, REMEMBER_MS } from '../../../src/diagnosis/leading-clients/leading-clients.ts';
-import { mergeLoads, UpstreamClients } from '../../../src/diagnosis/leading-clients/upstream-clients.ts';
+import {
+  LeadingClients,
+  REMEMBER_MS,
+} from '../../../src/diagnosis/leading-clients/leading-clients.ts';
+import {
+  mergeLoads,
+  UpstreamClients,
+} from '../../../src/diagnosis/leading-clients/upstream-clients.ts';
 
 /** For each client, the number of its requests in one step, and the milliseconds of each. */
 type Traffic = Readonly<Record<string, readonly [requests: number, ms: number]>>;

@@ -1,8 +1,8 @@
 /** `ipv4Prefix` and `ipv6Prefix` of one limit. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { createLimiter } from '../../../src/library/index.ts';
 import { countedAddress } from '../../../src/core/network/counted-address.ts';
+import { createLimiter } from '../../../src/library/index.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import { request } from '../../support/http.ts';

@@ -4,6 +4,7 @@ import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { HeaderStyle } from '../../../src/config/config.ts';
 import { ErrorLog, silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 import { Demands } from '../../../src/limiter/demands/demands.ts';
 import { evaluate } from '../../../src/limiter/evaluation.ts';
 import { compileLimit } from '../../../src/limiter/limit.ts';
@@ -11,7 +12,6 @@ import { policyItem } from '../../../src/limiter/responses/rate-limit-headers.ts
 import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Decision } from '../../../src/sharing/strategy.ts';
-import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 import { bench, field, limit } from '../setup.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };

@@ -8,10 +8,10 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { PeerTopKeys } from '../../../src/sharing/peers/peer-top-keys.ts';
 import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 import { writeTop } from '../../../src/diagnosis/top-keys/top-messages.ts';
 import type { TopSummary } from '../../../src/diagnosis/top-keys/top-summary.ts';
+import { PeerTopKeys } from '../../../src/sharing/peers/peer-top-keys.ts';
 import { startInstance } from '../../cluster/wire/instances.ts';
 
 const NONE = new SpaceSaving(1).summary();

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
+import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 import { Heartbeat } from '../../../src/sharing/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
 import { RedisClusterConnection } from '../../../src/sharing/redis/redis-cluster-connection.ts';
@@ -11,7 +12,6 @@ import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts'
 import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
 import { ResetLog } from '../../../src/sharing/redis/reset-log.ts';
-import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
