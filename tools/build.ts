@@ -8,7 +8,7 @@ import { basename, join } from 'node:path';
 import type { BuildOptions, Metafile } from 'esbuild';
 import { build } from 'esbuild';
 import manifest from '../package.json' with { type: 'json' };
-import { loadScript } from '../src/sharing/redis/lua-script.ts';
+import { loadScript } from '../src/redis/lua-script.ts';
 
 process.chdir(join(import.meta.dirname, '..'));
 

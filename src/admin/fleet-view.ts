@@ -3,7 +3,7 @@ import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { CrowdSummary, FleetTop, Summary } from '../diagnosis/top-keys/top-summary.ts';
-import { heartbeatIntervalMs } from '../sharing/redis/fleet-timing.ts';
+import { heartbeatIntervalMs } from '../redis/fleet-timing.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
 /** The number of limits whose busiest keys are in a snapshot. Each one costs a collection. */

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
+import { hashSlot } from '../../src/redis/connections/hash-slot.ts';
 import {
   checkOf,
   forever,

@@ -1,5 +1,5 @@
 /** Starts a Redis Cluster for one test. */
-import { hashSlot } from '../../src/sharing/redis/hash-slot.ts';
+import { hashSlot } from '../../src/redis/connections/hash-slot.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
 import type { Redis } from './redis.ts';

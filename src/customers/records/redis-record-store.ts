@@ -2,11 +2,11 @@
 import type { Clock } from '../../core/clock.ts';
 import { pagesOf } from '../../core/pages.ts';
 import type { Random } from '../../core/random.ts';
-import { heartbeatIntervalMs } from '../../sharing/redis/fleet-timing.ts';
-import type { QuestionCarrier } from '../../sharing/redis/heartbeat.ts';
-import type { ScriptRunner } from '../../sharing/redis/lua-script.ts';
-import { loadScript } from '../../sharing/redis/lua-script.ts';
-import type { RedisKeys } from '../../sharing/redis/redis-keys.ts';
+import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
+import type { QuestionCarrier } from '../../redis/heartbeat.ts';
+import type { ScriptRunner } from '../../redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
+import type { RedisKeys } from '../../redis/redis-keys.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { addToDigest } from './record-order.ts';
 import { RecordReplica } from './record-replica.ts';

@@ -1,5 +1,5 @@
 /** Reads the three sorted sets in which `usage_add.lua` keeps the usage of a period. */
-import { loadScript } from '../../sharing/redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
 import type { KeyUsage } from './usage-counts.ts';
 import { NO_MODEL, NO_USAGE, splitByModel } from './usage-counts.ts';
 import type { UsageLosses, UsageOptions } from './usage-losses.ts';

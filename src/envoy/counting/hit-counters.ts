@@ -7,10 +7,10 @@ import { OutageLog } from '../../core/logger.ts';
 import type { StoreErrorKind } from '../../core/telemetry.ts';
 import type { CounterEntry } from '../../sharing/counter-map.ts';
 import { CounterMap } from '../../sharing/counter-map.ts';
-import { loadScript } from '../../sharing/redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
 import type { RedisAccess } from '../../sharing/redis/redis-access.ts';
-import { SEE_REDIS_GUIDE } from '../../sharing/redis/redis-errors.ts';
-import { kindOf } from '../../sharing/remote/store-errors.ts';
+import { SEE_REDIS_GUIDE } from '../../redis/redis-errors.ts';
+import { kindOf } from '../../core/store-errors.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
 export interface Hits {

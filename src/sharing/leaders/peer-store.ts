@@ -19,7 +19,7 @@ import type {
   Settlement,
 } from '../remote/counter-store.ts';
 import { PROBE_POLICY } from '../remote/counter-store.ts';
-import { NoLeaderError, RedirectedError, unexpectedReply } from '../remote/store-errors.ts';
+import { NoLeaderError, RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';

@@ -4,7 +4,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { RemoteStrategy } from '../remote/remote-strategy.ts';
-import type { ScriptRunner } from './lua-script.ts';
+import type { ScriptRunner } from '../../redis/lua-script.ts';
 
 /** The connection, the strategy and the memory, all of which a service shares with the limits. */
 export interface RedisAccess {

@@ -13,16 +13,16 @@ import type {
   Settlement,
 } from '../remote/counter-store.ts';
 import { firstNumberOn, PROBE_POLICY } from '../remote/counter-store.ts';
-import { NotExecutedError } from '../remote/store-errors.ts';
+import { NotExecutedError } from '../../core/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import { encodeBatch } from './check-batch.ts';
-import type { ScriptRunner } from './lua-script.ts';
-import { loadScript } from './lua-script.ts';
-import type { MarksOptions } from './marks.ts';
-import { Marks } from './marks.ts';
+import type { ScriptRunner } from '../../redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
+import type { MarksOptions } from '../../redis/marks/marks.ts';
+import { Marks } from '../../redis/marks/marks.ts';
 import { NodePhases } from './node-phases.ts';
 import { PolicyTable } from './policy-table.ts';
-import type { RedisKeys } from './redis-keys.ts';
+import type { RedisKeys } from '../../redis/redis-keys.ts';
 import { ScriptReply } from './script-reply.ts';
 
 // The operations of `lua/settle.lua`, which uses the same constants.

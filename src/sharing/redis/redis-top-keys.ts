@@ -5,9 +5,9 @@ import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
 import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
-import { heartbeatIntervalMs } from './fleet-timing.ts';
-import type { HeartbeatOptions } from './heartbeat.ts';
-import { loadScript } from './lua-script.ts';
+import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
+import type { HeartbeatOptions } from '../../redis/heartbeat.ts';
+import { loadScript } from '../../redis/lua-script.ts';
 
 /** The settings and dependencies of {@link RedisTopKeys}. */
 export interface RedisTopKeysOptions

@@ -9,8 +9,8 @@ import type { Reservation } from '../strategy.ts';
 import type { GroupReply } from './counter-store.ts';
 import type { Decisions, RequestGroup } from './decisions.ts';
 import type { SettleQueue } from './settle-queue.ts';
-import type { TimedStore } from './store-errors.ts';
-import { isUnanswered, kindOf, SlotMovingError, timeoutError } from './store-errors.ts';
+import type { TimedStore } from '../../core/store-errors.ts';
+import { isUnanswered, kindOf, SlotMovingError, timeoutError } from '../../core/store-errors.ts';
 import type { StoreNode } from './store-node.ts';
 import type { StoreNodes } from './store-nodes.ts';
 

@@ -6,7 +6,7 @@ import type { Accounts } from './accounts/accounts.ts';
 import type { CheckGroup, GroupReply } from './counter-store.ts';
 import type { Permits } from './permits.ts';
 import type { Repair } from './repair.ts';
-import { isTimeout } from './store-errors.ts';
+import { isTimeout } from '../../core/store-errors.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The checks of one request that go to one slot, with what only this instance needs to know. */

@@ -15,7 +15,7 @@ import { Decisions } from './decisions.ts';
 import { Permits } from './permits.ts';
 import { Repair } from './repair.ts';
 import { SettleQueue } from './settle-queue.ts';
-import { replyInTime } from './store-errors.ts';
+import { replyInTime } from '../../core/store-errors.ts';
 import type { StoreNodeOptions } from './store-node.ts';
 import { StoreNodes } from './store-nodes.ts';
 import { UncertainCharges } from './uncertain-charges.ts';

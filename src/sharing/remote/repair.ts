@@ -4,14 +4,14 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import type { Account } from './accounts/account.ts';
 import type { Accounts } from './accounts/accounts.ts';
 import type { SettleQueue } from './settle-queue.ts';
-import type { TimedStore } from './store-errors.ts';
+import type { TimedStore } from '../../core/store-errors.ts';
 import {
   isTimeout,
   MalformedReplyError,
   replyInTime,
   SlotMovingError,
   wasNotExecuted,
-} from './store-errors.ts';
+} from '../../core/store-errors.ts';
 import type { StoreNodes } from './store-nodes.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 

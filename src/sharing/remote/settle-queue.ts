@@ -6,8 +6,8 @@ import type {
   Settlement,
   UnitSettlement,
 } from './counter-store.ts';
-import type { TimedStore } from './store-errors.ts';
-import { isTimeout, replyInTime, SlotMovingError, wasNotExecuted } from './store-errors.ts';
+import type { TimedStore } from '../../core/store-errors.ts';
+import { isTimeout, replyInTime, SlotMovingError, wasNotExecuted } from '../../core/store-errors.ts';
 import type { StoreNodes } from './store-nodes.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 

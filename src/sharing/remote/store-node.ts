@@ -6,8 +6,8 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { CircuitState } from './circuit-breaker.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
 import { firstNumberOn } from './counter-store.ts';
-import type { TimedStore } from './store-errors.ts';
-import { isTimeout, RedirectedError, replyInTime } from './store-errors.ts';
+import type { TimedStore } from '../../core/store-errors.ts';
+import { isTimeout, RedirectedError, replyInTime } from '../../core/store-errors.ts';
 
 /** The settings and dependencies of {@link StoreNode}. */
 export interface StoreNodeOptions extends TimedStore {

@@ -2,8 +2,8 @@
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
-import { LUA_DIRECTORY, loadScript } from '../../../src/sharing/redis/lua-script.ts';
+import type { LuaScript } from '../../../src/redis/lua-script.ts';
+import { LUA_DIRECTORY, loadScript } from '../../../src/redis/lua-script.ts';
 
 /** Unix milliseconds. */
 export const TIME_KEY = 'time';

@@ -13,8 +13,8 @@ import type { RecordVersion } from '../../../src/customers/records/record-format
 import { RecordReplica } from '../../../src/customers/records/record-replica.ts';
 import type { RecordStore } from '../../../src/customers/records/record-store.ts';
 import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
-import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { PeerNet } from '../../support/peer-net.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 

@@ -13,8 +13,8 @@ import type { RecordVersion } from '../../../src/customers/records/record-format
 import { formatRecordId } from '../../../src/customers/records/record-format.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
-import { RedisConnection } from '../../../src/sharing/redis/redis-connection.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';

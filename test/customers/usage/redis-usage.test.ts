@@ -9,11 +9,11 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import type { KeyUsage } from '../../../src/customers/usage/usage-counts.ts';
 import { NO_USAGE, plus } from '../../../src/customers/usage/usage-counts.ts';
-import type { ScriptRunner } from '../../../src/sharing/redis/lua-script.ts';
-import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
+import { loadScript } from '../../../src/redis/lua-script.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { marksOn, runnerOf } from '../../sharing/redis/marked-redis.ts';
+import { marksOn, runnerOf } from '../../redis/marked-redis.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';

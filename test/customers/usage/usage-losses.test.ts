@@ -5,8 +5,8 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/customers/usage/usage-counts.ts';
-import { MARK_LIFETIME_MS } from '../../../src/sharing/redis/verdict.ts';
-import { KEYS, MarkedRedis, marksOn } from '../../sharing/redis/marked-redis.ts';
+import { MARK_LIFETIME_MS } from '../../../src/redis/marks/verdict.ts';
+import { KEYS, MarkedRedis, marksOn } from '../../redis/marked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';

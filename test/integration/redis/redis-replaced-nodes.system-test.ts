@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';

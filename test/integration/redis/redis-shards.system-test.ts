@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { startDelayProxy } from '../../support/delay-proxy.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';

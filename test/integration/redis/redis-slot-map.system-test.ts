@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
-import { RedisClusterConnection } from '../../../src/sharing/redis/redis-cluster-connection.ts';
+import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';

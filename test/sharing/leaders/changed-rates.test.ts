@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { Ledger } from '../../../src/sharing/leaders/ledger.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 

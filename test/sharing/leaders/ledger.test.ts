@@ -18,7 +18,7 @@ import {
   RESTORE,
   SETTLE,
 } from '../../../src/sharing/leaders/wire/operations.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type {
   CheckGroup,

@@ -12,7 +12,7 @@ import type { PeerStoreOptions } from '../../../src/sharing/leaders/peer-store.t
 import { PeerStore } from '../../../src/sharing/leaders/peer-store.ts';
 import type { Json } from '../../../src/sharing/leaders/types.ts';
 import { listOf, PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
-import { RedirectedError } from '../../../src/sharing/remote/store-errors.ts';
+import { RedirectedError } from '../../../src/core/store-errors.ts';
 import type { Instance } from '../../cluster/wire/instances.ts';
 import { startInstance } from '../../cluster/wire/instances.ts';
 

@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { encodeBatch } from '../../../src/sharing/redis/check-batch.ts';
-import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
+import { loadScript } from '../../../src/redis/lua-script.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { orderlyHistory } from '../../algorithms/support/arbitraries.ts';
 import type { Step } from '../../algorithms/support/history.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { loadScript } from '../../../src/sharing/redis/lua-script.ts';
+import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
 import { check, strategyConformance, WINDOWED } from '../../conformance/strategy.ts';

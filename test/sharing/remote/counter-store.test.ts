@@ -6,7 +6,7 @@ import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type { CheckReply, RestoreRequest } from '../../../src/sharing/remote/counter-store.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';

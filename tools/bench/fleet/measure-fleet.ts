@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { reasonOf } from '../../../src/core/errors.ts';
-import { redisKeys } from '../../../src/sharing/redis/redis-keys.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { Redis } from '../../../test/support/redis.ts';
 import type { RedisCluster } from '../../../test/support/redis-cluster.ts';
 import { startRedisCluster } from '../../../test/support/redis-cluster.ts';

@@ -1,6 +1,6 @@
 /** Formats the results of the benchmark as a Markdown table, with one column for each size. */
-import { heartbeatWaitMs } from '../../../src/sharing/redis/fleet-timing.ts';
-import { recoveryMs } from '../../../src/sharing/redis/recovery-timing.ts';
+import { heartbeatWaitMs } from '../../../src/redis/fleet-timing.ts';
+import { recoveryMs } from '../../../src/redis/recovery-timing.ts';
 import { QUOTA } from './instance.ts';
 import type { FleetResult, FleetSettings, Phase, RestartPhase } from './measure-fleet.ts';
 import { NODES, OUTAGE_MS } from './measure-fleet.ts';

@@ -8,7 +8,7 @@ import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { InstanceLimiter } from '../../../src/limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
-import { hashSlot } from '../../../src/sharing/redis/hash-slot.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
 import type { Disks } from './disks.ts';
 import { InstanceClock } from './instance-clock.ts';

@@ -2,7 +2,7 @@
  * The data of one Redis node, in memory, with the commands that Sluice's scripts use. Runs the
  * shipped scripts, compiled to JavaScript. Time passes only with the clock of the caller.
  */
-import type { LuaScript } from '../../../src/sharing/redis/lua-script.ts';
+import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import type { CompiledScript } from './compile-lua.ts';
 import { compileLua } from './compile-lua.ts';
 import type { LuaTable, LuaValue } from './lua-library.ts';

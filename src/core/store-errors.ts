@@ -1,0 +1,80 @@
+/** The failures of a `CounterStore` that its callers tell apart, and the deadline of operations. */
+import type { Clock } from './clock.ts';
+import { withDeadline } from './clock.ts';
+import { StoreError } from './errors.ts';
+import type { StoreErrorKind } from './telemetry.ts';
+import type { CounterStore, StoreSection } from '../sharing/remote/counter-store.ts';
+
+/**
+ * The operation was passed on to another node, and failed there. The node that was asked first is
+ * not the cause, so its circuit breaker ignores this error.
+ */
+export class RedirectedError extends StoreError {}
+
+/**
+ * The counters of an operation are split between two nodes, because their slot is moving. Nothing
+ * was charged. Operations on a single counter succeed.
+ */
+export class SlotMovingError extends RedirectedError {}
+
+/** The operation was never sent, or the node has rejected it without changing anything. */
+export class NotExecutedError extends StoreError {}
+
+/** No instance has executed the operation, because none leads its counters at the moment. */
+export class NoLeaderError extends RedirectedError {}
+
+/** The node has executed the operation, but its reply is malformed. */
+export class MalformedReplyError extends StoreError {}
+
+/** A store, and how long its callers wait for it. */
+export interface TimedStore {
+  readonly clock: Clock;
+  readonly store: CounterStore;
+  /** The maximum duration of an operation. */
+  readonly timeoutMs: number;
+}
+
+/**
+ * Waits for the reply to an operation.
+ * @throws StoreError SLUICE_STORE_TIMEOUT after the timeout; the node may still execute it
+ */
+export function replyInTime<T>(options: TimedStore, reply: Promise<T>): Promise<T> {
+  const { clock, store, timeoutMs } = options;
+  return withDeadline(clock, timeoutMs, reply, () => timeoutError(store.section));
+}
+
+/** Creates the error for an operation without a reply in time. */
+export function timeoutError(section: StoreSection): StoreError {
+  return new StoreError('SLUICE_STORE_TIMEOUT', `${section}: no reply within ${section}.timeout`);
+}
+
+/** Creates the error for a malformed reply to an operation, such as `check`. */
+export function unexpectedReply(operation: string): StoreError {
+  return new MalformedReplyError('SLUICE_STORE_REPLY', `unexpected reply to a ${operation}`);
+}
+
+/** Returns whether the reply was not in time. The node may still execute the operation. */
+export function isTimeout(error: unknown): boolean {
+  return error instanceof StoreError && error.code === 'SLUICE_STORE_TIMEOUT';
+}
+
+/** Returns whether the failed operation has certainly had no effect, so that it can be repeated. */
+export function wasNotExecuted(error: unknown): boolean {
+  return (
+    error instanceof NotExecutedError ||
+    error instanceof NoLeaderError ||
+    error instanceof SlotMovingError
+  );
+}
+
+/** Returns whether the operation may have reached its node, but no reply has arrived. */
+export function isUnanswered(error: unknown): boolean {
+  const isDisconnected = error instanceof StoreError && error.code === 'SLUICE_STORE_CONNECTION';
+  return isTimeout(error) || (isDisconnected && !wasNotExecuted(error));
+}
+
+/** Returns the label under which metrics count the error. */
+export function kindOf({ code }: StoreError): StoreErrorKind {
+  if (code === 'SLUICE_STORE_TIMEOUT') return 'timeout';
+  return code === 'SLUICE_STORE_CONNECTION' ? 'connection' : 'reply';
+}

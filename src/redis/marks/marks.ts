@@ -1,0 +1,296 @@
+/** The one detector of lost data in Redis. */
+import type { Timer } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
+import { ErrorLog } from '../../core/logger.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
+import { firstNumberOn } from '../../sharing/remote/counter-store.ts';
+import { timeoutError } from '../../core/store-errors.ts';
+import { heartbeatIntervalMs } from '../fleet-timing.ts';
+import type { ScriptCall, ScriptRunner } from '../lua-script.ts';
+import { loadScript, runCall } from '../lua-script.ts';
+import type { ProcessMarkOptions } from './process-mark.ts';
+import { ProcessMark } from './process-mark.ts';
+import type { RedisKeys } from '../redis-keys.ts';
+import type { Evidence, Verdict } from './verdict.ts';
+import { verdictOf } from './verdict.ts';
+
+/** The settings and dependencies of {@link Marks}. */
+export interface MarksOptions extends ProcessMarkOptions {
+  readonly runner: ScriptRunner;
+  readonly keys: RedisKeys;
+  readonly liveInstances: () => number;
+  readonly logger: Logger;
+  readonly telemetry: Pick<Telemetry, 'storeRollback'>;
+}
+
+/** Renewals that are sent together, and yield one verdict unless a later reply shows more loss. */
+interface Round {
+  readonly node: string;
+  /** The number of marks that have not replied. */
+  awaited: number;
+  /** The earliest `since` that was delivered, if any. */
+  since: number | undefined;
+}
+
+const TICK_MS = 1_000;
+/** The marks on an unused node are renewed this often, so that they do not expire. */
+const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
+/** With four shards behind one address, a given shard has none of these marks in 1% of setups. */
+const SHARD_MARKS = 16;
+/**
+ * A node without the mark has a snapshot from before the start of this process, or is empty. Old
+ * counts only return to an empty node from instances that have not heard of a reset yet.
+ */
+const RESETS_WITHOUT_MARK =
+  'since the snapshot that Redis has loaded, ' +
+  'or in the last seconds before the loss if it was empty';
+
+/**
+ * Leaves a mark with the time on each node, and concludes a {@link Verdict} from the mark that the
+ * node still has. Each process has its own marks, because others would renew a shared mark and hide
+ * a loss.
+ *
+ * The **main mark** of a node is renewed before the first write after a pause, and in each
+ * heartbeat interval with writes. On the node of `{fleet}`, it is in that slot, and heartbeats
+ * carry it. **Further marks** sample the shards behind one address, or were left by a resharding.
+ * They are renewed in turn, and are too old to say anything about the latest writes.
+ *
+ * Invariants:
+ * 1. Listeners get a verdict before the reply to any later call is handled.
+ * 2. A mark that differs from the confirmed one is only renewed after its reply has arrived.
+ */
+export class Marks {
+  readonly #options: MarksOptions;
+  readonly #errors: ErrorLog;
+  readonly #script = loadScript('mark');
+  /** The marks by their key. */
+  readonly #marks = new Map<string, ProcessMark>();
+  /** The names of the nodes that this process has used, and that may still serve slots. */
+  readonly #nodes = new Set<string>();
+  /** The nodes whose main mark knows of a write since its last renewal. */
+  readonly #written = new Set<string>();
+  /** The nodes that have lacked a counter since the last tick. */
+  readonly #suspected = new Set<string>();
+  readonly #verdictListeners: ((node: string, verdict: Verdict) => void)[] = [];
+  readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
+  #timer: Timer | undefined;
+
+  constructor(options: MarksOptions) {
+    this.#options = options;
+    this.#errors = new ErrorLog(options.clock, options.logger);
+  }
+
+  /** Calls `listener` with each verdict, including `unchanged`. */
+  onVerdict(listener: (node: string, verdict: Verdict) => void): void {
+    this.#verdictListeners.push(listener);
+  }
+
+  /** Calls `listener` with each reply about the slot of `{fleet}`. */
+  onFleetEvidence(listener: (evidence: Evidence) => void): void {
+    this.#fleetListeners.push(listener);
+  }
+
+  /** Starts to renew the marks regularly. */
+  start(): void {
+    this.#timer ??= this.#options.clock.every(TICK_MS, () => {
+      for (const node of this.#watchedNodes()) {
+        if (this.#suspected.has(node)) void this.check(node);
+        else this.#renewIfDue(node);
+      }
+      this.#suspected.clear();
+    });
+  }
+
+  /** Ends the regular renewals. Checks still work. */
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /**
+   * Renews all marks on a node. Resolves within one timeout, with whether the node has replied, in
+   * which case the listeners have got what it has lost.
+   */
+  async check(node: string): Promise<boolean> {
+    const results = await Promise.allSettled(this.#renew(node, this.#marksOn(node)));
+    return results.some(({ status }) => status === 'fulfilled');
+  }
+
+  /** Checks all nodes without waiting, because a loss on one node may not be the only one. */
+  checkAll(): void {
+    for (const node of this.#watchedNodes()) void this.check(node);
+  }
+
+  /**
+   * Checks the node of a missing key within a second, because its shard may be empty. A node that
+   * evicts keys thus gets few further calls.
+   */
+  suspect(key: string): void {
+    const node = this.#nodeOf(key);
+    if (node !== undefined) this.#suspected.add(node);
+  }
+
+  /** Returns a renewal of the mark in the slot of `{fleet}`, which the caller sends at once. */
+  fleetCall(): ScriptCall {
+    const mark = this.#markIn(this.#options.keys.fleetMarks);
+    const node = this.#nodeOf(mark.key) ?? '';
+    return this.#callFor(mark, { node, awaited: 1, since: undefined });
+  }
+
+  /** Must be called before a script uses the counters with these keys, which share a slot. */
+  announceWrite([key]: readonly string[]): void {
+    const node = key === undefined ? undefined : this.#nodeOf(key);
+    if (node === undefined || this.#written.has(node)) return;
+    const mark = this.#mainMarkOn(node);
+    if (mark === undefined) return;
+
+    // After a pause, the mark goes first, so that no reply of an outdated node lowers an account.
+    if (mark.ageMs > this.#intervalMs()) this.#renewInBackground(node, [mark]);
+    mark.announceWrite();
+    this.#written.add(node);
+  }
+
+  /** Includes the successors of nodes, of which an idle process learns from no write. */
+  #watchedNodes(): readonly string[] {
+    for (const key of this.#marks.keys()) {
+      const node = this.#nodeOf(key);
+      if (node !== undefined) this.#nodes.add(node);
+    }
+    return [...this.#nodes];
+  }
+
+  #renewIfDue(node: string): void {
+    const [main, ...further] = this.#marksOn(node);
+    if (main === undefined) return;
+
+    const isSettled = main.isSettledOn(node) && !this.#written.has(node);
+    // The next tick would be too late.
+    const isMainDue = main.ageMs + TICK_MS >= (isSettled ? IDLE_INTERVAL_MS : this.#intervalMs());
+    const due = isMainDue ? [main] : [];
+
+    const oldestAgeMs = Math.max(...further.map(({ ageMs }) => ageMs));
+    const oldest = further.find(({ ageMs }) => ageMs >= oldestAgeMs);
+    if (oldest !== undefined && (isMainDue || oldest.ageMs >= IDLE_INTERVAL_MS)) due.push(oldest);
+    this.#renewInBackground(node, due);
+  }
+
+  #intervalMs(): number {
+    return heartbeatIntervalMs(this.#options.liveInstances());
+  }
+
+  /** Ignores errors, because the checks of requests report a node that fails. */
+  #renewInBackground(node: string, marks: readonly ProcessMark[]): void {
+    void Promise.allSettled(this.#renew(node, marks));
+  }
+
+  #renew(node: string, marks: readonly ProcessMark[]): Promise<void>[] {
+    const round: Round = { node, awaited: marks.length, since: undefined };
+    return marks.map((mark) => this.#send(this.#callFor(mark, round)));
+  }
+
+  #send(call: ScriptCall): Promise<void> {
+    const { clock, runner, timeoutMs } = this.#options;
+    const replied = runCall(runner, this.#script, call);
+    return withDeadline(clock, timeoutMs, replied, () => timeoutError('redis'));
+  }
+
+  #callFor(mark: ProcessMark, round: Round): ScriptCall {
+    const isMain = mark === this.#mainMarkOn(round.node);
+    if (isMain) this.#written.delete(round.node);
+
+    return mark.nextCall(round.node, (evidence) => {
+      try {
+        this.#judge(mark, round, evidence);
+      } catch (error) {
+        // The callers of a renewal would take the error for a failure of the node.
+        this.#errors.reportIfBug('redis', error);
+      }
+    });
+  }
+
+  #judge(mark: ProcessMark, round: Round, evidence: Evidence): void {
+    // The call may have been redirected to a node that has taken over the slot.
+    const node = this.#nodeOf(mark.key) ?? round.node;
+    const verdict = verdictOf(evidence);
+    // The new mark precedes the restores, so that their loss would be noticed, too.
+    if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [mark]);
+
+    this.#deliver(round, node, verdict);
+    if (mark.key !== this.#options.keys.fleetMarks) return;
+
+    for (const listener of this.#fleetListeners) listener(evidence);
+    // Reports of losses on other nodes were lost as well.
+    if (verdict.kind === 'lost') this.checkAll();
+  }
+
+  #deliver(round: Round, node: string, verdict: Verdict): void {
+    round.awaited -= 1;
+    if (verdict.kind === 'unchanged') {
+      if (round.awaited > 0 || round.since !== undefined) return;
+    } else {
+      if (round.since !== undefined && round.since <= verdict.since) return;
+      round.since = verdict.since;
+      this.#report(node, verdict);
+    }
+    for (const listener of this.#verdictListeners) listener(node, verdict);
+  }
+
+  #report(node: string, { kind, since }: Exclude<Verdict, { kind: 'unchanged' }>): void {
+    const { logger, telemetry } = this.#options;
+    const event =
+      kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
+    const resets = since > 0 ? 'since then' : RESETS_WITHOUT_MARK;
+    const hint = `repeat the resets of keys that you have made ${resets}`;
+    telemetry.storeRollback();
+    logger.warn(
+      { node, ...(since > 0 && { since: new Date(since).toISOString() }), hint },
+      `redis: node ${event}; restoring the counters that this instance knows`,
+    );
+  }
+
+  /** Returns the main mark and then the further marks, or none if the node serves no slot. */
+  #marksOn(node: string): readonly ProcessMark[] {
+    const { runner, keys } = this.#options;
+    const main = this.#mainMarkOn(node);
+    if (main === undefined) return [];
+
+    if (runner.hasShards?.() === true) {
+      for (let n = 0; n < SHARD_MARKS; n++) this.#markIn(keys.marks(n));
+    }
+    const isFurther = (mark: ProcessMark): boolean =>
+      mark !== main && this.#nodeOf(mark.key) === node;
+    return [main, ...this.#marks.values().filter(isFurther)];
+  }
+
+  /** Returns undefined, and forgets the node, if it serves no slot. */
+  #mainMarkOn(node: string): ProcessMark | undefined {
+    const key = this.#mainKeyOn(node);
+    if (key === undefined) {
+      this.#nodes.delete(node);
+      this.#written.delete(node);
+      return undefined;
+    }
+
+    this.#nodes.add(node);
+    return this.#markIn(key);
+  }
+
+  #mainKeyOn(node: string): string | undefined {
+    const { fleetMarks, marks } = this.#options.keys;
+    if (this.#nodeOf(fleetMarks) === node) return fleetMarks;
+
+    const number = firstNumberOn(node, (candidate) => this.#nodeOf(marks(candidate)));
+    return number === undefined ? undefined : marks(number);
+  }
+
+  #markIn(key: string): ProcessMark {
+    const mark = this.#marks.get(key) ?? new ProcessMark(key, this.#options);
+    this.#marks.set(key, mark);
+    return mark;
+  }
+
+  #nodeOf(key: string): string | undefined {
+    const { runner } = this.#options;
+    return runner.nodeOf(runner.slotOf(key));
+  }
+}

@@ -1,0 +1,144 @@
+/** The mark of this process in one key of Redis. */
+import type { Clock } from '../../core/clock.ts';
+import { RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
+import type { ScriptCall } from '../lua-script.ts';
+import type { Evidence, Mark } from './verdict.ts';
+import { MARK_LIFETIME_MS } from './verdict.ts';
+
+/** What the marks of a process have in common. */
+export interface ProcessMarkOptions {
+  readonly clock: Clock;
+  /** A name that no other process has, not even an earlier run of this instance. */
+  readonly process: string;
+  /** The time after which a call counts as unanswered, until its reply arrives. */
+  readonly timeoutMs: number;
+}
+
+/** A call of `lua/mark.lua`. */
+interface Renewal {
+  /** The position among all renewals of the mark, from 1. */
+  readonly number: number;
+  /** The monotonic time at which it was sent. */
+  readonly sentAt: number;
+  /** The number of writes that were announced before it. */
+  readonly writes: number;
+}
+
+/** The reply of `lua/mark.lua`. */
+interface MarkReply extends Pick<Evidence, 'found' | 'now' | 'isOriginalPrimary'> {
+  readonly renewedAt: number;
+}
+
+const NO_MARK: Mark = { at: 0, run: { id: '', hasAof: false } };
+/** A node that was not asked for this long plus a timeout may have failed and been replaced. */
+const MAX_HANDOVER_GAP_MS = 3_000;
+
+/**
+ * Remembers what Redis has confirmed, and turns each reply into {@link Evidence}. The key stays the
+ * same if a replica replaces its node, or its slot moves.
+ */
+export class ProcessMark {
+  readonly key: string;
+  readonly #options: ProcessMarkOptions;
+  readonly #pending = new Set<Renewal>();
+  #confirmed = NO_MARK;
+  #lastSent: Renewal = { number: 0, sentAt: Number.NEGATIVE_INFINITY, writes: 0 };
+  #lastReplied = 0;
+  #writes = 0;
+  /** The number of writes that precede the confirmed mark. */
+  #markedWrites = 0;
+  /** The node that has confirmed the mark, unless a call has failed since. */
+  #answeringNode: string | undefined;
+  /** The monotonic time of the last reply or redirection. */
+  #answeredAt = Number.NEGATIVE_INFINITY;
+
+  constructor(key: string, options: ProcessMarkOptions) {
+    this.key = key;
+    this.#options = options;
+  }
+
+  /** The milliseconds since the last renewal was sent. */
+  get ageMs(): number {
+    return this.#options.clock.monotonic() - this.#lastSent.sentAt;
+  }
+
+  /** Returns whether this node has confirmed a mark that follows all writes. */
+  isSettledOn(node: string): boolean {
+    const isConfirmed = this.#confirmed.at > 0 && this.#answeringNode === node;
+    return isConfirmed && this.#markedWrites === this.#writes;
+  }
+
+  /** Notes that the process is about to use counters for which this mark stands. */
+  announceWrite(): void {
+    this.#writes += 1;
+  }
+
+  /**
+   * Returns a call of `lua/mark.lua`, which the caller sends at once.
+   *
+   * @param node the node of the key, according to the slot map
+   * @param onEvidence is called with the reply, unless a later call has overtaken this one
+   */
+  nextCall(node: string, onEvidence: (evidence: Evidence) => void): ScriptCall {
+    const { clock, process } = this.#options;
+    const number = this.#lastSent.number + 1;
+    const renewal = { number, sentAt: clock.monotonic(), writes: this.#writes };
+    this.#lastSent = renewal;
+    this.#pending.add(renewal);
+
+    return {
+      keys: [this.key],
+      args: [process, this.#confirmed.at, this.#confirmed.run.id, MARK_LIFETIME_MS],
+      onReply: (reply, replyingNode = node) => {
+        this.#pending.delete(renewal);
+        if (number < this.#lastReplied) return;
+        onEvidence(this.#replied(renewal, decodeReply(reply), replyingNode));
+      },
+      onError: (error) => {
+        this.#pending.delete(renewal);
+        if (number < this.#lastReplied) return;
+        if (error instanceof RedirectedError) this.#answeredAt = clock.monotonic();
+        else this.#answeringNode = undefined;
+      },
+    };
+  }
+
+  /** Accepts the mark that the node has, so that overlapping calls report a loss only once. */
+  #replied(renewal: Renewal, { renewedAt, ...reply }: MarkReply, node: string): Evidence {
+    const evidence = {
+      ...reply,
+      confirmed: this.#confirmed,
+      isHandover: this.#isHandover(renewal, node),
+      hasLaterWrites: renewal.writes > this.#markedWrites,
+    };
+
+    this.#confirmed = { at: renewedAt, run: reply.found.run };
+    if (renewedAt > reply.found.at) this.#markedWrites = renewal.writes;
+    this.#lastReplied = renewal.number;
+    this.#answeringNode = node;
+    this.#answeredAt = this.#options.clock.monotonic();
+    return evidence;
+  }
+
+  /**
+   * Goes by the node that has replied, because the slot map lags during a migration, and after a
+   * failover, a node that has not heard of it yet can set the map back.
+   */
+  #isHandover({ sentAt }: Renewal, replyingNode: string): boolean {
+    if (this.#answeringNode === undefined || this.#answeringNode === replyingNode) return false;
+
+    const { timeoutMs } = this.#options;
+    const isOverdue = (call: Renewal): boolean => sentAt - call.sentAt > timeoutMs;
+    const wasWatched = sentAt - this.#answeredAt <= MAX_HANDOVER_GAP_MS + timeoutMs;
+    return wasWatched && !this.#pending.values().some(isOverdue);
+  }
+}
+
+function decodeReply(reply: unknown): MarkReply {
+  const [at, renewedAt, now, id, aof, isOriginal]: unknown[] = Array.isArray(reply) ? reply : [];
+  const hasTimes = typeof at === 'number' && typeof renewedAt === 'number';
+  if (!hasTimes || typeof now !== 'number' || typeof id !== 'string') throw unexpectedReply('mark');
+
+  const found = { at, run: { id, hasAof: aof === '1' } };
+  return { found, renewedAt, now, isOriginalPrimary: isOriginal === 1 };
+}

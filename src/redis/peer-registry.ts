@@ -1,0 +1,60 @@
+/** Lets instances find each other through Redis, by `lua/peer_registry.lua`. */
+import type { Registrations, RegistryStore } from '../cluster/discovery/registry-discovery.ts';
+import { StoreError } from '../core/errors.ts';
+import type { ScriptRunner } from './lua-script.ts';
+import { loadScript } from './lua-script.ts';
+import type { RedisKeys } from './redis-keys.ts';
+
+const UNEXPECTED = new StoreError(
+  'SLUICE_STORE_REPLY',
+  'redis: unexpected reply from the peer registry',
+);
+
+/** A list of peers, as Redis has sent it. */
+interface PeerList {
+  readonly version: string;
+  readonly addresses: readonly string[];
+}
+
+const NO_LIST: PeerList = { version: '', addresses: [] };
+
+/**
+ * Stores the addresses of live peers in Redis, for `peers.discovery.registry: redis`. Redis sends
+ * the list only after it has changed.
+ */
+export class PeerRegistry implements RegistryStore {
+  readonly #runner: ScriptRunner;
+  readonly #keys: readonly string[];
+  readonly #script = loadScript('peer_registry');
+  #list = NO_LIST;
+
+  constructor(runner: ScriptRunner, keys: RedisKeys) {
+    this.#runner = runner;
+    this.#keys = [keys.peers, keys.peersVersion];
+  }
+
+  /**
+   * Registers `address` for `leaseMs` milliseconds by the clock of Redis.
+   * @throws StoreError if Redis is unavailable
+   */
+  async beat(address: string, leaseMs: number): Promise<Registrations> {
+    const known = this.#list;
+    const args = [address, leaseMs, known.version];
+    const reply = await this.#runner.run(this.#script, this.#keys, args);
+
+    const [added, version, listed]: unknown[] = Array.isArray(reply) ? reply : [];
+    if (typeof version !== 'string' || !Array.isArray(listed)) throw UNEXPECTED;
+
+    const addresses = version === known.version ? known.addresses : listed.map(String);
+    this.#list = { version, addresses };
+    return { addresses, joined: added === 1 };
+  }
+
+  /**
+   * Removes `address`, by a lease of 0 ms.
+   * @throws StoreError if Redis is unavailable
+   */
+  async leave(address: string): Promise<void> {
+    await this.#runner.run(this.#script, this.#keys, [address, 0]);
+  }
+}

@@ -1,0 +1,268 @@
+/** Turns the errors of ioredis and Redis into messages with a cause and a fix. */
+import type { ConnectionOptions as TlsOptions } from 'node:tls';
+import { expiredOn } from '../config/pem-files.ts';
+import type { ErrorCode } from '../core/errors.ts';
+import { reasonOf, StoreError } from '../core/errors.ts';
+import { NotExecutedError, RedirectedError, SlotMovingError } from '../core/store-errors.ts';
+
+/** Ends a message about something that the operator of Redis must change. */
+export const SEE_REDIS_GUIDE = 'see docs/guides/set-up-redis.md';
+
+/** Why a call to Redis failed. */
+export interface RedisFailure {
+  /** One line for operators: the cause, and the fix if there is one. Never contains a password. */
+  readonly text: string;
+  /** Whether the error persists until an operator changes Redis or the configuration. */
+  readonly isPermanent: boolean;
+}
+
+/** A fixed message, or a function that builds it from the match of its pattern. */
+type Explanation = string | ((match: RegExpExecArray) => string);
+
+/** Errors that persist until an operator acts. The first matching pattern explains an error. */
+const PERMANENT_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [
+  [
+    /^WRONGPASS|^ERR invalid password/,
+    'wrong username or password (WRONGPASS): ' +
+      'check username and password under redis, or in the URL',
+  ],
+  [
+    /^NOAUTH/,
+    'password required (NOAUTH): ' +
+      'set username and password under redis, or redis://user:password@host:port',
+  ],
+  [
+    /^NOPERM .*'([^']+)' command/,
+    ([, name = '']) =>
+      `missing permission for ${name} (NOPERM): grant +${name}, ${SEE_REDIS_GUIDE}`,
+  ],
+  [
+    /^NOPERM .*keys?\b/i,
+    `missing permission for the keys (NOPERM): grant ~<redis.keyPrefix>:*, ${SEE_REDIS_GUIDE}`,
+  ],
+  [
+    /executing the script can't|^ACL failure in script/,
+    'missing permission for a command or key of the Lua scripts (NOPERM): ' +
+      `${SEE_REDIS_GUIDE} for what to grant`,
+  ],
+  [/^NOPERM.*/, ([whole]) => `${whole}: ${SEE_REDIS_GUIDE} for what to grant`],
+  [
+    /^ERR unknown command '?(eval(?:sha)?)\b/i,
+    ([, name = '']) =>
+      `server does not support ${name.toUpperCase()}: enable EVAL and EVALSHA, ${SEE_REDIS_GUIDE}`,
+  ],
+  [
+    /DB index is out of range/,
+    'database does not exist: correct the number at the end of redis.url',
+  ],
+];
+
+/** The fix for a server that accepts no more connections. */
+export const RAISE_MAXCLIENTS =
+  'raise maxclients to twice the number of processes, see docs/guides/set-up-redis.md';
+
+/** Errors that may be temporary or whose cause is uncertain. */
+const OTHER_ERRORS: readonly (readonly [pattern: RegExp, explanation: Explanation])[] = [
+  [/^ERR No such master/, 'unknown primary: check redis.sentinel.name'],
+  [/^READONLY/, 'server is a read-only replica (READONLY): set redis.url to the primary'],
+  [/^OOM/, 'out of memory (OOM): raise maxmemory, or give Sluice a Redis of its own'],
+  [
+    /^ERR max number of clients/,
+    `too many connections (max number of clients reached): ${RAISE_MAXCLIENTS}`,
+  ],
+  [/^LOADING/, 'loading the dataset (LOADING)'],
+  [/^CLUSTERDOWN/, 'cluster down, or hash slot not served (CLUSTERDOWN)'],
+  [/cluster support disabled/, 'not a Redis Cluster: use redis.url for a single server'],
+  [/^Unknown RESP type|^Protocol error/, 'not a Redis server: check redis.url'],
+  [/self-signed certificate|unable to (?:get|verify)/, 'certificate not trusted: set redis.tls.ca'],
+  [
+    /^Hostname\/IP does not match/,
+    'certificate is for another host name: set redis.tls.servername',
+  ],
+  [
+    /wrong version number|packet length too long/,
+    'server does not use TLS: use redis:// instead of rediss://',
+  ],
+  [
+    /alert.*certificate|certificate required/i,
+    'client certificate missing or not accepted: check redis.tls.cert',
+  ],
+  [/^Socket timeout|^Command timed out$/, 'no reply'],
+];
+
+/** Errors of ioredis that report a missing connection, but not its cause. */
+const NO_CONNECTION_MESSAGES = [
+  'Connection is closed.',
+  "Stream isn't writeable",
+  'Reached the max retries',
+  'Failed to refresh slots cache',
+  'None of startup nodes',
+  "Cluster isn't ready",
+  'Cluster is ended',
+];
+
+/** The message with which ioredis rejects a call that it has not written to any connection. */
+export const NOT_SENT = "Stream isn't writeable";
+
+/** The replies with which Redis rejects a script before it has written anything. */
+const REJECTED =
+  /^(?:LOADING|BUSY|CLUSTERDOWN|MASTERDOWN|NOAUTH)\b|\b(?:READONLY|OOM|NOREPLICAS|MISCONF) /;
+
+/** The message of ioredis, followed by the error of the last sentinel. */
+const NO_SENTINEL = /^All sentinels are unreachable\b(?:.*?Last error: (.*))?/;
+
+/**
+ * Explains an error to operators. Returns undefined if it only reports a missing connection.
+ * @param sentinelError the last error of a connection to a sentinel, which the error may not
+ *   contain
+ */
+export function failureOf(error: unknown, sentinelError?: unknown): RedisFailure | undefined {
+  const reason = withoutScriptPrefix(reasonOf(error));
+  if (isNoConnection(reason)) return undefined;
+
+  const noSentinel = NO_SENTINEL.exec(reason);
+  if (noSentinel !== null) return sentinelFailure(noSentinel[1], sentinelError);
+
+  const permanent = explain(reason, PERMANENT_ERRORS);
+  return {
+    text: permanent ?? explain(reason, OTHER_ERRORS) ?? reason,
+    isPermanent: permanent !== undefined,
+  };
+}
+
+/**
+ * Returns whether the server has cut the connection off. A server that accepts no more clients does
+ * so right after its error reply, which the client then usually does not receive.
+ */
+export function isCutOff({ text }: RedisFailure): boolean {
+  return /EPIPE|ECONNRESET/.test(text);
+}
+
+/** Matches the explained failures that a rejected client certificate can cause. */
+const MAY_BE_CERTIFICATE = /closed the connection|client certificate missing|EPIPE|ECONNRESET/;
+
+/**
+ * Names an expired client certificate as the cause of a failure that it can explain. With TLS 1.3,
+ * the server rejects it after the handshake, and its alert is often lost.
+ * @param now milliseconds since the Unix epoch
+ */
+export function blameExpiredCertificate(
+  failure: RedisFailure,
+  tls: TlsOptions | undefined,
+  now: number,
+): RedisFailure {
+  if (tls?.cert === undefined || !MAY_BE_CERTIFICATE.test(failure.text)) return failure;
+
+  const date = expiredOn(String(tls.cert), now);
+  if (date === undefined) return failure;
+  return { ...failure, text: `client certificate expired on ${date}: renew redis.tls.cert` };
+}
+
+/** Returns whether a server has rejected a write because it is a replica. */
+export function isReadOnlyError(error: Error): boolean {
+  return withoutScriptPrefix(error.message).startsWith('READONLY');
+}
+
+/**
+ * Redis 6 puts this before the error of a command that a script has called, as in `ERR Error
+ * running script (call to f_…): @user_script:7: @user_script: 7: -READONLY You can't write…`.
+ */
+const SCRIPT_PREFIX =
+  /^ERR Error running script \(.*?\): (?:@user_script: ?\d+: )+-?(?=[A-Z]{3,} )/;
+
+function withoutScriptPrefix(message: string): string {
+  return message.replace(SCRIPT_PREFIX, '');
+}
+
+function isNoConnection(reason: string): boolean {
+  return NO_CONNECTION_MESSAGES.some((start) => reason.startsWith(start));
+}
+
+/** Explains why no sentinel has named the primary, by the most specific error that is known. */
+function sentinelFailure(lastError: string | undefined, sentinelError: unknown): RedisFailure {
+  const error =
+    lastError === undefined || isNoConnection(lastError) ? sentinelError : new Error(lastError);
+  const last = error === undefined ? undefined : failureOf(error);
+  if (last === undefined)
+    return { text: 'no sentinel is reachable: check redis.sentinel', isPermanent: false };
+
+  // Sentinels have their own credentials, which no URL contains.
+  const text = last.text
+    .replace('under redis,', 'under redis.sentinel,')
+    .replace(/, or (?:in the URL|redis:\/\/.*)$/, '');
+  return {
+    text: `cannot get the primary from the sentinels: ${text}`,
+    isPermanent: last.isPermanent,
+  };
+}
+
+function explain(reason: string, explanations: typeof PERMANENT_ERRORS): string | undefined {
+  for (const [pattern, explanation] of explanations) {
+    const match = pattern.exec(reason);
+    if (match !== null) return typeof explanation === 'string' ? explanation : explanation(match);
+  }
+  return undefined;
+}
+
+/**
+ * Converts the error of a script call to the error that a `CounterStore` rejects with.
+ * @param known the cause of the missing connection, if known
+ */
+export function storeError(error: unknown, known: RedisFailure | undefined): StoreError {
+  const reply = replyIn(error);
+  if (reply !== undefined && /^(?:TRYAGAIN|MOVED|ASK) /.test(reply)) {
+    return new SlotMovingError('SLUICE_STORE_REPLY', 'redis: keys are migrating to another node', {
+      cause: error,
+    });
+  }
+
+  const failure = failureOf(reply === undefined ? error : new Error(reply)) ?? known;
+  const ErrorClass = errorClassOf(error);
+  return new ErrorClass(codeOf(error, failure), `redis: ${failure?.text ?? 'not connected'}`, {
+    cause: error,
+  });
+}
+
+function errorClassOf(error: unknown): typeof StoreError {
+  if (replyAfterRedirection(error) !== undefined) return RedirectedError;
+
+  const reason = reasonOf(error);
+  const isNotExecuted = isReplyError(error)
+    ? REJECTED.test(reason)
+    : reason.startsWith(NOT_SENT) || reason.startsWith("Cluster isn't ready");
+  return isNotExecuted ? NotExecutedError : StoreError;
+}
+
+function codeOf(error: unknown, failure: RedisFailure | undefined): ErrorCode {
+  if (failure?.isPermanent === true) return 'SLUICE_STORE_REFUSED';
+  if (isReplyError(error)) return 'SLUICE_STORE_REPLY';
+  return reasonOf(error) === 'Command timed out'
+    ? 'SLUICE_STORE_TIMEOUT'
+    : 'SLUICE_STORE_CONNECTION';
+}
+
+/** The error reply of the server, including one that followed a redirection. */
+export function replyIn(error: unknown): string | undefined {
+  return isReplyError(error) ? error.message : replyAfterRedirection(error);
+}
+
+/** Returns whether Redis itself has replied with this error. */
+export function isReplyError(error: unknown): error is Error {
+  return error instanceof Error && error.name === 'ReplyError';
+}
+
+/** ioredis puts this before the error of the node to which a call was redirected. */
+const REDIRECTED = /^Too many Cluster redirections\. Last error: (?:Reply)?Error: /;
+
+function replyAfterRedirection(error: unknown): string | undefined {
+  return error instanceof Error && REDIRECTED.test(error.message)
+    ? error.message.replace(REDIRECTED, '')
+    : undefined;
+}
+
+/**
+ * Whether a node redirected the call without executing it, and the target node was not connected.
+ */
+export function isClosedAfterRedirection(error: unknown): boolean {
+  return replyAfterRedirection(error) === 'Connection is closed.';
+}

@@ -1,0 +1,44 @@
+/** Follows the log of resets in Redis, which `lua/include/reset_log.lua` describes. */
+import type { Logger } from '../core/logger.ts';
+import type { CounterReset } from '../sharing/remote/counter-store.ts';
+
+/** A new process knows no counters, so earlier resets do not concern it. */
+const END_OF_LOG = -1;
+
+/** The position of one process in the log. Each heartbeat reads the page after {@link cursor}. */
+export class ResetLog {
+  readonly #logger: Logger;
+  readonly #onReset: (reset: CounterReset) => void;
+  #cursor = END_OF_LOG;
+  #isBehind = false;
+
+  constructor(logger: Logger, onReset: (reset: CounterReset) => void) {
+    this.#logger = logger;
+    this.#onReset = onReset;
+  }
+
+  /** The position of the last entry that was read. */
+  get cursor(): number {
+    return this.#cursor;
+  }
+
+  /** Reports the resets on a page of `read_reset_log`. A malformed page is read again. */
+  read(page: unknown): void {
+    const [cursor, overflowed, ...entries]: unknown[] = Array.isArray(page) ? page : [];
+    if (typeof cursor !== 'number') return;
+    this.#cursor = cursor;
+
+    const isBehind = overflowed === 1;
+    if (isBehind && !this.#isBehind) {
+      this.#logger.warn(
+        { hint: 'the resets hold, but this instance may apply the old counts while Redis is down' },
+        'redis: more keys were reset than this instance could follow',
+      );
+    }
+    this.#isBehind = isBehind;
+
+    for (let index = 0; index < entries.length; index += 2) {
+      this.#onReset({ counter: String(entries[index]), at: Number(entries[index + 1]) });
+    }
+  }
+}

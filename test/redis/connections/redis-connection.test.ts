@@ -1,0 +1,108 @@
+/** Time limits of calls to Redis, with a real server. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis } from 'ioredis';
+import { loadScript } from '../../../src/redis/lua-script.ts';
+import {
+  assertOrdered,
+  checkOf,
+  forever,
+  gatewayOn,
+} from '../../integration/redis/redis-gateways.ts';
+import { eventually } from '../../support/eventually.ts';
+import { startRedis } from '../../support/redis.ts';
+import { requireServer } from '../../support/servers.ts';
+
+const ONE = checkOf('one', forever(1_000));
+
+describe('the connection to Redis', () => {
+  it('keeps the order of calls, also after a restart of Redis', async () => {
+    await using redis = await startRedis();
+    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
+    await assertOrdered(gateway);
+    await redis.restart();
+    await eventually(
+      'it counts again',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
+    await assertOrdered(gateway);
+  });
+
+  it('explains that Redis accepts no more clients, and connects when it does', async () => {
+    await using redis = await startRedis();
+    const operator = new Redis({ host: '127.0.0.1', port: redis.port });
+    using _ = { [Symbol.dispose]: () => operator.disconnect() };
+    await operator.config('SET', 'maxclients', '1');
+
+    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
+    await eventually('the log names the fix', () =>
+      gateway.logs.some((line) => line.includes('raise maxclients')),
+    );
+    await operator.config('SET', 'maxclients', '100');
+    await eventually(
+      'it counts',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
+  });
+
+  it('delivers replies although the event loop is blocked beyond the timeout', async () => {
+    await using redis = await startRedis();
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
+    for (let i = 0; i < 3; i++) {
+      const reservation = gateway.strategy.reserve([ONE]);
+      // The check is sent at the end of this turn.
+      await new Promise((resolve) => setImmediate(resolve));
+      const end = performance.now() + 80;
+      // Redis replies to its clients in order.
+      execFileSync(requireServer('redis-cli'), ['-p', String(redis.port), 'PING']);
+      while (performance.now() < end);
+      assert.equal((await reservation).failure, undefined);
+    }
+    assert.deepEqual([...gateway.errors], []);
+  });
+
+  it('delivers the late replies of a stall', async () => {
+    await using redis = await startRedis();
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
+    redis.freeze();
+    const reply = gateway.connection.run(loadScript('shard_probe'), ['marker'], ['write']);
+    const stall = sleep(1_000).then(() => redis.thaw());
+    assert.deepEqual(await Promise.all([reply, stall]), [1, undefined]);
+  });
+
+  it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
+    await using redis = await startRedis();
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: 50 },
+    );
+    const idOf = async (): Promise<string | undefined> =>
+      /^id=(\d+) .* name=test /m.exec(await redis.cli('CLIENT', 'LIST'))?.[1];
+    const before = await idOf();
+    assert.ok(before !== undefined);
+    redis.freeze();
+    const started = performance.now();
+    assert.notEqual((await gateway.strategy.reserve([ONE])).failure, undefined);
+    assert.ok(performance.now() - started < 250);
+    await eventually(
+      'the connection is closed',
+      () => gateway.logs.some((line) => line.includes('connection failed')),
+      { within: 15_000 },
+    );
+    assert.ok(performance.now() - started >= 5_000);
+    redis.thaw();
+    await eventually(
+      'it counts again',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
+    assert.notEqual(await idOf(), before);
+  });
+});

@@ -1,0 +1,64 @@
+/** The loading of Lua scripts and their includes. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
+
+const HEADER = '--[[\nDoes.\nKEYS none\nARGV none\nReply 1\n]]\n';
+
+describe('the Lua script loader', () => {
+  let dir: string;
+  beforeEach(() => {
+    dir = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
+    mkdirSync(join(dir, 'include'));
+  });
+  afterEach(() => rmSync(dir, { recursive: true, force: true }));
+  const script = (text: string): void => writeFileSync(join(dir, 'main.lua'), HEADER + text);
+  const include = (name: string, text: string): void =>
+    writeFileSync(join(dir, 'include', `${name}.lua`), text);
+
+  it('inserts each include once, after its own includes', () => {
+    include('a', '--- @include "b"\nlocal a = b');
+    include('b', 'local b = 1');
+    script('--- @include "b"\n--- @include "a"\nreturn a');
+    const { source } = loadScript('main', dir);
+    assert.equal(source.match(/local b = 1/g)?.length, 1);
+    assert.ok(source.indexOf('local b') < source.indexOf('local a'));
+    assert.ok(!source.includes('@include'));
+  });
+
+  it('computes the same SHA-1 as Redis', () => {
+    script('return 1');
+    const loaded = loadScript('main', dir);
+    assert.equal(loaded.sha, createHash('sha1').update(loaded.source).digest('hex'));
+  });
+
+  it('rejects a script whose header does not describe KEYS, ARGV and Reply', () => {
+    writeFileSync(join(dir, 'main.lua'), '--[[ KEYS none, Reply 1 ]]\nreturn 1');
+    assert.throws(() => loadScript('main', dir), {
+      code: 'SLUICE_SCRIPT_INVALID',
+      message: /main\.lua: .*ARGV/,
+    });
+  });
+
+  it('reports a missing include and a circular include', () => {
+    script('--- @include "gone"');
+    assert.throws(() => loadScript('main', dir), {
+      code: 'SLUICE_SCRIPT_INVALID',
+      message: /gone\.lua: ENOENT/,
+    });
+    include('x', '--- @include "y"');
+    include('y', '--- @include "x"');
+    script('--- @include "x"');
+    assert.throws(() => loadScript('main', dir), { message: /include "x" includes itself/ });
+  });
+
+  it('loads every script in lua/', () => {
+    const names = readdirSync(LUA_DIRECTORY).filter((file) => file.endsWith('.lua'));
+    assert.ok(names.length >= 5);
+    for (const name of names) loadScript(name.slice(0, -4));
+  });
+});

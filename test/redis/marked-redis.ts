@@ -1,0 +1,104 @@
+/** A Redis in virtual time, with the shipped scripts, whose server can be replaced. */
+import { silentLogger } from '../../src/core/logger.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { HeartbeatOptions } from '../../src/redis/heartbeat.ts';
+import type { ScriptRunner } from '../../src/redis/lua-script.ts';
+import type { MarksOptions } from '../../src/redis/marks/marks.ts';
+import { Marks } from '../../src/redis/marks/marks.ts';
+import { redisKeys } from '../../src/redis/redis-keys.ts';
+import { RedisData } from '../../tools/lab/simulation/redis-data.ts';
+
+export const KEYS = redisKeys('team');
+const RUN_ID_LENGTH = 40;
+
+/** Returns the marks of a process, which nothing renews until they are started. */
+export function marksOn(
+  options: Pick<MarksOptions, 'clock' | 'runner' | 'process'>,
+  logger = silentLogger,
+): Marks {
+  const reporters = { logger, telemetry: silentTelemetry };
+  return new Marks({
+    ...options,
+    ...reporters,
+    keys: KEYS,
+    timeoutMs: 250,
+    liveInstances: () => 1,
+  });
+}
+
+/** Returns the runner for a single server that executes calls with `run`. */
+export function runnerOf(run: ScriptRunner['run']): ScriptRunner {
+  return {
+    run,
+    slotOf: () => 0,
+    nodeOf: () => 'only',
+    onReconnect: () => {},
+    together: (send) => send(),
+  };
+}
+
+/** One node with all slots. */
+export class MarkedRedis implements ScriptRunner {
+  readonly clock = new VirtualClock(1_700_000_000_000);
+  readonly data = new RedisData(() => this.clock.now());
+  /** The names of the scripts that were called. */
+  readonly calls: string[] = [];
+  node = 'primary';
+  /** Decides whether calls fail before or after they are executed, or stay pending. */
+  failure: 'refused' | 'no reply' | 'frozen' | undefined;
+  readonly #hasAof: boolean;
+  #runs = 0;
+
+  constructor({ hasAof = false } = {}) {
+    this.#hasAof = hasAof;
+    this.restart();
+  }
+
+  /** Starts another run of the server, with all data. */
+  restart({ wasReplica = false } = {}): void {
+    this.#runs += 1;
+    this.data.info = [
+      `run_id:${String(this.#runs).padStart(RUN_ID_LENGTH, '0')}`,
+      `aof_enabled:${Number(this.#hasAof)}`,
+      'role:master',
+      `second_repl_offset:${wasReplica ? 1_000 : -1}`,
+    ].join('\r\n');
+  }
+
+  /** Lets a replica with all data take over, under another name. */
+  promoteReplica(): void {
+    this.restart({ wasReplica: true });
+    this.node = `replica-${this.#runs}`;
+  }
+
+  readonly slotOf = () => 0;
+  readonly nodeOf = () => this.node;
+  readonly onReconnect = () => {};
+  readonly together = (send: () => void) => send();
+
+  readonly run: ScriptRunner['run'] = async (script, keys, args, onSent) => {
+    if (this.failure === 'frozen') return new Promise(() => {});
+    if (this.failure === 'refused') throw new Error('refused');
+
+    this.calls.push(script.name);
+    onSent?.(this.node);
+    const reply = this.data.run(script, keys, args);
+    if (this.failure === 'no reply') throw new Error('no reply');
+    return reply;
+  };
+
+  async pass(seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      await new Promise(setImmediate);
+      this.clock.advance(1_000);
+    }
+    await new Promise(setImmediate);
+  }
+}
+
+/** Returns the marks for a heartbeat whose replies a test makes up, and which have no mark. */
+export function noMarks(): HeartbeatOptions['marks'] {
+  const call = { keys: [], args: [], onReply: () => {} };
+  return { fleetCall: () => call, onVerdict: () => {}, checkAll: () => {} };
+}

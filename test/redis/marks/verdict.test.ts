@@ -1,0 +1,58 @@
+/** What a process concludes from its mark. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Evidence, Verdict } from '../../../src/redis/marks/verdict.ts';
+import { MARK_LIFETIME_MS, verdictOf } from '../../../src/redis/marks/verdict.ts';
+
+const AT = 1_000_000;
+const RUN = { id: 'first', hasAof: false };
+const OTHER_RUN = { id: 'second', hasAof: false };
+const UNCHANGED: Verdict = { kind: 'unchanged' };
+const UNKNOWN: Verdict = { kind: 'unknown', since: AT };
+
+const SAME_SERVER: Evidence = {
+  confirmed: { at: AT, run: RUN },
+  found: { at: AT, run: RUN },
+  now: AT + 1_000,
+  isOriginalPrimary: true,
+  isHandover: false,
+  hasLaterWrites: true,
+};
+const RESTART = { found: { at: AT, run: OTHER_RUN } };
+const WITH_AOF = {
+  confirmed: { at: AT, run: { ...RUN, hasAof: true } },
+  found: { at: AT, run: { ...OTHER_RUN, hasAof: true } },
+};
+const OLDER = { ...WITH_AOF.found, at: AT - 1 };
+const MISSING = { found: { at: 0, run: RUN } };
+
+const CASES: Record<string, [Partial<Evidence>, Verdict]> = {
+  'the same server': [{}, UNCHANGED],
+  'a renewal whose reply was lost': [{ found: { at: AT + 1, run: RUN } }, UNCHANGED],
+  'an intact mark of any age': [{ now: AT + 100 * MARK_LIFETIME_MS }, UNCHANGED],
+  'a missing mark': [MISSING, { kind: 'lost', since: 0 }],
+  'a missing mark that may have expired': [
+    { ...MISSING, now: AT + MARK_LIFETIME_MS },
+    { kind: 'unknown', since: 0 },
+  ],
+  'a restart after further writes': [RESTART, UNKNOWN],
+  'a restart without further writes': [{ ...RESTART, hasLaterWrites: false }, UNCHANGED],
+  'a restart with AOF': [WITH_AOF, UNCHANGED],
+  'a restart that has turned AOF on': [{ found: WITH_AOF.found }, UNKNOWN],
+  'a restart that has turned AOF off': [{ ...WITH_AOF, ...RESTART }, UNKNOWN],
+  'a promoted replica with AOF': [{ ...WITH_AOF, isOriginalPrimary: false }, UNKNOWN],
+  'a handover': [{ ...RESTART, isOriginalPrimary: false, isHandover: true }, UNCHANGED],
+  'an older mark, despite AOF, a handover and no writes': [
+    { ...WITH_AOF, found: OLDER, isHandover: true, hasLaterWrites: false },
+    { kind: 'lost', since: AT - 1 },
+  ],
+  'a server without INFO': [{ found: { at: AT, run: { id: '', hasAof: false } } }, UNCHANGED],
+};
+
+describe('the verdict', () => {
+  for (const [name, [evidence, verdict]] of Object.entries(CASES)) {
+    it(`is ${verdict.kind} for ${name}`, () => {
+      assert.deepEqual(verdictOf({ ...SAME_SERVER, ...evidence }), verdict);
+    });
+  }
+});
