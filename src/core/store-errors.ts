@@ -1,9 +1,9 @@
-/** The failures of a `CounterStore` that its callers tell apart, and the deadline of operations. */
-import type { Clock } from './clock.ts';
-import { withDeadline } from './clock.ts';
+/** The failures of Redis or a leader that callers tell apart. */
 import { StoreError } from './errors.ts';
 import type { StoreErrorKind } from './telemetry.ts';
-import type { CounterStore, StoreSection } from '../sharing/remote/counter-store.ts';
+
+/** The section of the configuration that has the settings of a store. */
+export type StoreSection = 'redis' | 'peers';
 
 /**
  * The operation was passed on to another node, and failed there. The node that was asked first is
@@ -25,23 +25,6 @@ export class NoLeaderError extends RedirectedError {}
 
 /** The node has executed the operation, but its reply is malformed. */
 export class MalformedReplyError extends StoreError {}
-
-/** A store, and how long its callers wait for it. */
-export interface TimedStore {
-  readonly clock: Clock;
-  readonly store: CounterStore;
-  /** The maximum duration of an operation. */
-  readonly timeoutMs: number;
-}
-
-/**
- * Waits for the reply to an operation.
- * @throws StoreError SLUICE_STORE_TIMEOUT after the timeout; the node may still execute it
- */
-export function replyInTime<T>(options: TimedStore, reply: Promise<T>): Promise<T> {
-  const { clock, store, timeoutMs } = options;
-  return withDeadline(clock, timeoutMs, reply, () => timeoutError(store.section));
-}
 
 /** Creates the error for an operation without a reply in time. */
 export function timeoutError(section: StoreSection): StoreError {

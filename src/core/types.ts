@@ -28,3 +28,9 @@ export interface Rate {
 /** The kinds of requests to LLM APIs whose tokens no response reports in a readable form. */
 export const UNMETERED = ['background', 'batches', 'binary-streams', 'websockets'] as const;
 export type Unmetered = (typeof UNMETERED)[number];
+
+/** Says that a counter was reset at a time of its store, in Unix milliseconds. */
+export interface CounterReset {
+  readonly counter: string;
+  readonly at: number;
+}

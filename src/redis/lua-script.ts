@@ -20,9 +20,7 @@ const bundled =
 
 /** The scripts that ship with Sluice. */
 export const LUA_DIRECTORY =
-  typeof LUA_SCRIPTS === 'undefined'
-    ? fileURLToPath(new URL('../../lua/', import.meta.url))
-    : '';
+  typeof LUA_SCRIPTS === 'undefined' ? fileURLToPath(new URL('../../lua/', import.meta.url)) : '';
 
 const INCLUDE = /^[ \t]*--- @include "([a-z0-9_-]+)"[ \t]*$/gm;
 const HEADER = /^--\[\[(.*?)\]\]/s;

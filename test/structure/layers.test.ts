@@ -13,6 +13,7 @@ const LAYERS = [
   'diagnosis',
   'telemetry',
   'cluster',
+  'redis',
   'sharing',
   'http',
   'request',
@@ -66,6 +67,11 @@ describe('the layers of src/', () => {
       if (from === undefined || to === undefined || from === to) return false;
       return [...stores, 'remote'].includes(from) && stores.includes(to);
     });
+  });
+
+  it('keep Redis out of the strategies that work without it', () => {
+    const worksWithoutRedis = /^sharing\/(leaders|local|remote|replicated)\//;
+    assertNoImport(({ file, target }) => worksWithoutRedis.test(file) && /^redis\//.test(target));
   });
 
   it('keep the algorithms pure, without a clock or I/O', () => {

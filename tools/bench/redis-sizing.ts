@@ -4,8 +4,8 @@
  */
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../src/algorithms/algorithm.ts';
-import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import { loadScript } from '../../src/redis/lua-script.ts';
+import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';

@@ -3,15 +3,15 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
+import type { Fleet } from '../../redis/connections/ioredis-client.ts';
 import { registrationLeaseMs } from '../../redis/fleet-timing.ts';
 import type { QuestionCarrier } from '../../redis/heartbeat.ts';
-import type { Fleet } from '../../redis/connections/ioredis-client.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
 import type { Marks } from '../../redis/marks/marks.ts';
-import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 import type { Evidence } from '../../redis/marks/verdict.ts';
 import { verdictOf } from '../../redis/marks/verdict.ts';
+import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 
 /** What the counting of usage depends on. */
 export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {

@@ -4,13 +4,13 @@ import type { RateLimitSettings } from '../../config/config.ts';
 import { Deadlines } from '../../core/clock.ts';
 import type { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
+import { kindOf } from '../../core/store-errors.ts';
 import type { StoreErrorKind } from '../../core/telemetry.ts';
+import { loadScript } from '../../redis/lua-script.ts';
+import { SEE_REDIS_GUIDE } from '../../redis/redis-errors.ts';
 import type { CounterEntry } from '../../sharing/counter-map.ts';
 import { CounterMap } from '../../sharing/counter-map.ts';
-import { loadScript } from '../../redis/lua-script.ts';
 import type { RedisAccess } from '../../sharing/redis/redis-access.ts';
-import { SEE_REDIS_GUIDE } from '../../redis/redis-errors.ts';
-import { kindOf } from '../../core/store-errors.ts';
 
 /** The units that one descriptor of a request adds to its counter. */
 export interface Hits {

@@ -13,8 +13,8 @@ import { reoptimizeStringMethods } from '../../core/string-methods.ts';
 import type { LuaScript } from '../lua-script.ts';
 import { retryPauseMs } from '../recovery-timing.ts';
 import { failureOf, replyIn } from '../redis-errors.ts';
-import { ServerConnector } from './server-connector.ts';
 import { maxWaitMs } from '../timed-runner.ts';
+import { ServerConnector } from './server-connector.ts';
 
 // Loading ioredis has slowed down every string method of the process.
 reoptimizeStringMethods();

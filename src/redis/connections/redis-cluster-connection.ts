@@ -6,15 +6,6 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
-import { hashSlot } from './hash-slot.ts';
-import type { ConnectionOptions, Fleet, ServerAccess } from './ioredis-client.ts';
-import {
-  reconnectDelay,
-  replaceAccess,
-  runScript,
-  startClient,
-  strictOptions,
-} from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from '../lua-script.ts';
 import { retryPauseMs } from '../recovery-timing.ts';
 import type { RedisFailure } from '../redis-errors.ts';
@@ -27,6 +18,15 @@ import {
   RAISE_MAXCLIENTS,
   storeError,
 } from '../redis-errors.ts';
+import { hashSlot } from './hash-slot.ts';
+import type { ConnectionOptions, Fleet, ServerAccess } from './ioredis-client.ts';
+import {
+  reconnectDelay,
+  replaceAccess,
+  runScript,
+  startClient,
+  strictOptions,
+} from './ioredis-client.ts';
 import { nodesIfUnchanged, resetNodes, setAccessOfNewNodes } from './slot-map.ts';
 
 interface NodeAddress {

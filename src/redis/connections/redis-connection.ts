@@ -6,14 +6,6 @@ import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import { OutageLog } from '../../core/logger.ts';
 import { NotExecutedError } from '../../core/store-errors.ts';
-import type { ConnectionOptions, Login, ServerAccess } from './ioredis-client.ts';
-import {
-  reconnectDelay,
-  replaceAccess,
-  runScript,
-  startClient,
-  strictOptions,
-} from './ioredis-client.ts';
 import type { LuaScript, ScriptRunner } from '../lua-script.ts';
 import type { RedisFailure } from '../redis-errors.ts';
 import {
@@ -26,6 +18,14 @@ import {
   RAISE_MAXCLIENTS,
   storeError,
 } from '../redis-errors.ts';
+import type { ConnectionOptions, Login, ServerAccess } from './ioredis-client.ts';
+import {
+  reconnectDelay,
+  replaceAccess,
+  runScript,
+  startClient,
+  strictOptions,
+} from './ioredis-client.ts';
 import type { SentinelAddress } from './sentinels.ts';
 import { SWITCH_CHANNEL, sentinelOptions, watchSentinels } from './sentinels.ts';
 

@@ -5,14 +5,14 @@ import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { NotExecutedError, SlotMovingError } from '../../core/store-errors.ts';
+import type { LuaScript, ScriptRunner } from '../lua-script.ts';
+import type { RedisKeys } from '../redis-keys.ts';
+import { TimedRunner } from '../timed-runner.ts';
 import { hashedPartOf } from './hash-slot.ts';
 import type { ServerAccess } from './ioredis-client.ts';
-import type { LuaScript, ScriptRunner } from '../lua-script.ts';
 import type { RedisConnection } from './redis-connection.ts';
-import type { RedisKeys } from '../redis-keys.ts';
 import type { ShardLayout } from './shard-probe.ts';
 import { ShardProbe } from './shard-probe.ts';
-import { TimedRunner } from '../timed-runner.ts';
 
 /** The dependencies of {@link RedisEndpoint}. */
 export interface RedisEndpointOptions {

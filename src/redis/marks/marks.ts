@@ -3,15 +3,15 @@ import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
-import { firstNumberOn } from '../../sharing/remote/counter-store.ts';
+import { firstNumberOn } from '../../core/probe-numbers.ts';
 import { timeoutError } from '../../core/store-errors.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
 import { heartbeatIntervalMs } from '../fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from '../lua-script.ts';
 import { loadScript, runCall } from '../lua-script.ts';
+import type { RedisKeys } from '../redis-keys.ts';
 import type { ProcessMarkOptions } from './process-mark.ts';
 import { ProcessMark } from './process-mark.ts';
-import type { RedisKeys } from '../redis-keys.ts';
 import type { Evidence, Verdict } from './verdict.ts';
 import { verdictOf } from './verdict.ts';
 

@@ -6,9 +6,10 @@ import type { StoreError } from '../../core/errors.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import { NoLeaderError, RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
+import type { CounterReset } from '../../core/types.ts';
 import type {
   CheckGroup,
-  CounterReset,
   CounterStore,
   CounterWithPolicy,
   GroupReply,
@@ -19,7 +20,6 @@ import type {
   Settlement,
 } from '../remote/counter-store.ts';
 import { PROBE_POLICY } from '../remote/counter-store.ts';
-import { NoLeaderError, RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
 import type { CounterView } from '../strategy.ts';
 import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';

@@ -32,12 +32,12 @@
 import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import type { StrategyParts } from '../remote/remote-strategy.ts';
-import type { TimedStore } from '../../core/store-errors.ts';
-import { replyInTime } from '../../core/store-errors.ts';
-import type { NodeEvent } from '../remote/store-nodes.ts';
 import type { Marks } from '../../redis/marks/marks.ts';
 import { recoveryMs } from '../../redis/recovery-timing.ts';
+import type { StrategyParts } from '../remote/remote-strategy.ts';
+import type { NodeEvent } from '../remote/store-nodes.ts';
+import type { TimedStore } from '../remote/timed-store.ts';
+import { replyInTime } from '../remote/timed-store.ts';
 import type { FirstPhase, RecoveryTimer, RedisStore } from './redis-store.ts';
 
 /** The settings and dependencies of {@link NodeRecovery}. */

@@ -2,9 +2,9 @@
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { ScriptRunner } from '../../redis/lua-script.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { RemoteStrategy } from '../remote/remote-strategy.ts';
-import type { ScriptRunner } from '../../redis/lua-script.ts';
 
 /** The connection, the strategy and the memory, all of which a service shares with the limits. */
 export interface RedisAccess {

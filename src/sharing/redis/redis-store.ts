@@ -1,8 +1,15 @@
 /** Keeps counters in Redis: each operation of a `CounterStore` is one call of a Lua script. */
 import { algorithmOf } from '../../algorithms/registry.ts';
+import { firstNumberOn } from '../../core/probe-numbers.ts';
+import { NotExecutedError } from '../../core/store-errors.ts';
+import type { CounterReset } from '../../core/types.ts';
+import type { ScriptRunner } from '../../redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
+import type { MarksOptions } from '../../redis/marks/marks.ts';
+import { Marks } from '../../redis/marks/marks.ts';
+import type { RedisKeys } from '../../redis/redis-keys.ts';
 import type {
   CheckGroup,
-  CounterReset,
   CounterStore,
   CounterWithPolicy,
   GroupReply,
@@ -12,17 +19,11 @@ import type {
   RestoreRequest,
   Settlement,
 } from '../remote/counter-store.ts';
-import { firstNumberOn, PROBE_POLICY } from '../remote/counter-store.ts';
-import { NotExecutedError } from '../../core/store-errors.ts';
+import { PROBE_POLICY } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
 import { encodeBatch } from './check-batch.ts';
-import type { ScriptRunner } from '../../redis/lua-script.ts';
-import { loadScript } from '../../redis/lua-script.ts';
-import type { MarksOptions } from '../../redis/marks/marks.ts';
-import { Marks } from '../../redis/marks/marks.ts';
 import { NodePhases } from './node-phases.ts';
 import { PolicyTable } from './policy-table.ts';
-import type { RedisKeys } from '../../redis/redis-keys.ts';
 import { ScriptReply } from './script-reply.ts';
 
 // The operations of `lua/settle.lua`, which uses the same constants.

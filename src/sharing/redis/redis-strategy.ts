@@ -1,9 +1,10 @@
 /** The strategy `redis`: the client that leaders have, too, and the recovery from lost data. */
+
+import type { Marks } from '../../redis/marks/marks.ts';
+import { retryPauseMs } from '../../redis/recovery-timing.ts';
 import type { RemoteStrategyOptions } from '../remote/remote-strategy.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
-import type { Marks } from '../../redis/marks/marks.ts';
 import { NodeRecovery } from './node-recovery.ts';
-import { retryPauseMs } from '../../redis/recovery-timing.ts';
 import type { RedisStore } from './redis-store.ts';
 
 /** The settings and dependencies of {@link RedisStrategy}. */

@@ -1,13 +1,13 @@
 /** Adds up the busiest keys of the instances that share a Redis, for the admin API. */
 import { sleep } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
+import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
+import type { HeartbeatOptions } from '../../redis/heartbeat.ts';
+import { loadScript } from '../../redis/lua-script.ts';
 import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
 import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
-import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
-import type { HeartbeatOptions } from '../../redis/heartbeat.ts';
-import { loadScript } from '../../redis/lua-script.ts';
 
 /** The settings and dependencies of {@link RedisTopKeys}. */
 export interface RedisTopKeysOptions

@@ -4,15 +4,15 @@ import { Deadlines } from '../../core/clock.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import { isUnanswered, kindOf, SlotMovingError, timeoutError } from '../../core/store-errors.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { Reservation } from '../strategy.ts';
 import type { GroupReply } from './counter-store.ts';
 import type { Decisions, RequestGroup } from './decisions.ts';
 import type { SettleQueue } from './settle-queue.ts';
-import type { TimedStore } from '../../core/store-errors.ts';
-import { isUnanswered, kindOf, SlotMovingError, timeoutError } from '../../core/store-errors.ts';
 import type { StoreNode } from './store-node.ts';
 import type { StoreNodes } from './store-nodes.ts';
+import type { TimedStore } from './timed-store.ts';
 
 /** The settings and dependencies of {@link CheckQueue}. */
 export interface CheckQueueOptions extends TimedStore {

@@ -4,6 +4,8 @@
  * `AsyncCounterStorage` in Limitador's `storage/mod.rs`.
  */
 import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/algorithm.ts';
+import type { StoreSection } from '../../core/store-errors.ts';
+import type { CounterReset } from '../../core/types.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
 
 /**
@@ -77,9 +79,6 @@ export interface CounterStore {
  * | `serving`   | node             | node     | node     | the same, and fallbacks end     |
  */
 export type Phase = 'down' | 'asking' | 'restoring' | 'charging' | 'serving';
-
-/** The section of the configuration that has the settings of a store. */
-export type StoreSection = 'redis' | 'peers';
 
 /** Names a counter, and says how it counts. A store keeps no configuration of its own. */
 export interface CounterWithPolicy {
@@ -176,12 +175,6 @@ export interface ResetReply {
   readonly hadUnits: boolean;
 }
 
-/** Says that a counter was reset at a time of its store, in Unix milliseconds. */
-export interface CounterReset {
-  readonly counter: string;
-  readonly at: number;
-}
-
 /** The counters after a restore, in the order of the requests. */
 export interface RestoreReply {
   /** The time of the store, in Unix milliseconds. */
@@ -198,26 +191,6 @@ export interface RestoredCounter {
    * time, so that the store ignores their refund, too.
    */
   readonly chargedAt: number;
-}
-
-/**
- * The number of test counters that are tried to find one on a given node. With 100 nodes, the
- * search fails with a probability of 10^−17.
- */
-export const PROBE_NUMBERS = 4_000;
-
-/**
- * Finds the lowest number whose slot is on a node, so that all instances use the same number.
- * Returns undefined if the node serves no slot.
- */
-export function firstNumberOn(
-  node: string,
-  nodeOfNumber: (candidate: number) => string | undefined,
-): number | undefined {
-  for (let candidate = 0; candidate < PROBE_NUMBERS; candidate++) {
-    if (nodeOfNumber(candidate) === node) return candidate;
-  }
-  return undefined;
 }
 
 /** Creates the reply to an allowed check. All replies have one shape, which keeps V8 fast. */

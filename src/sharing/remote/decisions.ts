@@ -1,12 +1,12 @@
 /** Turns what has become of a check into the decision for its request. */
 import type { StoreError } from '../../core/errors.ts';
+import { isTimeout } from '../../core/store-errors.ts';
 import type { Check, Decision, Reservation } from '../strategy.ts';
 import { NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
 import type { Accounts } from './accounts/accounts.ts';
 import type { CheckGroup, GroupReply } from './counter-store.ts';
 import type { Permits } from './permits.ts';
 import type { Repair } from './repair.ts';
-import { isTimeout } from '../../core/store-errors.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The checks of one request that go to one slot, with what only this instance needs to know. */

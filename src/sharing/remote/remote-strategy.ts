@@ -3,21 +3,21 @@ import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
-import type { SharingName } from '../../core/types.ts';
+import type { CounterReset, SharingName } from '../../core/types.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters } from '../strategy.ts';
 import { Accounts } from './accounts/accounts.ts';
 import { CheckQueue } from './check-queue.ts';
-import type { CounterReset, LeaseRequest, Phase } from './counter-store.ts';
+import type { LeaseRequest, Phase } from './counter-store.ts';
 import type { RequestGroup } from './decisions.ts';
 import { Decisions } from './decisions.ts';
 import { Permits } from './permits.ts';
 import { Repair } from './repair.ts';
 import { SettleQueue } from './settle-queue.ts';
-import { replyInTime } from '../../core/store-errors.ts';
 import type { StoreNodeOptions } from './store-node.ts';
 import { StoreNodes } from './store-nodes.ts';
+import { replyInTime } from './timed-store.ts';
 import { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link RemoteStrategy}. */

@@ -1,18 +1,18 @@
 /** Sends what the store lacks after an outage or a loss of data. */
 import assert from 'node:assert/strict';
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { Account } from './accounts/account.ts';
-import type { Accounts } from './accounts/accounts.ts';
-import type { SettleQueue } from './settle-queue.ts';
-import type { TimedStore } from '../../core/store-errors.ts';
 import {
   isTimeout,
   MalformedReplyError,
-  replyInTime,
   SlotMovingError,
   wasNotExecuted,
 } from '../../core/store-errors.ts';
+import type { Account } from './accounts/account.ts';
+import type { Accounts } from './accounts/accounts.ts';
+import type { SettleQueue } from './settle-queue.ts';
 import type { StoreNodes } from './store-nodes.ts';
+import type { TimedStore } from './timed-store.ts';
+import { replyInTime } from './timed-store.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link Repair}. */

@@ -1,14 +1,15 @@
 /** Sends refunds, further charges and changes of permits to the store, behind the requests. */
 import type { Timer } from '../../core/clock.ts';
+import { isTimeout, SlotMovingError, wasNotExecuted } from '../../core/store-errors.ts';
 import type {
   CounterWithPolicy,
   PermitSettlement,
   Settlement,
   UnitSettlement,
 } from './counter-store.ts';
-import type { TimedStore } from '../../core/store-errors.ts';
-import { isTimeout, replyInTime, SlotMovingError, wasNotExecuted } from '../../core/store-errors.ts';
 import type { StoreNodes } from './store-nodes.ts';
+import type { TimedStore } from './timed-store.ts';
+import { replyInTime } from './timed-store.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The settings and dependencies of {@link SettleQueue}. */

@@ -2,12 +2,13 @@
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
+import { firstNumberOn } from '../../core/probe-numbers.ts';
+import { isTimeout, RedirectedError } from '../../core/store-errors.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { CircuitState } from './circuit-breaker.ts';
 import { CircuitBreaker } from './circuit-breaker.ts';
-import { firstNumberOn } from './counter-store.ts';
-import type { TimedStore } from '../../core/store-errors.ts';
-import { isTimeout, RedirectedError, replyInTime } from '../../core/store-errors.ts';
+import type { TimedStore } from './timed-store.ts';
+import { replyInTime } from './timed-store.ts';
 
 /** The settings and dependencies of {@link StoreNode}. */
 export interface StoreNodeOptions extends TimedStore {

@@ -1,6 +1,7 @@
 /** The nodes of a store that this instance knows, and what they can do for each slot. */
+
+import { firstNumberOn, PROBE_NUMBERS } from '../../core/probe-numbers.ts';
 import type { Phase } from './counter-store.ts';
-import { firstNumberOn, PROBE_NUMBERS } from './counter-store.ts';
 import type { StoreNodeOptions } from './store-node.ts';
 import { StoreNode } from './store-node.ts';
 

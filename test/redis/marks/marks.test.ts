@@ -8,10 +8,10 @@ import { Heartbeat } from '../../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Marks } from '../../../src/redis/marks/marks.ts';
-import { ResetLog } from '../../../src/redis/reset-log.ts';
-import { TimedRunner } from '../../../src/redis/timed-runner.ts';
 import type { Verdict } from '../../../src/redis/marks/verdict.ts';
 import { MARK_LIFETIME_MS } from '../../../src/redis/marks/verdict.ts';
+import { ResetLog } from '../../../src/redis/reset-log.ts';
+import { TimedRunner } from '../../../src/redis/timed-runner.ts';
 import { KEYS, MarkedRedis, marksOn } from '../marked-redis.ts';
 
 const COUNTER = [`${KEYS.counters}any`];

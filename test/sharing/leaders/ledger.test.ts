@@ -7,6 +7,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import type { Json } from '../../../src/sharing/leaders/types.ts';
 import { ListReader } from '../../../src/sharing/leaders/wire/list-reader.ts';
@@ -18,7 +19,6 @@ import {
   RESTORE,
   SETTLE,
 } from '../../../src/sharing/leaders/wire/operations.ts';
-import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type {
   CheckGroup,

@@ -1,0 +1,21 @@
+/** A key reaches a given node of a store if it has a number that puts it in one of its slots. */
+
+/**
+ * The number of test counters that are tried to find one on a given node. With 100 nodes, the
+ * search fails with a probability of 10^−17.
+ */
+export const PROBE_NUMBERS = 4_000;
+
+/**
+ * Finds the lowest number whose slot is on a node, so that all instances use the same number.
+ * Returns undefined if the node serves no slot.
+ */
+export function firstNumberOn(
+  node: string,
+  nodeOfNumber: (candidate: number) => string | undefined,
+): number | undefined {
+  for (let candidate = 0; candidate < PROBE_NUMBERS; candidate++) {
+    if (nodeOfNumber(candidate) === node) return candidate;
+  }
+  return undefined;
+}

@@ -1,0 +1,22 @@
+/** The deadline of an operation, which a `CounterStore` leaves to its callers. */
+import type { Clock } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import { timeoutError } from '../../core/store-errors.ts';
+import type { CounterStore } from './counter-store.ts';
+
+/** A store, and how long its callers wait for it. */
+export interface TimedStore {
+  readonly clock: Clock;
+  readonly store: CounterStore;
+  /** The maximum duration of an operation. */
+  readonly timeoutMs: number;
+}
+
+/**
+ * Waits for the reply to an operation.
+ * @throws StoreError SLUICE_STORE_TIMEOUT after the timeout; the node may still execute it
+ */
+export function replyInTime<T>(options: TimedStore, reply: Promise<T>): Promise<T> {
+  const { clock, store, timeoutMs } = options;
+  return withDeadline(clock, timeoutMs, reply, () => timeoutError(store.section));
+}
