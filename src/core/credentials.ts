@@ -15,6 +15,8 @@ import type { Clock, Timer } from './clock.ts';
 import { reasonOf } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { ErrorLog } from './logger.ts';
+import { backoffDelay } from './backoff.ts';
+import type { Backoff } from './backoff.ts';
 
 /** The dependencies of {@link Credentials}. `T` is plain data, which is compared as JSON. */
 export interface CredentialsOptions<T> {
@@ -29,13 +31,12 @@ export interface CredentialsOptions<T> {
 }
 
 /** The pause after a failed trial doubles, because each trial costs the server a handshake. */
-const FIRST_PAUSE_MS = 1_000;
-const MAX_PAUSE_MS = 60_000;
+const TRIAL_BACKOFF_MS: Backoff = { first: 1_000, max: 60_000 };
 
 /** New credentials that have not worked yet. */
 interface Pending<T> {
   readonly credentials: T;
-  pauseMs: number;
+  retries: number;
   /** The timer of the next trial. It is undefined during a trial. */
   nextTrial: Timer | undefined;
   loggedReason: string | undefined;
@@ -67,7 +68,7 @@ export class Credentials<T> {
 
     this.#pending = {
       credentials,
-      pauseMs: FIRST_PAUSE_MS,
+      retries: 0,
       nextTrial: undefined,
       loggedReason: undefined,
     };
@@ -114,8 +115,9 @@ export class Credentials<T> {
     }
     pending.loggedReason = reason;
 
-    pending.nextTrial = clock.after(pending.pauseMs, () => void this.#try(pending));
-    pending.pauseMs = Math.min(2 * pending.pauseMs, MAX_PAUSE_MS);
+    const pauseMs = backoffDelay(TRIAL_BACKOFF_MS, pending.retries);
+    pending.nextTrial = clock.after(pauseMs, () => void this.#try(pending));
+    pending.retries++;
   }
 }
 

@@ -9,6 +9,8 @@ import { MAX_MEMBERS, RoundRobin } from './member-list.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { SyncResponse } from './swim-messages.ts';
 import { isPresent } from './swim-messages.ts';
+import { backoffDelay } from '../../core/backoff.ts';
+import type { Backoff } from '../../core/backoff.ts';
 
 /** Maximum number of seeds considered per tick, and of pending requests. */
 const LOOKS = 32;
@@ -16,8 +18,7 @@ const MAX_REQUESTS = 8;
 /** Number of requests sent at once when discovery lists new seeds. The others follow one by one. */
 const FIRST_REQUESTS = 3;
 /** Ticks of 200 ms between two requests to a seed: doubling from one second to ten. */
-const FIRST_DELAY = 5;
-const LAST_DELAY = 50;
+const SEED_BACKOFF: Backoff = { first: 5, max: 50 };
 /**
  * A seed that leads back to this instance is retried once a minute, and only while no peer is
  * known.
@@ -34,7 +35,7 @@ interface Seed {
   isSelf: boolean;
   isPending: boolean;
   isTried: boolean;
-  delay: number;
+  retries: number;
   dueAt: number;
   silentSince: number | undefined;
   /** It has been counted as a missing peer since its last response. */
@@ -172,9 +173,9 @@ export class Join {
     }
     this.#requests--;
     seed.isPending = false;
-    const delay = seed.isSelf ? SELF_DELAY : seed.delay;
+    const delay = seed.isSelf ? SELF_DELAY : backoffDelay(SEED_BACKOFF, seed.retries);
     seed.dueAt = ticks() + delay + random.below(1 + delay / 4);
-    seed.delay = Math.min(LAST_DELAY, seed.delay * 2);
+    seed.retries++;
     this.#tried(seed);
   }
 
@@ -186,7 +187,7 @@ export class Join {
     this.#undecided.delete(seed);
     seed.silentSince = undefined;
     seed.isCounted = false;
-    seed.delay = FIRST_DELAY;
+    seed.retries = 0;
     if (address === self.address) {
       this.#isTaken ||= incarnation !== self.incarnation;
       if (isListed) this.#unlink(seed);
@@ -232,7 +233,7 @@ export class Join {
       isSelf: false,
       isPending: false,
       isTried: false,
-      delay: FIRST_DELAY,
+      retries: 0,
       dueAt: this.#options.ticks(),
       silentSince: undefined,
       isCounted: false,

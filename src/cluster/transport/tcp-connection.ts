@@ -21,6 +21,8 @@ import { FrameStream } from './frame-stream.ts';
 import { PendingRequests } from './pending-requests.ts';
 import type { Mismatch } from './transport.ts';
 import { MAX_REQUEST, MISMATCHES } from './transport.ts';
+import { backoffDelay } from '../../core/backoff.ts';
+import type { Backoff } from '../../core/backoff.ts';
 
 export const MAX_QUEUE_BYTES = 512 * 1024;
 /**
@@ -39,8 +41,7 @@ export const ACK_TIMEOUT_MS = 4_000;
 /** If a request times out after a silence of this length, the connection is replaced at once. */
 export const SUSPICIOUS_SILENCE_MS = 2_000;
 const IDLE_TIMEOUT_MS = 60_000;
-export const FIRST_BACKOFF_MS = 100;
-export const MAX_BACKOFF_MS = 5_000;
+export const RECONNECT_BACKOFF_MS: Backoff = { first: 100, max: 5_000 };
 /** The maximum bytes of each type of frame that the peer may send back. */
 const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
   [ACK, 0],
@@ -91,7 +92,7 @@ export class TcpConnection {
   /** When the state was entered, monotonic milliseconds. */
   #stateSince = 0;
   #retryTimer: Timer | undefined;
-  #backoffMs = FIRST_BACKOFF_MS;
+  #retries = 0;
   #queue: QueuedMessage[] = [];
   #queuedBytes = 0;
   #isFlushScheduled = false;
@@ -154,7 +155,7 @@ export class TcpConnection {
    * instance, which shows that it can be reached again.
    */
   retry(): void {
-    this.#backoffMs = FIRST_BACKOFF_MS;
+    this.#retries = 0;
     const isLate =
       this.#state === 'connecting' && this.#options.clock.monotonic() - this.#stateSince >= LATE_MS;
     if (this.#state !== 'waiting' && !isLate) return;
@@ -276,7 +277,7 @@ export class TcpConnection {
   #acknowledged(): void {
     const expectsMore = this.#state === 'blocked' || !this.#requests.isEmpty;
     this.#unacknowledgedSince = expectsMore ? this.#options.clock.monotonic() : undefined;
-    this.#backoffMs = FIRST_BACKOFF_MS;
+    this.#retries = 0;
   }
 
   /** Replaces a connection that may be half-open, as after a network partition. */
@@ -366,9 +367,9 @@ export class TcpConnection {
     this.#enter('waiting');
 
     // A random delay from half to all of the backoff keeps peers from reconnecting together.
-    const delayMs = (this.#backoffMs * (1 + random.next())) / 2;
+    const delayMs = (backoffDelay(RECONNECT_BACKOFF_MS, this.#retries) * (1 + random.next())) / 2;
     this.#retryTimer = clock.after(delayMs, () => this.#reconnect());
-    this.#backoffMs = Math.min(MAX_BACKOFF_MS, this.#backoffMs * 2);
+    this.#retries++;
   }
 
   #reconnect(): void {

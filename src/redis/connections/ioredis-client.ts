@@ -5,6 +5,7 @@
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import type { Redis, RedisOptions } from 'ioredis';
 import { Command } from 'ioredis';
+import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
@@ -192,7 +193,7 @@ export function defined<T extends object>(
  * have a jitter that grows with the fleet.
  */
 export function reconnectDelay(attempt: number, fleet?: Fleet): number {
-  const backOffMs = Math.min(FIRST_RECONNECT_MS * 2 ** (attempt - 1), MAX_RECONNECT_MS);
+  const backOffMs = backoffDelay({ first: FIRST_RECONNECT_MS, max: MAX_RECONNECT_MS }, attempt - 1);
   if (fleet === undefined) return backOffMs;
   return retryPauseMs(backOffMs, fleet.liveInstances(), fleet.random);
 }

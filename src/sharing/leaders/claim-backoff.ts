@@ -1,17 +1,18 @@
 /** Makes a partition wait longer after each claim that has failed. */
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
+import { backoffDelay } from '../../core/backoff.ts';
+import type { Backoff } from '../../core/backoff.ts';
 
 /** The longest wait after the first failure. It doubles with each failure, up to the maximum. */
-const FIRST_WAIT_MS = 100;
-const MAX_WAIT_MS = 1_000;
+const LONGEST_WAIT_MS: Backoff = { first: 100, max: 1_000 };
 
 /** Each wait is between half of its longest time and all of it, so that claimants drift apart. */
 export class ClaimBackoff {
   readonly #clock: Clock;
   readonly #random: Random;
-  /** By partition: the longest time of its current wait, and the monotonic end of the wait. */
-  readonly #waits = new Map<number, { readonly longestMs: number; readonly until: number }>();
+  /** By partition: the number of failed claims, and the monotonic end of the current wait. */
+  readonly #waits = new Map<number, { readonly failures: number; readonly until: number }>();
 
   constructor(clock: Clock, random: Random) {
     this.#clock = clock;
@@ -26,10 +27,10 @@ export class ClaimBackoff {
 
   /** Begins the next wait of a partition. */
   failed(partition: number): void {
-    const last = this.#waits.get(partition);
-    const longestMs = last ? Math.min(2 * last.longestMs, MAX_WAIT_MS) : FIRST_WAIT_MS;
+    const retries = this.#waits.get(partition)?.failures ?? 0;
+    const longestMs = backoffDelay(LONGEST_WAIT_MS, retries);
     const waitMs = longestMs - this.#random.below(longestMs / 2);
-    this.#waits.set(partition, { longestMs, until: this.#clock.monotonic() + waitMs });
+    this.#waits.set(partition, { failures: retries + 1, until: this.#clock.monotonic() + waitMs });
   }
 
   /** Forgets the failures of a partition, because it has a leader. */

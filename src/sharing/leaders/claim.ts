@@ -5,6 +5,8 @@ import { isHigher } from './candidates/ranking.ts';
 import type { ClaimRequests, NoResponse } from './claim-requests.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { ClaimAnswer, Free, Given, Page, Term } from './wire/messages.ts';
+import { backoffDelay } from '../../core/backoff.ts';
+import type { Backoff } from '../../core/backoff.ts';
 
 /**
  * `handed-over`: the leader has given its counters. `taken-over`: no instance leads, and this
@@ -37,8 +39,8 @@ const POLL_MS = 10;
 /** A claim sends at most this many failing requests to such a peer, with a pause between them. */
 const ATTEMPTS = 3;
 const RETRY_MS = 100;
-/** The first pause before a peer that is busy is asked again. It doubles up to `RETRY_MS`. */
-const BUSY_MS = 5;
+/** The pauses before a peer that is busy is asked again. */
+const BUSY_BACKOFF_MS: Backoff = { first: 5, max: RETRY_MS };
 
 /**
  * Asks the known leader first, which usually hands over. Otherwise asks the witnesses, the highest
@@ -181,12 +183,12 @@ export class Claim {
     this.#awaited.add(peer);
 
     let failures = 0;
-    let busyMs = BUSY_MS;
+    let busyAnswers = 0;
     while (!this.#isOver) {
       const answer = await requests.claim(peer, wanted);
       if (answer.result === 'busy') {
-        await sleep(clock, busyMs);
-        busyMs = Math.min(2 * busyMs, RETRY_MS);
+        await sleep(clock, backoffDelay(BUSY_BACKOFF_MS, busyAnswers));
+        busyAnswers++;
       } else if (answer.result === 'silent' || answer.result === 'unsent') {
         if (answer.result === 'unsent') this.#hasUnsentRequests = true;
         failures++;

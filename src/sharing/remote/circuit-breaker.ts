@@ -1,5 +1,6 @@
 /** Stops sending requests to a node that fails, until a probe finds that it works again. */
 import type { Clock, Timer } from '../../core/clock.ts';
+import { backoffDelay } from '../../core/backoff.ts';
 
 /** Requests pass while the circuit is `closed`. It is `half_open` while a probe is running. */
 export type CircuitState = 'closed' | 'open' | 'half_open';
@@ -31,13 +32,12 @@ export class CircuitBreaker {
   readonly #options: CircuitOptions;
   #state: CircuitState = 'closed';
   #failuresInARow = 0;
-  #pauseMs: number;
+  #failedProbes = 0;
   #timer: Timer | undefined;
   #isStopped = false;
 
   constructor(options: CircuitOptions) {
     this.#options = options;
-    this.#pauseMs = options.pauseMs;
   }
 
   get state(): CircuitState {
@@ -54,14 +54,14 @@ export class CircuitBreaker {
     if (this.#state !== 'closed' || this.#isStopped) return;
     this.#failuresInARow += 1;
     if (this.#failuresInARow >= this.#options.failures) {
-      this.#pauseMs = this.#options.pauseMs;
+      this.#failedProbes = 0;
       this.#open();
     }
   }
 
   /** Ends the pause of an open circuit, and starts the back-off over. */
   probeNow(): void {
-    this.#pauseMs = this.#options.pauseMs;
+    this.#failedProbes = 0;
     if (this.#state !== 'open' || this.#isStopped) return;
     this.#timer?.cancel();
     this.#probe();
@@ -75,8 +75,10 @@ export class CircuitBreaker {
 
   #open(): void {
     this.#enter('open');
-    const pauseMs = this.#options.jitter?.(this.#pauseMs) ?? this.#pauseMs;
-    if (!this.#isStopped) this.#timer = this.#options.clock.after(pauseMs, () => this.#probe());
+    const { clock, jitter, pauseMs: first, maxPauseMs: max } = this.#options;
+    const backoffMs = backoffDelay({ first, max }, this.#failedProbes);
+    const pauseMs = jitter?.(backoffMs) ?? backoffMs;
+    if (!this.#isStopped) this.#timer = clock.after(pauseMs, () => this.#probe());
   }
 
   #probe(): void {
@@ -85,7 +87,7 @@ export class CircuitBreaker {
       () => this.#close(),
       () => {
         if (this.#isStopped) return;
-        this.#pauseMs = Math.min(this.#pauseMs * 2, this.#options.maxPauseMs);
+        this.#failedProbes += 1;
         this.#open();
       },
     );

@@ -7,8 +7,7 @@ import { MAX_CONNECTS } from '../../../src/cluster/transport/pending-requests.ts
 import {
   ACK_TIMEOUT_MS,
   CONNECT_TIMEOUT_MS,
-  FIRST_BACKOFF_MS,
-  MAX_BACKOFF_MS,
+  RECONNECT_BACKOFF_MS,
   MAX_QUEUE_AGE_MS,
   MAX_QUEUE_BYTES,
   SUSPICIOUS_SILENCE_MS,
@@ -22,6 +21,7 @@ import type { Clock, Timer } from '../../../src/core/clock.ts';
 import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import type { Random } from '../../../src/core/random.ts';
 import type { InstanceClock } from './instance-clock.ts';
+import { backoffDelay } from '../../../src/core/backoff.ts';
 
 /** TCP sends a lost packet again after this time. */
 export const RETRANSMIT_MS = 200;
@@ -90,7 +90,7 @@ export class PeerConnection<Target extends Process> {
   /** The timeout of the current attempt to connect. */
   #attempt: Timer | undefined;
   #backoff: Timer | undefined;
-  #backoffMs = FIRST_BACKOFF_MS;
+  #retries = 0;
   /** The messages that wait for a connection. */
   #queue = new MessageQueue<Target>();
   /** The messages of the last instant, which are one write and share the limit of a queue. */
@@ -162,7 +162,7 @@ export class PeerConnection<Target extends Process> {
 
   /** Ends the backoff, because the peer has connected to this process. */
   retry(): void {
-    this.#backoffMs = FIRST_BACKOFF_MS;
+    this.#retries = 0;
     if (this.#backoff !== undefined) this.#reconnect();
   }
 
@@ -213,7 +213,7 @@ export class PeerConnection<Target extends Process> {
     this.#session = session;
     this.#attempt?.cancel();
     this.#attempt = undefined;
-    this.#backoffMs = FIRST_BACKOFF_MS;
+    this.#retries = 0;
 
     session.outbound.write(() => target.clock.receive(() => route.onAccepted(target)));
     this.#queue.dropOld(route.clock.monotonic());
@@ -285,9 +285,9 @@ export class PeerConnection<Target extends Process> {
       return;
     }
 
-    const delayMs = (this.#backoffMs * (1 + random.next())) / 2;
+    const delayMs = (backoffDelay(RECONNECT_BACKOFF_MS, this.#retries) * (1 + random.next())) / 2;
     this.#backoff = senderClock.after(delayMs, () => this.#reconnect());
-    this.#backoffMs = Math.min(MAX_BACKOFF_MS, this.#backoffMs * 2);
+    this.#retries++;
   }
 
   #reconnect(): void {
