@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
-import { UNIX_PEER } from '../core/network/ip-address.ts';
+import { IPV4_BITS, IPV6_BITS, UNIX_PEER } from '../core/network/ip-address.ts';
 import type { Address } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
 
@@ -19,8 +19,6 @@ const ETCD_PORT = 2379;
 const REDIS_PORT = 6379;
 /** The default port of peers. Other programs with the gossip protocol of memberlist use it, too. */
 const PEERS_PORT = 7946;
-const IPV4_BITS = 32;
-const IPV6_BITS = 128;
 const UNIX_PREFIX = 'unix:';
 
 const HOST = /^[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_])?$/;

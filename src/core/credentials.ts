@@ -11,12 +11,13 @@
  *
  * A failed trial is repeated, because a secret often reaches Sluice before it reaches the server.
  */
+
+import type { Backoff } from './backoff.ts';
+import { backoffDelay } from './backoff.ts';
 import type { Clock, Timer } from './clock.ts';
 import { reasonOf } from './errors.ts';
 import type { Logger } from './logger.ts';
 import { ErrorLog } from './logger.ts';
-import { backoffDelay } from './backoff.ts';
-import type { Backoff } from './backoff.ts';
 
 /** The dependencies of {@link Credentials}. `T` is plain data, which is compared as JSON. */
 export interface CredentialsOptions<T> {

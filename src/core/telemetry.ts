@@ -27,6 +27,12 @@ export const WAIT_OUTCOMES = ['allowed', 'denied', 'timeout', 'full', 'aborted',
 /** One of {@link WAIT_OUTCOMES}. */
 export type WaitOutcome = (typeof WAIT_OUTCOMES)[number];
 
+/**
+ * The state of the circuit breaker that protects a store. Requests pass while it is `closed`. It is
+ * `half_open` while a probe is running.
+ */
+export type CircuitState = 'closed' | 'open' | 'half_open';
+
 /** Receives events from all parts of Sluice. Implementations must be fast and must not throw. */
 export interface Telemetry {
   requestFinished(event: RequestEvent): void;

@@ -10,7 +10,7 @@ import type { Reading } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
-import { ipv4Bits } from '../core/network/ip-address.ts';
+import { IPV4_BITS, IPV6_BITS, ipv4Bits } from '../core/network/ip-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
 import {
   CREDENTIALS,
@@ -27,9 +27,6 @@ import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';
 
-/** The prefix lengths that keep all bits of an address. */
-const WHOLE_IPV4_ADDRESS = 32;
-const WHOLE_IPV6_ADDRESS = 128;
 /** The positions of the four bytes of an IPv4 address, in bits from the right. */
 const IPV4_BYTE_SHIFTS = [24, 16, 8, 0];
 const BYTE_VALUES = 256;
@@ -47,7 +44,7 @@ export function parseClient(text: string): Reading<string> {
 export function clientId({ source, value }: ClientPattern): string {
   if (source.kind === 'ip') return addressId(value);
 
-  const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
+  const key = new KeyReader([[source]], IPV6_BITS);
   const text = key.normalize(value);
   return idPrefixOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
 }
@@ -55,7 +52,7 @@ export function clientId({ source, value }: ClientPattern): string {
 /** Returns the ID of an address or a block. A block of one address has the ID of that address. */
 function addressId(addressOrBlock: string): string {
   const [address = '', length = ''] = addressOrBlock.split('/');
-  const wholeLength = address.includes(':') ? WHOLE_IPV6_ADDRESS : WHOLE_IPV4_ADDRESS;
+  const wholeLength = address.includes(':') ? IPV6_BITS : IPV4_BITS;
   const isSingle = length === '' || length === String(wholeLength);
   return `ip=${isSingle ? address : networkOf(address, Number(length))}`;
 }
@@ -76,8 +73,8 @@ export type ClientReader = (request: LimitedRequest, identity?: Identity) => rea
 
 /** Creates a reader for the IDs of a client in one source. */
 export function clientReader(source: KeySource): ClientReader {
-  const read = readerOf(source, WHOLE_IPV6_ADDRESS);
-  const key = new KeyReader([[source]], WHOLE_IPV6_ADDRESS);
+  const read = readerOf(source, IPV6_BITS);
+  const key = new KeyReader([[source]], IPV6_BITS);
   const prefix = idPrefixOf(source);
   const idsOf = remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
@@ -178,7 +175,7 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
 function networkOf(address: string, length: number): string {
   if (address.includes(':')) return countedAddress(address, length);
 
-  const size = 2 ** (WHOLE_IPV4_ADDRESS - length);
+  const size = 2 ** (IPV4_BITS - length);
   const firstAddress = Math.floor(ipv4Bits(address) / size) * size;
   const bytes = IPV4_BYTE_SHIFTS.map(
     (shift) => Math.floor(firstAddress / 2 ** shift) % BYTE_VALUES,

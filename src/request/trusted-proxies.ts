@@ -63,7 +63,10 @@ function forwardedHops(field: string): string {
   return unquoted.join('').replace(/[^,]+/g, (hop) => FOR_PARAMETER.exec(hop)?.[1] ?? 'unknown');
 }
 
-/** Returns the canonical address in one entry of X-Forwarded-For, or undefined if it has none. */
+/**
+ * Returns the canonical address in an entry of X-Forwarded-For or in the log of a proxy, such as
+ * `192.0.2.7:5678` or `[::1]`. Returns undefined if the entry has none.
+ */
 export function forwardedAddress(entry: string): string | undefined {
   return canonicalIp(withoutPort(entry.trim()));
 }

@@ -1,4 +1,7 @@
 /** Makes the first contact with the peers that discovery lists. */
+
+import type { Backoff } from '../../core/backoff.ts';
+import { backoffDelay } from '../../core/backoff.ts';
 import { PeerError } from '../../core/errors.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
@@ -9,8 +12,6 @@ import { MAX_MEMBERS, RoundRobin } from './member-list.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { SyncResponse } from './swim-messages.ts';
 import { isPresent } from './swim-messages.ts';
-import { backoffDelay } from '../../core/backoff.ts';
-import type { Backoff } from '../../core/backoff.ts';
 
 /** Maximum number of seeds considered per tick, and of pending requests. */
 const LOOKS = 32;

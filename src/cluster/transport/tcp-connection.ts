@@ -2,6 +2,8 @@
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
+import type { Backoff } from '../../core/backoff.ts';
+import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { codeOf, reasonOf } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
@@ -21,8 +23,6 @@ import { FrameStream } from './frame-stream.ts';
 import { PendingRequests } from './pending-requests.ts';
 import type { Mismatch } from './transport.ts';
 import { MAX_REQUEST, MISMATCHES } from './transport.ts';
-import { backoffDelay } from '../../core/backoff.ts';
-import type { Backoff } from '../../core/backoff.ts';
 
 export const MAX_QUEUE_BYTES = 512 * 1024;
 /**

@@ -1,6 +1,7 @@
 /** Hashes the part of a client address by which limits count. */
 import { hash, mix } from '../hash.ts';
-import { GROUP_BITS, IPV6_BITS } from './counted-address.ts';
+import { GROUP_BITS } from './counted-address.ts';
+import { IPV6_BITS } from './ip-address.ts';
 
 const HEX_DIGIT_BITS = 4;
 const COLON = ':'.charCodeAt(0);

@@ -1,11 +1,9 @@
 /** Reduces a client address to the part by which limits count. */
 import ipaddr from 'ipaddr.js';
+import { IPV4_BITS, IPV6_BITS } from './ip-address.ts';
 
-/** The prefix length at which each IPv4 address counts separately. */
-export const IPV4_BITS = 32;
 const OCTET_BITS = 8;
 const OCTET_MASK = 0xff;
-export const IPV6_BITS = 128;
 const IPV6_GROUPS = 8;
 export const GROUP_BITS = 16;
 

@@ -3,8 +3,10 @@ import { BlockList, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { SluiceError } from '../errors.ts';
 
-const IPV4_BITS = 32;
-const IPV6_BITS = 128;
+/** The widths of addresses, which are also the prefix lengths that keep all their bits. */
+export const IPV4_BITS = 32;
+export const IPV6_BITS = 128;
+
 const MIN_IPV4_LENGTH = '0.0.0.0'.length;
 const MAX_IPV4_LENGTH = '255.255.255.255'.length;
 const IPV4_DOTS = 3;

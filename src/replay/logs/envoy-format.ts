@@ -1,8 +1,10 @@
 /** Parses a line in the default text format of Envoy, or in that of Istio, which extends it. */
+
+import { forwardedAddress } from '../../request/trusted-proxies.ts';
 import type { ParsedLine } from './log-entry.ts';
 import { isLoggedValue, NO_NAMES } from './log-entry.ts';
 import { parseLogTime } from './log-time.ts';
-import { addressOf, lastForwarded, loggedHeaders } from './log-values.ts';
+import { lastForwarded, loggedHeaders } from './log-values.ts';
 
 /** `[START] "METHOD PATH PROTOCOL" STATUS`, after any prefix of a container runtime. */
 const HEAD = /\[(\d{4}-[\w:.+-]{10,40})\] "(\S+) (\S+) \S+" (\d+)(?= )/;
@@ -48,7 +50,7 @@ export function parseEnvoyLine(line: string): ParsedLine | undefined {
       atMs: time.ms,
       wholeSecond: time.wholeSecond,
       durationMs: isLoggedValue(duration) ? Number(duration) : undefined,
-      client: addressOf(peer) ?? lastForwarded(forwardedFor),
+      client: forwardedAddress(peer) ?? lastForwarded(forwardedFor),
       method: method.toUpperCase(),
       // The gateway sees a target as bytes, one for each character.
       target: Buffer.from(target).toString('latin1'),

@@ -3,12 +3,14 @@
  * The names of fields differ between servers, so each value has a list of names, which are tried
  * in order.
  */
+
+import { forwardedAddress } from '../../request/trusted-proxies.ts';
 import { DENIALS_LEFT_OUT } from '../../telemetry/access-log.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 import type { LogTime } from './log-time.ts';
 import { logTimeOf, parseLogTime } from './log-time.ts';
-import { addressOf, lastForwarded } from './log-values.ts';
+import { lastForwarded } from './log-values.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -230,7 +232,7 @@ function clientOf(fields: Fields): string | undefined {
   for (const name of CLIENT_FIELDS) {
     const text = textOf(fields, [name]);
     if (text === undefined) continue;
-    const address = addressOf(text);
+    const address = forwardedAddress(text);
     if (address !== undefined) return address;
   }
   return undefined;

@@ -1,27 +1,21 @@
 /** Reads the values that several log formats write in the same way. */
-import { canonicalIp } from '../../core/network/ip-address.ts';
+
+import { forwardedAddress } from '../../request/trusted-proxies.ts';
 import type { LogEntry } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 
 const ABSOLUTE_URL = /^https?:\/\/([^/?]*)\/?(.*)$/is;
 
-/** Reads `192.0.2.7`, `192.0.2.7:5678`, `::1` or `[::1]:5678`, or returns undefined. */
-export function addressOf(text: string): string | undefined {
-  const inBrackets = /^\[(.+)\](?::\d+)?$/.exec(text)?.[1];
-  const beforePort = /^([\d.]+):\d+$/.exec(text)?.[1];
-  return canonicalIp(inBrackets ?? beforePort ?? text);
-}
-
 /** Reads an address that always ends with a port, so that IPv6 needs no brackets: `::1:5678`. */
 export function addressBeforePort(text: string): string | undefined {
-  return addressOf(text.replace(/:\d+$/, ''));
+  return forwardedAddress(text.replace(/:\d+$/, ''));
 }
 
 /** Returns the last address of X-Forwarded-For. Clients can forge the addresses before it. */
 export function lastForwarded(field: string | undefined): string | undefined {
   return field === undefined
     ? undefined
-    : addressOf(field.slice(field.lastIndexOf(',') + 1).trim());
+    : forwardedAddress(field.slice(field.lastIndexOf(',') + 1));
 }
 
 /** Splits an absolute URL into its host and the rest. Any other target has no host. */

@@ -1,8 +1,9 @@
 /** Makes a partition wait longer after each claim that has failed. */
+
+import type { Backoff } from '../../core/backoff.ts';
+import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import { backoffDelay } from '../../core/backoff.ts';
-import type { Backoff } from '../../core/backoff.ts';
 
 /** The longest wait after the first failure. It doubles with each failure, up to the maximum. */
 const LONGEST_WAIT_MS: Backoff = { first: 100, max: 1_000 };

@@ -1,12 +1,13 @@
 /** One attempt of this instance to get a partition and its counters from its peers. */
+
+import type { Backoff } from '../../core/backoff.ts';
+import { backoffDelay } from '../../core/backoff.ts';
 import { sleep } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import { isHigher } from './candidates/ranking.ts';
 import type { ClaimRequests, NoResponse } from './claim-requests.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { ClaimAnswer, Free, Given, Page, Term } from './wire/messages.ts';
-import { backoffDelay } from '../../core/backoff.ts';
-import type { Backoff } from '../../core/backoff.ts';
 
 /**
  * `handed-over`: the leader has given its counters. `taken-over`: no instance leads, and this

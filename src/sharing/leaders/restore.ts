@@ -4,7 +4,7 @@ import { partitionOf } from './ledger.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { SavedCounter } from './types.ts';
 import type { Offer, OfferResult } from './wire/messages.ts';
-import { pagesOf } from './wire/pages.ts';
+import { counterPages } from './wire/pages.ts';
 
 /** The dependencies of {@link Restore}. */
 export interface RestoreOptions extends LeaderContext {
@@ -35,7 +35,7 @@ export class Restore {
   async offerFile(fileTime: number, saved: readonly SavedCounter[]): Promise<void> {
     const savedAt = Math.floor(fileTime);
     for (const [partition, all] of Map.groupBy(saved, ([counter]) => partitionOf(counter))) {
-      for (const counters of pagesOf(all)) {
+      for (const counters of counterPages(all)) {
         if (this.#outdatedFiles.has(partition)) break;
         const result = await this.#insist({ partition, source: 'file', savedAt, counters });
         if (result === 'has-newer') this.#outdatedFiles.add(partition);
@@ -64,7 +64,7 @@ export class Restore {
       if (!ranking.isPresent(leader)) continue;
 
       let result: OfferResult | undefined = 'merged';
-      for (const counters of pagesOf([...ledger.read(number)])) {
+      for (const counters of counterPages([...ledger.read(number)])) {
         const offer: Offer = { partition: number, source: 'memory', savedAt, counters };
         result = await protocol.tryRequest(leader, 'offer', offer);
         if (result !== 'merged') break;

@@ -1,9 +1,8 @@
 /** Stops sending requests to a node that fails, until a probe finds that it works again. */
-import type { Clock, Timer } from '../../core/clock.ts';
-import { backoffDelay } from '../../core/backoff.ts';
 
-/** Requests pass while the circuit is `closed`. It is `half_open` while a probe is running. */
-export type CircuitState = 'closed' | 'open' | 'half_open';
+import { backoffDelay } from '../../core/backoff.ts';
+import type { Clock, Timer } from '../../core/clock.ts';
+import type { CircuitState } from '../../core/telemetry.ts';
 
 /** The settings and dependencies of a {@link CircuitBreaker}. */
 export interface CircuitOptions {

@@ -1,6 +1,7 @@
 /** Sends what the store lacks after an outage or a loss of data. */
 import assert from 'node:assert/strict';
 import type { Clock, Timer } from '../../core/clock.ts';
+import { pagesOf } from '../../core/pages.ts';
 import {
   isTimeout,
   MalformedReplyError,
@@ -79,7 +80,7 @@ export class Repair {
    */
   async restoreSince(node: string, since: number): Promise<void> {
     const { accounts, clock, store } = this.#options;
-    for (const part of chunks(accounts.values(), ACCOUNTS_PER_TURN)) {
+    for (const part of pagesOf(accounts.values(), ACCOUNTS_PER_TURN)) {
       for (const account of part) {
         const isOnNode = store.nodeOf(account.slot) === node;
         const knowsMore = account.state !== undefined && account.learnedAt >= since;
@@ -102,7 +103,7 @@ export class Repair {
 
   async #transfer(): Promise<void> {
     const { clock, queue } = this.#options;
-    for (const batches of chunks(this.#batches(), BATCHES_PER_TURN)) {
+    for (const batches of pagesOf(this.#batches(), BATCHES_PER_TURN)) {
       // The node may or may not have the charge that a correction refers to. The accounts contain
       // the corrections, so a restore that follows them has the right result in both cases.
       void queue.flush();
@@ -116,7 +117,7 @@ export class Repair {
     const { accounts, nodes } = this.#options;
     for (const [slot, pending] of accounts.pending) {
       if (!nodes.isUsable(slot)) continue;
-      for (const part of chunks(pending, ACCOUNTS_PER_BATCH)) yield { slot, accounts: part };
+      for (const part of pagesOf(pending, ACCOUNTS_PER_BATCH)) yield { slot, accounts: part };
     }
   }
 
@@ -198,16 +199,4 @@ export class Repair {
 
 function endOfTurn(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.endOfTurn(resolve));
-}
-
-/** Reads the items lazily, so that it also yields items that are added between two chunks. */
-function* chunks<T>(items: Iterable<T>, size: number): Generator<readonly T[]> {
-  let chunk: T[] = [];
-  for (const item of items) {
-    chunk.push(item);
-    if (chunk.length < size) continue;
-    yield chunk;
-    chunk = [];
-  }
-  if (chunk.length > 0) yield chunk;
 }

@@ -1,12 +1,14 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
-import type { LeaderStats, UpstreamState, UpstreamWait } from '../../core/telemetry.ts';
+import type {
+  CircuitState,
+  LeaderStats,
+  UpstreamState,
+  UpstreamWait,
+} from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { Reading } from './series.ts';
-
-/** The state of the circuit breaker that protects the store. */
-export type CircuitState = 'closed' | 'open' | 'half_open';
 
 /** Numbers that other parts keep, read at each scrape. */
 export interface Readings {

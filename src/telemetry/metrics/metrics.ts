@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { systemClock } from '../../core/clock.ts';
 import { PEER_SHARINGS, REPLICATED_SHARINGS, SHARING_NAMES } from '../../core/sharings.ts';
 import type {
+  CircuitState,
   ConnectionCloseReason,
   LimitDecision,
   PeerRejection,
@@ -28,7 +29,7 @@ import {
   UpstreamSeries,
 } from './declared-series.ts';
 import { Exposition } from './exposition.ts';
-import type { CircuitState, GaugeState, QueueLengths, Readings } from './gauges.ts';
+import type { GaugeState, QueueLengths, Readings } from './gauges.ts';
 import { gaugesOf } from './gauges.ts';
 import type { Families } from './metric-families.ts';
 import { createFamilies, LAG_SAMPLE_MS } from './metric-families.ts';

@@ -5,7 +5,7 @@ import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import { isHigher } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import type { SavedCounter } from '../../../src/sharing/leaders/types.ts';
-import { pagesOf } from '../../../src/sharing/leaders/wire/pages.ts';
+import { counterPages } from '../../../src/sharing/leaders/wire/pages.ts';
 import type { Leader } from './leader-fleet.ts';
 import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';
 
@@ -127,7 +127,7 @@ it('a reset stays when its leader pauses and claims the partition again', async 
 it('pages of counters with many permits fit into a request', () => {
   const permits = Array.from({ length: 200 }, (_, i) => [`10.0.0.1:7946/${i}`, 1e12]).flat();
   const counters = NAMES.map((name): SavedCounter => [name, 'c', 200, 1_000, 0, ...permits]);
-  const pages = [...pagesOf(counters)];
+  const pages = [...counterPages(counters)];
 
   assert.equal(pages.flat().length, counters.length);
   for (const page of pages) assert.ok(JSON.stringify(page).length < 2 ** 20);

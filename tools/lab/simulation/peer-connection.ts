@@ -7,9 +7,9 @@ import { MAX_CONNECTS } from '../../../src/cluster/transport/pending-requests.ts
 import {
   ACK_TIMEOUT_MS,
   CONNECT_TIMEOUT_MS,
-  RECONNECT_BACKOFF_MS,
   MAX_QUEUE_AGE_MS,
   MAX_QUEUE_BYTES,
+  RECONNECT_BACKOFF_MS,
   SUSPICIOUS_SILENCE_MS,
 } from '../../../src/cluster/transport/tcp-connection.ts';
 import {
@@ -17,11 +17,11 @@ import {
   MAX_PENDING_REQUESTS,
   REQUEST_TIMEOUT_MS,
 } from '../../../src/cluster/transport/transport.ts';
+import { backoffDelay } from '../../../src/core/backoff.ts';
 import type { Clock, Timer } from '../../../src/core/clock.ts';
 import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import type { Random } from '../../../src/core/random.ts';
 import type { InstanceClock } from './instance-clock.ts';
-import { backoffDelay } from '../../../src/core/backoff.ts';
 
 /** TCP sends a lost packet again after this time. */
 export const RETRANSMIT_MS = 200;

@@ -41,7 +41,9 @@ export function pageAt(
 }
 
 /** Yields all counters, page by page. */
-export function* pagesOf(counters: readonly SavedCounter[]): Iterable<readonly SavedCounter[]> {
+export function* counterPages(
+  counters: readonly SavedCounter[],
+): Iterable<readonly SavedCounter[]> {
   for (let offset = 0; offset < counters.length; ) {
     const page = pageAt(counters, offset);
     offset += page.length;
