@@ -7,8 +7,8 @@ import { PeerError, WireError } from '../../../core/errors.ts';
 import { hash } from '../../../core/hash.ts';
 import type { SavedCounter } from '../types.ts';
 import { PARTITIONS } from '../types.ts';
-import type { Read } from './fields.ts';
-import { count, flag, list, object, oneOf, optional, text, variants } from './fields.ts';
+import type { Read } from '../../../core/json-readers.ts';
+import { count, flag, list, object, oneOf, optional, text, variants } from '../../../core/json-readers.ts';
 import type { PeerLink } from './peer-link.ts';
 import { listOf } from './peer-link.ts';
 

@@ -1,6 +1,6 @@
 /** Validates the JSON objects that arrive from peers. Unknown fields are ignored. */
-import { WireError } from '../../../core/errors.ts';
-import { listOf } from './peer-link.ts';
+import { WireError } from './errors.ts';
+import { listOf } from '../sharing/leaders/wire/peer-link.ts';
 
 /** Returns a received value with its type, or throws a `WireError` if it has another type. */
 export type Read<T> = (value: unknown) => T;
