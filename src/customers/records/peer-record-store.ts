@@ -3,6 +3,7 @@ import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { PeerError, WireError } from '../../core/errors.ts';
 import { hash } from '../../core/hash.ts';
+import { array, boolean, parseJson, safeInteger, text, tuple } from '../../core/json-readers.ts';
 import type { Random } from '../../core/random.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { isRecordVersion } from './record-format.ts';
@@ -39,6 +40,9 @@ interface SyncRequest {
 const RECORDS_PER_RESPONSE = 1_000;
 /** More than one peer is asked, because a process that uses the library may keep no records. */
 const OLDEST_PEERS = 3;
+
+const readVersions = array(readVersion);
+const readRequest = tuple(readVersions, safeInteger, text, boolean);
 
 /**
  * Sends each change to all peers, without waiting for them. A peer that misses a change gets it
@@ -135,7 +139,7 @@ export class PeerRecordStore implements RecordStore {
     const request = encodeRequest({ changes, digest, after, hasRedis });
     const response = await this.#options.channel.request(address, request);
 
-    const page = readVersions(decodeJson(response));
+    const page = readVersions(parseJson(response));
     this.replica.merge(page);
     return page;
   }
@@ -154,30 +158,15 @@ function encodeRequest({ changes, digest, after, hasRedis }: SyncRequest): Buffe
 
 /** @throws WireError if the request is malformed */
 function decodeRequest(payload: Uint8Array): SyncRequest {
-  const json = decodeJson(payload);
-  const fields: readonly unknown[] = Array.isArray(json) ? json : [];
-  const [changes, digest, after, hasRedis] = fields;
-  if (typeof digest !== 'number' || typeof after !== 'string' || typeof hasRedis !== 'boolean') {
-    throw new WireError('a request for records is malformed');
-  }
-  return { changes: readVersions(changes), digest, after, hasRedis };
+  const [changes, digest, after, hasRedis] = readRequest(parseJson(payload));
+  return { changes, digest, after, hasRedis };
 }
 
-/** @throws WireError if the list or one of its records is malformed */
-function readVersions(json: unknown): readonly RecordVersion[] {
-  if (Array.isArray(json) && json.every(isRecordVersion)) return json;
-  throw new WireError('a list of records is malformed');
+function readVersion(json: unknown): RecordVersion {
+  if (isRecordVersion(json)) return json;
+  throw new WireError('has a malformed record');
 }
 
 function encodeJson(json: unknown): Buffer {
   return Buffer.from(JSON.stringify(json));
-}
-
-/** @throws WireError if the payload is not JSON */
-function decodeJson(payload: Uint8Array): unknown {
-  try {
-    return JSON.parse(Buffer.from(payload).toString());
-  } catch {
-    throw new WireError('a message with records is not valid JSON');
-  }
 }

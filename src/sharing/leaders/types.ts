@@ -3,9 +3,6 @@
 /** The number of partitions into which keys are divided. All instances must agree on it. */
 export const PARTITIONS = 64;
 
-/** The body of a call, or a counter. These are frequent, and so use lists instead of objects. */
-export type Json = null | boolean | number | string | readonly Json[];
-
 /**
  * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
  * state consists of the integers of a window, or of the name and the end of each permit. A

@@ -7,6 +7,7 @@ import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Swim } from '../../../src/cluster/membership/swim.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';
+import { listOf } from '../../../src/core/json-readers.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
@@ -14,7 +15,7 @@ import { Leadership } from '../../../src/sharing/leaders/leadership.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import type { Candidates, Kind } from '../../../src/sharing/leaders/types.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
-import { listOf, PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
+import { PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 import type { VirtualInstance } from '../../cluster/membership/virtual-cluster.ts';
 import { VirtualFleet } from '../../cluster/membership/virtual-cluster.ts';
 

@@ -4,12 +4,12 @@ import { describe, it } from 'node:test';
 import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
+import type { Json } from '../../../src/core/json-readers.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { Json } from '../../../src/sharing/leaders/types.ts';
 import { ListReader } from '../../../src/sharing/leaders/wire/list-reader.ts';
 import type { Operation } from '../../../src/sharing/leaders/wire/operations.ts';
 import {

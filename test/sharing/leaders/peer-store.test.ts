@@ -5,14 +5,15 @@ import type { Policy } from '../../../src/algorithms/algorithm.ts';
 import type { Channel, Member, Membership } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
+import type { Json } from '../../../src/core/json-readers.ts';
+import { listOf } from '../../../src/core/json-readers.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { RedirectedError } from '../../../src/core/store-errors.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import type { PeerStoreOptions } from '../../../src/sharing/leaders/peer-store.ts';
 import { PeerStore } from '../../../src/sharing/leaders/peer-store.ts';
-import type { Json } from '../../../src/sharing/leaders/types.ts';
-import { listOf, PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
+import { PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 import type { Instance } from '../../cluster/wire/instances.ts';
 import { startInstance } from '../../cluster/wire/instances.ts';
 

@@ -1,6 +1,10 @@
-/** Validates the JSON lists that arrive from peers and data files, while they are read. */
+/**
+ * Reads calls and saved counters. They are frequent, and so are lists instead of objects, in which
+ * earlier values say what follows.
+ */
 import { WireError } from '../../../core/errors.ts';
-import type { Json } from '../types.ts';
+import type { Json } from '../../../core/json-readers.ts';
+import { boolean, count, listOf, safeInteger, text } from '../../../core/json-readers.ts';
 
 /**
  * Reads the values of a list in order. The constructor and all methods throw a `WireError` if the
@@ -11,8 +15,7 @@ export class ListReader {
   #position = 0;
 
   constructor(list: Json | undefined) {
-    if (!Array.isArray(list)) throw new WireError('has a value that is not a list');
-    this.#values = list;
+    this.#values = listOf(list);
   }
 
   /** Whether any values are left. */
@@ -40,30 +43,22 @@ export class ListReader {
 
   /** Reads a string. */
   text(): string {
-    const value = this.value();
-    if (typeof value !== 'string') throw new WireError(`has ${typeOf(value)} instead of a text`);
-    return value;
+    return text(this.value());
   }
 
   /** Reads a boolean. */
   flag(): boolean {
-    const value = this.value();
-    if (typeof value !== 'boolean') throw new WireError(`has ${typeOf(value)} instead of a flag`);
-    return value;
+    return boolean(this.value());
   }
 
   /** Reads a whole number that is exact in JavaScript. */
   integer(): number {
-    const value = this.value();
-    if (typeof value === 'number' && Number.isSafeInteger(value)) return value;
-    throw new WireError(`has ${typeOf(value)} instead of an integer`);
+    return safeInteger(this.value());
   }
 
   /** Reads a whole number that is not negative. */
   count(): number {
-    const value = this.integer();
-    if (value < 0) throw new WireError(`has ${value} instead of a count`);
-    return value;
+    return count(this.value());
   }
 
   /** Reads all values that are left. Each must be a list, which `read` turns into one item. */
@@ -77,9 +72,4 @@ export class ListReader {
   list(): ListReader {
     return new ListReader(this.value());
   }
-}
-
-/** Describes a value without converting an object to a string, which a sender can make throw. */
-function typeOf(value: Json): string {
-  return typeof value === 'object' && value !== null ? 'a list or an object' : String(value);
 }

@@ -5,12 +5,22 @@
 import type { Peer } from '../../../cluster/cluster.ts';
 import { PeerError, WireError } from '../../../core/errors.ts';
 import { hash } from '../../../core/hash.ts';
+import type { Read } from '../../../core/json-readers.ts';
+import {
+  array,
+  boolean,
+  count,
+  listOf,
+  object,
+  oneOf,
+  optional,
+  text,
+  variants,
+  where,
+} from '../../../core/json-readers.ts';
 import type { SavedCounter } from '../types.ts';
 import { PARTITIONS } from '../types.ts';
-import type { Read } from '../../../core/json-readers.ts';
-import { count, flag, list, object, oneOf, optional, text, variants } from '../../../core/json-readers.ts';
 import type { PeerLink } from './peer-link.ts';
-import { listOf } from './peer-link.ts';
 
 /** The instances that have the current counters of a partition. */
 export interface Term {
@@ -151,24 +161,20 @@ export interface Responses {
   readonly offer: OfferResult;
 }
 
-const partition: Read<number> = (value) => {
-  const number = count(value);
-  if (number >= PARTITIONS) throw new WireError('has an unknown partition');
-  return number;
-};
+const partition = where(count, (number) => number < PARTITIONS, 'has an unknown partition');
 /** The ledger validates the fields of each counter when it merges them. */
-const counters = list((value) => listOf(value) as SavedCounter);
+const counters = array((value) => listOf(value) as SavedCounter);
 const term = object<Term>({ number: count, leader: text, backup: optional(text) });
 const page = object<Page>({ counters, nextOffset: optional(count) });
 
 const report = object<Report>({
-  isStarting: flag,
-  mayLead: flag,
-  hasTakenOver: flag,
-  leading: list(object<LedPartition>({ partition, term, createdAt: count })),
-  claiming: list(partition),
-  unheard: list(text),
-  reachesAll: flag,
+  isStarting: boolean,
+  mayLead: boolean,
+  hasTakenOver: boolean,
+  leading: array(object<LedPartition>({ partition, term, createdAt: count })),
+  claiming: array(partition),
+  unheard: array(text),
+  reachesAll: boolean,
 });
 
 /** Returns a hash of a report, which its sender and its receivers compute alike. */
@@ -180,7 +186,7 @@ export function digestOf(value: Report): number {
 const wantedPartition = object<WantedPartition>({
   partition,
   nextSequence: optional(count),
-  hasCountersToReturn: flag,
+  hasCountersToReturn: boolean,
 });
 
 const claimAnswer = variants<ClaimAnswer>({
@@ -190,7 +196,7 @@ const claimAnswer = variants<ClaimAnswer>({
     term: optional(term),
     createdAt: count,
     claimant: optional(text),
-    hasCounters: flag,
+    hasCounters: boolean,
   }),
   refused: object({ result: oneOf('refused'), leader: text }),
   busy: object({ result: oneOf('busy') }),
@@ -200,10 +206,16 @@ const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
   report,
   heartbeat: object<Heartbeat>({ digest: count, ack: optional(count) }),
   ping: object({}),
-  claim: object({ wanted: list(wantedPartition) }),
+  claim: object({ wanted: array(wantedPartition) }),
   copies: object({ partition }),
   fetch: object({ partition, offset: count }),
-  replicate: object({ partition, sequence: count, createdAt: count, isComplete: flag, counters }),
+  replicate: object({
+    partition,
+    sequence: count,
+    createdAt: count,
+    isComplete: boolean,
+    counters,
+  }),
   'copy-broken': object({ partition }),
   offer: object({ partition, source: oneOf('file', 'memory'), savedAt: count, counters }),
 };
@@ -212,7 +224,7 @@ const READ_RESPONSE: { readonly [K in keyof Messages]: Read<Responses[K]> } = {
   report,
   heartbeat: oneOf('noted'),
   ping: oneOf('pong'),
-  claim: list(claimAnswer),
+  claim: array(claimAnswer),
   copies: page,
   fetch: page,
   replicate: oneOf('stored', 'declined'),

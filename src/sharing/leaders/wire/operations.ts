@@ -5,6 +5,7 @@
  * its output, and that throws a `WireError` if a peer has sent anything else.
  */
 import { WireError } from '../../../core/errors.ts';
+import type { Json } from '../../../core/json-readers.ts';
 import type {
   CheckGroup,
   CheckReply,
@@ -20,7 +21,6 @@ import type {
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../../remote/counter-store.ts';
 import type { CounterView } from '../../strategy.ts';
 import type { Ledger } from '../ledger.ts';
-import type { Json } from '../types.ts';
 import type { ListReader } from './list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './policy-codec.ts';
 

@@ -2,7 +2,7 @@
 import type { Membership, Peer } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
 import { StoreError, WireError } from '../../../core/errors.ts';
-import type { Json } from '../types.ts';
+import type { Json } from '../../../core/json-readers.ts';
 import { ListReader } from './list-reader.ts';
 import type { PeerLink } from './peer-link.ts';
 

@@ -1,7 +1,9 @@
 /** Carries the messages between leaders over a channel of the cluster. */
 import type { Channel, Peer } from '../../../cluster/cluster.ts';
-import { reasonOf, WireError } from '../../../core/errors.ts';
-import type { Json, Kind } from '../types.ts';
+import { WireError } from '../../../core/errors.ts';
+import type { Json } from '../../../core/json-readers.ts';
+import { listOf, parseJson } from '../../../core/json-readers.ts';
+import type { Kind } from '../types.ts';
 
 /** What can be sent: lists, or the objects of `messages.ts`. */
 type Body = Json | object;
@@ -16,7 +18,7 @@ export class PeerLink {
     this.#channel = channel;
 
     const handle = (from: Peer, payload: Uint8Array): Body => {
-      const [kind, body = null] = listOf(parse(payload));
+      const [kind, body = null] = listOf(parseJson(payload));
       const handler = this.#handlers.get(kind);
       if (handler === undefined) throw new WireError('unknown kind of message');
       return handler(from, body);
@@ -55,7 +57,7 @@ export class PeerLink {
    * @throws WireError if the response is not JSON
    */
   async request(to: string, kind: Kind, body: Body): Promise<Json> {
-    return parse(await this.#channel.request(to, encode(kind, body)));
+    return parseJson(await this.#channel.request(to, encode(kind, body)));
   }
 
   /**
@@ -69,21 +71,4 @@ export class PeerLink {
 
 function encode(kind: Kind, body: Body): Buffer {
   return Buffer.from(JSON.stringify([kind, body]));
-}
-
-function parse(payload: Uint8Array): Json {
-  try {
-    return JSON.parse(Buffer.from(payload.buffer, payload.byteOffset, payload.length).toString());
-  } catch (error) {
-    throw new WireError(reasonOf(error));
-  }
-}
-
-/**
- * Returns a value of a message as a list.
- * @throws WireError if the value is not a list
- */
-export function listOf(value: unknown): readonly Json[] {
-  if (!Array.isArray(value)) throw new WireError('expected a list');
-  return value;
 }
