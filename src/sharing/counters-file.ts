@@ -4,7 +4,7 @@ import type { SharingName } from '../core/types.ts';
 import type { DataFileOptions } from './data-file.ts';
 import { DataFile } from './data-file.ts';
 import type { DataFileContent } from './data-format.ts';
-import type { SavedCounter } from './leaders/types.ts';
+import type { SavedCounter } from './leaders/candidates/candidates.ts';
 
 /** Whose counters a file has, and where it is. */
 export interface CountersFileOptions extends Omit<DataFileOptions, 'name' | 'isRequired'> {

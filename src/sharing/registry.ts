@@ -44,11 +44,11 @@ const REGISTRY: Readonly<Record<SharingName, () => Promise<StrategyFactory>>> = 
     create: ({ hostGossip }, deps) => hostGossip(deps),
   }),
   leader: register({
-    load: () => import('./peers/host-leaders.ts'),
+    load: () => import('./leaders/host-leaders.ts'),
     create: ({ hostRegisteredLeaders }, deps) => hostRegisteredLeaders(deps),
   }),
   'random-leaders': register({
-    load: () => import('./peers/host-leaders.ts'),
+    load: () => import('./leaders/host-leaders.ts'),
     create: ({ hostRandomLeaders }, deps) => hostRandomLeaders(deps),
   }),
 };

@@ -12,7 +12,7 @@ import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Check } from '../strategy.ts';
-import type { SavedCounter } from './types.ts';
+import type { SavedCounter } from './candidates/candidates.ts';
 import { ListReader } from './wire/list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './wire/policy-codec.ts';
 

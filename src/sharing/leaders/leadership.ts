@@ -19,8 +19,8 @@ import type { Claiming, LeaderContext, Leading, Partition } from './partition.ts
 import { FOLLOWING, Partitions } from './partition.ts';
 import { Replication } from './replication.ts';
 import { Reports } from './reports.ts';
-import { Restore } from './restore.ts';
-import type { Candidates } from './types.ts';
+import { Restore } from './counter-offers.ts';
+import type { Candidates } from './candidates/candidates.ts';
 import type { Report } from './wire/messages.ts';
 import { Protocol } from './wire/messages.ts';
 import type { PeerLink } from './wire/peer-link.ts';

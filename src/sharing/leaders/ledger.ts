@@ -33,8 +33,8 @@ import {
   saveCounter,
   unitsIn,
 } from './counter-state.ts';
-import type { SavedCounter } from './types.ts';
-import { PARTITIONS } from './types.ts';
+import type { SavedCounter } from './candidates/candidates.ts';
+import { PARTITIONS } from './candidates/candidates.ts';
 
 /** The settings and dependencies of {@link Ledger}. */
 export interface LedgerOptions {

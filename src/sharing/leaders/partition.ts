@@ -4,8 +4,8 @@ import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Ranking } from './candidates/ranking.ts';
 import type { Ledger } from './ledger.ts';
-import type { Candidates } from './types.ts';
-import { PARTITIONS } from './types.ts';
+import type { Candidates } from './candidates/candidates.ts';
+import { PARTITIONS } from './candidates/candidates.ts';
 import type { Protocol, Term } from './wire/messages.ts';
 
 /** Another instance decides, or none does. */

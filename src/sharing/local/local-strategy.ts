@@ -6,7 +6,7 @@ import { SluiceError, StoreError } from '../../core/errors.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
-import type { SavedCounter } from '../leaders/types.ts';
+import type { SavedCounter } from '../leaders/candidates/candidates.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters } from '../strategy.ts';
 

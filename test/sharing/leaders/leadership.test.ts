@@ -8,8 +8,8 @@ import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { isHigher } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { SavedCounter } from '../../../src/sharing/leaders/types.ts';
-import { PARTITIONS } from '../../../src/sharing/leaders/types.ts';
+import type { SavedCounter } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
 import type { Leader } from './leader-fleet.ts';
 import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';
 

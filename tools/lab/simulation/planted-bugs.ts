@@ -231,7 +231,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: 'share-of-visible-peers',
     effect: 'an instance that is cut off from its peers allows the whole limit',
-    file: 'src/sharing/peers/host-leaders.ts',
+    file: 'src/sharing/leaders/host-leaders.ts',
     original: 'Math.max(peers.fleetSize, candidates?.addresses.length ?? 0)',
     replacement: 'peers.instances',
   },

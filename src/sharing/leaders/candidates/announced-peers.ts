@@ -1,7 +1,7 @@
 /** Determines which instances may lead when there is no registry, by what peers announce. */
 import type { Member, Membership, Peer } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
-import type { Candidates } from '../types.ts';
+import type { Candidates } from './candidates.ts';
 
 /** For how long a new instance may lead although no peer has connected to it yet. */
 const UNREACHED_MS = 1_000;

@@ -6,7 +6,7 @@ import { withDeadline } from '../../../core/clock.ts';
 import { StoreError } from '../../../core/errors.ts';
 import type { Logger } from '../../../core/logger.ts';
 import { OutageLog } from '../../../core/logger.ts';
-import type { Candidates } from '../types.ts';
+import type { Candidates } from './candidates.ts';
 
 /** The settings and dependencies of {@link RegisteredCandidates}. */
 export interface RegisteredCandidatesOptions {

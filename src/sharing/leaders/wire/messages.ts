@@ -18,8 +18,8 @@ import {
   variants,
   where,
 } from '../../../core/json-readers.ts';
-import type { SavedCounter } from '../types.ts';
-import { PARTITIONS } from '../types.ts';
+import type { SavedCounter } from '../candidates/candidates.ts';
+import { PARTITIONS } from '../candidates/candidates.ts';
 import type { PeerLink } from './peer-link.ts';
 
 /** The instances that have the current counters of a partition. */

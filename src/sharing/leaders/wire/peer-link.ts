@@ -3,7 +3,7 @@ import type { Channel, Peer } from '../../../cluster/cluster.ts';
 import { WireError } from '../../../core/errors.ts';
 import type { Json } from '../../../core/json-readers.ts';
 import { listOf, parseJson } from '../../../core/json-readers.ts';
-import type { Kind } from '../types.ts';
+import type { Kind } from '../candidates/candidates.ts';
 
 /** What can be sent: lists, or the objects of `messages.ts`. */
 type Body = Json | object;

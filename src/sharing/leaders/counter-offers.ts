@@ -2,7 +2,7 @@
 import { sleep } from '../../core/clock.ts';
 import { partitionOf } from './ledger.ts';
 import type { LeaderContext, Partition } from './partition.ts';
-import type { SavedCounter } from './types.ts';
+import type { SavedCounter } from './candidates/candidates.ts';
 import type { Offer, OfferResult } from './wire/messages.ts';
 import { counterPages } from './wire/pages.ts';
 

@@ -5,10 +5,10 @@ import type { LeaderSharingName } from '../../core/types.ts';
 import { countersFile } from '../counters-file.ts';
 import type { DataFile } from '../data-file.ts';
 import type { HostedStrategy, LeaderReport, StrategyDeps } from '../hosting.ts';
-import { RegisteredCandidates } from '../leaders/candidates/registered-candidates.ts';
-import { LeaderSharing } from '../leaders/leader-sharing.ts';
-import type { SavedCounter } from '../leaders/types.ts';
-import { PARTITIONS } from '../leaders/types.ts';
+import { RegisteredCandidates } from './candidates/registered-candidates.ts';
+import { LeaderSharing } from './leader-sharing.ts';
+import type { SavedCounter } from './candidates/candidates.ts';
+import { PARTITIONS } from './candidates/candidates.ts';
 import type { Strategy } from '../strategy.ts';
 
 /** Creates the strategy `random-leaders`, in which every peer may lead. */
