@@ -2,7 +2,7 @@
 import type { FastifyTypeProvider } from 'fastify';
 import type { Static, TSchema } from 'typebox';
 import { Type } from 'typebox';
-import type { AlgorithmName } from '../algorithms/algorithm.ts';
+import type { AlgorithmName } from '../algorithms/registry.ts';
 import { ALGORITHM_NAMES } from '../algorithms/registry.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { SharingName } from '../core/types.ts';

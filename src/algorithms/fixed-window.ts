@@ -1,5 +1,6 @@
 import { formatDuration, formatRate } from '../core/units.ts';
-import type { CounterAlgorithm, CounterDecision } from './algorithm.ts';
+import type { CounterAlgorithm } from './algorithm.ts';
+import type { CounterDecision } from './roles/counting.ts';
 
 /** A limit for each window of `windowMs` milliseconds, aligned to Unix time. */
 export interface FixedWindowPolicy {

@@ -1,15 +1,9 @@
-import type {
-  Algorithm,
-  AlgorithmName,
-  CounterAlgorithm,
-  LuaArguments,
-  Policy,
-  WindowedPolicy,
-  WindowedState,
-} from './algorithm.ts';
+import type { Algorithm, CounterAlgorithm } from './algorithm.ts';
 import { calendarWindow } from './calendar-window.ts';
 import { concurrency } from './concurrency.ts';
 import { fixedWindow } from './fixed-window.ts';
+import type { Policy, WindowedPolicy, WindowedState } from './policy.ts';
+import type { LuaArguments } from './roles/encoding.ts';
 import { slidingWindow } from './sliding-window.ts';
 import { tokenBucket } from './token-bucket.ts';
 
@@ -23,6 +17,9 @@ export const ALGORITHMS = {
 
 /** Also includes `calendar-window`, which is selected by the unit of a rate, not by its name. */
 export const ALL_ALGORITHMS = { ...ALGORITHMS, 'calendar-window': calendarWindow };
+
+/** The name of an algorithm in the configuration. */
+export type AlgorithmName = keyof typeof ALGORITHMS;
 
 /** The values of the setting `algorithm`. */
 export const ALGORITHM_NAMES = Object.keys(ALGORITHMS) as AlgorithmName[];

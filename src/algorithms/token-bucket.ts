@@ -1,5 +1,6 @@
 import { formatDuration, formatRate } from '../core/units.ts';
-import type { CounterAlgorithm, CounterDecision } from './algorithm.ts';
+import type { CounterAlgorithm } from './algorithm.ts';
+import type { CounterDecision } from './roles/counting.ts';
 
 /** The size of a token bucket, and the rate at which it is refilled. */
 export interface TokenBucketPolicy {

@@ -3,7 +3,6 @@ import { isIP } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
 import { IPV4_BITS, IPV6_BITS, UNIX_PEER } from '../core/network/ip-address.ts';
-import type { Address } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
 
 /**
@@ -11,6 +10,12 @@ import type { ErrorDescription } from './config-errors.ts';
  * contain credentials.
  */
 export type Reading<T> = { readonly value: T } | { readonly error: ErrorDescription };
+
+/** A host and a port. For listeners, port 0 selects a free port. */
+export interface Address {
+  readonly host: string;
+  readonly port: number;
+}
 
 const MAX_PORT = 65_535;
 const HTTP_PORT = 80;

@@ -5,7 +5,29 @@
 import { suggest } from '../core/text/suggest.ts';
 import type { Reading } from './addresses.ts';
 import { readCidr } from './addresses.ts';
-import type { ClientPattern, KeySource } from './config.ts';
+
+/** One alternative of a key part. */
+export type KeySource =
+  | { readonly kind: 'ip' | 'path' | 'method' | 'host' | 'route' | 'certificate' | 'global' }
+  | { readonly kind: 'header' | 'cookie' | 'query'; readonly name: string }
+  | { readonly kind: 'body'; readonly name: string }
+  | ClaimSource
+  /** From the record of the customer. */
+  | { readonly kind: 'customer'; readonly name: 'team' };
+
+/** A claim of the verified token. */
+export interface ClaimSource {
+  readonly kind: 'jwt';
+  readonly name: string;
+  /** A name in `jwt.otherIssuers`. Without it, only tokens of the main issuer have the claim. */
+  readonly issuer?: string;
+}
+
+/** An entry of `block` or `exempt`. The value of `ip` is an address block: `203.0.113.7/32`. */
+export interface ClientPattern {
+  readonly source: KeySource;
+  readonly value: string;
+}
 
 /** A token of RFC 9110, section 5.6.2, without the | that separates alternatives. */
 export const HEADER_NAME = /^[!#$%&'*+.^_`~0-9A-Za-z-]+$/;

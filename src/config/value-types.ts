@@ -31,9 +31,12 @@ import {
   readRedisUrl,
   readServer,
 } from './addresses.ts';
-import type { Amount, KeySource } from './config.ts';
 import type { ErrorDescription } from './config-errors.ts';
+import type { KeySource } from './key-sources.ts';
 import { formatPart, HEADER_NAME, readClient, readKeyPart, readSource } from './key-sources.ts';
+
+/** Where a part of a cost is read from. `body`: a path such as `usage.total_tokens`. */
+export type Amount = number | { readonly header: string } | { readonly body: string } | 'bytes';
 
 /** Constraints on a value, in addition to its type. */
 export interface ValueRule {

@@ -5,7 +5,7 @@
  * whether a lease or a denial still holds. An upgrade of a customer therefore applies at once.
  */
 import assert from 'node:assert/strict';
-import type { Policy } from '../algorithms/algorithm.ts';
+import type { Policy } from '../algorithms/policy.ts';
 import { ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
 import type { LimitConfig } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';

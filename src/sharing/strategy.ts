@@ -1,5 +1,5 @@
 /** The contract between the limiter and the strategies that keep and share its counters. */
-import type { Policy } from '../algorithms/algorithm.ts';
+import type { Policy } from '../algorithms/policy.ts';
 import type { FailurePolicy, SharingName } from '../core/types.ts';
 
 /** The question whether a request may use units of one counter. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';
 import { chargesOf, spanAbove, unitsIn } from './support/charges.ts';

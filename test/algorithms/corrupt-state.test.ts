@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { anyCharacter } from '../support/any-character.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import type { LuaReplay } from './support/lua-replay.ts';

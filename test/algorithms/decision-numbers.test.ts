@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type {
-  CounterDecision,
-  WindowedPolicy,
-  WindowedState,
-} from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
+import type { CounterDecision } from '../../src/algorithms/roles/counting.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { anyHistory } from './support/arbitraries.ts';
 import { stateOf } from './support/history.ts';

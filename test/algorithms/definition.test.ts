@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { WindowedPolicy, WindowedState } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { randomRuns } from '../support/random-runs.ts';
 import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';

@@ -1,7 +1,7 @@
 /** An instance knows what is left of a limit from the replies of the store alone. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { WindowedPolicy, WindowedState } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { seededRandom } from '../../src/core/random.ts';
 

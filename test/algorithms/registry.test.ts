@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../src/algorithms/registry.ts';
 import { configJsonSchema } from '../../src/config/schema.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALL_ALGORITHMS } from '../../src/algorithms/registry.ts';
 import { replay } from './support/history.ts';
 import type { LuaReplay } from './support/lua-replay.ts';

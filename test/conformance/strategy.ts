@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts';
 

@@ -1,4 +1,4 @@
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { StoreError } from '../../src/core/errors.ts';
 import type { SharingName } from '../../src/core/types.ts';
 import type {

@@ -14,7 +14,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';

@@ -7,7 +7,7 @@
  *     node --expose-gc tools/bench/decisions.ts    also measures the memory of a counter
  */
 
-import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';

@@ -1,6 +1,6 @@
 /** Several instances on a real Redis, and load on them. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { WindowedPolicy } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { systemRandom } from '../../src/core/random.ts';

@@ -2,7 +2,7 @@
  * Measures how many Redis checks leases save, for docs/concepts/benchmarks.md. Run: `npx
  * node tools/bench/leases.ts`.
  */
-import type { WindowedPolicy as Windowed } from '../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy as Windowed } from '../../src/algorithms/policy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';

@@ -9,7 +9,7 @@
  */
 import { join, resolve } from 'node:path';
 import { Redis as Client } from 'ioredis';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import type * as CheckBatch from '../../src/sharing/redis/check-batch.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type * as VirtualScripts from '../../test/algorithms/support/virtual-scripts.ts';

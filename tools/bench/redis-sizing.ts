@@ -3,7 +3,7 @@
  * docs/guides/set-up-redis.md. Run: `npx node tools/bench/redis-sizing.ts`.
  */
 import { Redis as Client } from 'ioredis';
-import type { Policy } from '../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../src/algorithms/policy.ts';
 import { loadScript } from '../../src/redis/lua-script.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';

@@ -1,5 +1,5 @@
 /** Plays a scenario with one sharing strategy and measures its cost and accuracy. */
-import type { WindowedState } from '../../src/algorithms/algorithm.ts';
+import type { WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { isReplicated, usesPeers } from '../../src/core/sharings.ts';

@@ -1,5 +1,7 @@
 /** Finds settings of a limit that contradict each other or have no effect. */
-import type { AlgorithmName, WindowedPolicy } from '../../algorithms/algorithm.ts';
+
+import type { WindowedPolicy } from '../../algorithms/policy.ts';
+import type { AlgorithmName } from '../../algorithms/registry.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
 import { MAX_UNITS } from '../../algorithms/sliding-window.ts';
 import { formatMoney, withMoneyRate } from '../../core/money.ts';

@@ -1,7 +1,7 @@
 /** The counters of Envoy's service with `counting: exact`. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Check, Reservation } from '../../sharing/strategy.ts';
 import type { Counted, Hits } from './hit-counters.ts';

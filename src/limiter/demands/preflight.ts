@@ -1,5 +1,5 @@
 /** Recognizes CORS preflights, which limits count separately and more generously. */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';

@@ -21,7 +21,7 @@
  * - `q` and `a` must be Integers, so a budget has them in the quota unit `microdollars`. Its items
  *   repeat the number as money, in a parameter with a vendor prefix: `sluice-amount="$49.99"`.
  */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { HeaderStyle } from '../../config/config.ts';
 import { formatMoney } from '../../core/money.ts';

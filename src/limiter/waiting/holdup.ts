@@ -1,5 +1,5 @@
 /** What a denial means for a request that is willing to wait. */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';

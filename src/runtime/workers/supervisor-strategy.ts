@@ -1,5 +1,5 @@
 /** Lets workers use the counters of their supervisor. This file has both ends of the calls. */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type {
   Check,

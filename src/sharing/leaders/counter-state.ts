@@ -2,14 +2,11 @@
  * The state of one counter in a ledger: the units of a window, or the permits of a `concurrency`
  * limit. These functions decide on it, compare it with another state, and save and read it.
  */
-import type {
-  CounterDecision,
-  Policy,
-  WindowedPolicy,
-  WindowedState,
-} from '../../algorithms/algorithm.ts';
+
 import type { ConcurrencyPolicy } from '../../algorithms/concurrency.ts';
+import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
+import type { CounterDecision } from '../../algorithms/roles/counting.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Check } from '../strategy.ts';
 import type { SavedCounter } from './candidates/candidates.ts';

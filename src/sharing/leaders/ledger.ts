@@ -1,6 +1,6 @@
 /** The counters in the memory of one instance, when leaders decide. */
 import assert from 'node:assert/strict';
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';

@@ -1,5 +1,5 @@
 /** The strategy `local`, which counts in the memory of one instance. */
-import type { Policy, WindowedState } from '../../algorithms/algorithm.ts';
+import type { Policy, WindowedState } from '../../algorithms/policy.ts';
 import { algorithmOf, policyOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { SluiceError, StoreError } from '../../core/errors.ts';

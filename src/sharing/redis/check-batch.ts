@@ -3,7 +3,7 @@
  * replies. The format is dense because Redis spends much of a check on parsing its arguments. The
  * scripts use the same constants.
  */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
 import type {
   CheckGroup,

@@ -1,5 +1,5 @@
 /** Encodes policies for `read_policies` in the Lua scripts. */
-import type { Policy } from '../../algorithms/algorithm.ts';
+import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 
 /** Numbers the policies of one script call by their identity, so that each is sent only once. */

@@ -3,7 +3,7 @@
  * implements it by Lua scripts, and `leaders/` by messages to peers. The model is the trait
  * `AsyncCounterStorage` in Limitador's `storage/mod.rs`.
  */
-import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/algorithm.ts';
+import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/policy.ts';
 import type { StoreSection } from '../../core/store-errors.ts';
 import type { CounterReset } from '../../core/types.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';

@@ -1,5 +1,5 @@
 /** Decides checks from the counts that a replica knows, without waiting for peers. */
-import type { WindowedPolicy } from '../../algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token-bucket.ts';
 import { tokenBucket } from '../../algorithms/token-bucket.ts';

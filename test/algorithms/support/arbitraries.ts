@@ -1,6 +1,6 @@
 /** Random policies, and random histories of one counter. */
 import fc from 'fast-check';
-import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { Rate } from '../../../src/core/types.ts';
 import type { Step } from './history.ts';

@@ -2,7 +2,7 @@
  * Collects the charges that an algorithm allows, and finds intervals with more units than its
  * bound.
  */
-import type { WindowedState } from '../../../src/algorithms/algorithm.ts';
+import type { WindowedState } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { Step } from './history.ts';
 

@@ -1,5 +1,5 @@
 /** The steps of one counter’s history, and their results in TypeScript. */
-import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { SlidingWindowState } from '../../../src/algorithms/sliding-window.ts';
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Redis } from 'ioredis';
-import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy, WindowedPolicy } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../../src/redis/lua-script.ts';

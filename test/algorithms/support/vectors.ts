@@ -1,7 +1,7 @@
 /** The shared vectors in test/vectors: manually verified histories with all decisions. */
 import { readFileSync } from 'node:fs';
-import type { WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
 import type { ConcurrencyPolicy } from '../../../src/algorithms/concurrency.ts';
+import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
 import type { Step } from './history.ts';
 import type { PermitStep } from './permits.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { HeaderStyle } from '../../../src/config/config.ts';
 import { ErrorLog, silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { InstanceSharing } from '../../../src/sharing/instance-sharing.ts';
 import { check } from '../../conformance/strategy.ts';
 import { eventually } from '../../support/eventually.ts';

@@ -3,7 +3,7 @@
  * messages.
  */
 import { AssertionError } from 'node:assert';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { Swim } from '../../../src/cluster/membership/swim.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { repeating } from '../../../src/core/clock.ts';

@@ -1,7 +1,7 @@
 /** Instances that share limits through leaders. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import type { FailurePolicy } from '../../../src/core/types.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';

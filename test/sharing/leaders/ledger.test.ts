@@ -1,7 +1,7 @@
 /** The ledger of a leader: it decides as Redis does, and its counters can move. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy, WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy, WindowedPolicy } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Json } from '../../../src/core/json-readers.ts';

@@ -1,7 +1,7 @@
 /** The way of an operation to the leader of its partition, over real connections. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { Channel, Member, Membership } from '../../../src/cluster/cluster.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { encodeBatch } from '../../../src/sharing/redis/check-batch.ts';

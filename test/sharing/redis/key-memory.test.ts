@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { readPage } from '../../docs/markdown.ts';
 import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
 import { startRedis } from '../../support/redis.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it, test } from 'node:test';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import { strategyConformance } from '../../conformance/strategy.ts';
 import type { TestGateway } from '../../integration/redis/redis-gateways.ts';

@@ -1,7 +1,7 @@
 /** The remote strategy with a real Redis. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';

@@ -1,7 +1,7 @@
 /** What Redis and a leader both promise about resets and restores, in every algorithm. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { WindowedPolicy } from '../../../src/algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';

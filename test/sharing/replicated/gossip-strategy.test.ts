@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { check } from '../../conformance/strategy.ts';
 import { Fleet, gossip, INTERVAL } from './virtual-cluster.ts';
 

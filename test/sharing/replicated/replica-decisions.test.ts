@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import type { Policy } from '../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';

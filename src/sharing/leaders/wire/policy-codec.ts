@@ -1,11 +1,8 @@
 /** Writes policies and states of counters for peers and data files, and validates what is read. */
-import type {
-  LuaArguments,
-  Policy,
-  WindowedPolicy,
-  WindowedState,
-} from '../../../algorithms/algorithm.ts';
+
+import type { Policy, WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf, policyOf } from '../../../algorithms/registry.ts';
+import type { LuaArguments } from '../../../algorithms/roles/encoding.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';
 import { WireError } from '../../../core/errors.ts';
 import type { ListReader } from './list-reader.ts';

@@ -1,5 +1,5 @@
 /** Holds the accounts of an instance in bounded memory, and lists those that need repair. */
-import type { WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import type { CounterMemory } from '../../counter-map.ts';
 import { CounterMap } from '../../counter-map.ts';
 import type { Phase } from '../counter-store.ts';

@@ -1,5 +1,5 @@
 /** All that an instance knows about one counter of a store. `accounts.ts` decides by it. */
-import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { CounterEntry } from '../../counter-map.ts';
 import type { Denial } from './denial.ts';

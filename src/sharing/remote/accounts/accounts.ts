@@ -8,7 +8,7 @@
  *     AccountTable         one `Account` for each counter
  */
 import assert from 'node:assert/strict';
-import type { WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import type { Clock } from '../../../core/clock.ts';
 import type { Telemetry } from '../../../core/telemetry.ts';
 import type { CounterReset } from '../../../core/types.ts';

@@ -1,5 +1,5 @@
 /** Corrects the charge of a request to what it has used, wherever its units are by then. */
-import type { WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';
 import type { Clock } from '../../../core/clock.ts';

@@ -1,5 +1,5 @@
 /** Remembers for a short time how much of its share an instance has used for each counter. */
-import type { WindowedState } from '../../../algorithms/algorithm.ts';
+import type { WindowedState } from '../../../algorithms/policy.ts';
 import type { Clock } from '../../../core/clock.ts';
 import type { Account } from './account.ts';
 

@@ -1,5 +1,5 @@
 /** One counter as this instance imagines it while the store is unavailable. */
-import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import { Delivery } from './delivery.ts';
 

@@ -1,5 +1,5 @@
 /** Decides with `onFailure: local` while the store is unavailable. */
-import type { WindowedPolicy, WindowedState } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';
 import type { Clock } from '../../../core/clock.ts';

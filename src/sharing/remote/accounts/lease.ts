@@ -5,7 +5,7 @@
  * which cost steady clients quota; the setting `buckets` leaves that choice to the user. At the
  * limit, each instance acquires its share of a new bucket in one check.
  */
-import type { Policy, WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { Policy, WindowedPolicy } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { LeaseRequest } from '../counter-store.ts';
 

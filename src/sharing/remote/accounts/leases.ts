@@ -1,6 +1,6 @@
 /** Acquires, spends and returns the leased units of all accounts. */
 import assert from 'node:assert/strict';
-import type { WindowedPolicy } from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { Clock } from '../../../core/clock.ts';
 import type { Telemetry } from '../../../core/telemetry.ts';

@@ -1,11 +1,8 @@
 /** Updates the accounts by the replies of the store, and notices counters that it has lost. */
 import assert from 'node:assert/strict';
-import type {
-  CounterDecision,
-  WindowedPolicy,
-  WindowedState,
-} from '../../../algorithms/algorithm.ts';
+import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
+import type { CounterDecision } from '../../../algorithms/roles/counting.ts';
 import type { Clock } from '../../../core/clock.ts';
 import type { Check, Decision, Reservation } from '../../strategy.ts';
 import { needsOf } from '../../strategy.ts';

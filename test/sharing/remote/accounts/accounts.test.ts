@@ -1,7 +1,7 @@
 /** What an instance decides without a call to Redis. The shipped scripts run in virtual time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../../src/algorithms/algorithm.ts';
+import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { sleep } from '../../../../src/core/clock.ts';
 import { StoreError } from '../../../../src/core/errors.ts';
 import { silentLogger } from '../../../../src/core/logger.ts';

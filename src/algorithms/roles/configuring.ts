@@ -1,0 +1,45 @@
+/** What the configuration and the limiter need from an algorithm to turn a limit into policies. */
+import type { Rate } from '../../core/types.ts';
+
+/** The numbers of a limit in the configuration. Each algorithm uses some of them. */
+export interface LimitNumbers {
+  /** All rates apply at once. Their windows differ. Empty for `concurrency`. */
+  readonly rates: readonly Rate[];
+  /** `sliding-window` */
+  readonly buckets: number;
+  /** `token-bucket`, with a single rate; defaults to the rate's count. */
+  readonly burst: number | undefined;
+  /** `concurrency` */
+  readonly max: number;
+  /** `concurrency` */
+  readonly leaseMs: number;
+}
+
+/**
+ * Creates, checks and describes policies of the type `P`. A policy has the numbers by which one
+ * counter is decided, such as 100 units per minute in 36 buckets.
+ */
+export interface Configuring<P> {
+  /** A short description, for the documentation of the setting `algorithm`. */
+  readonly summary: string;
+  /** Settings that are valid only with this algorithm, such as `burst`. */
+  readonly settings: readonly string[];
+  /** Creates the policies of a limit or an override, one per rate. */
+  policies(numbers: LimitNumbers): readonly P[];
+  /** The reason why a policy cannot be counted exactly, with a hint; undefined if it can. */
+  problem?(policy: P): { readonly message: string; readonly hint: string } | undefined;
+  /**
+   * A readable form, such as `100/1m token-bucket, burst 200`. Omits the number of buckets if
+   * `isReplicated`, because replicas use their own.
+   */
+  describe(policy: P, isReplicated: boolean): string;
+  /**
+   * Part of the counter's name. Policies with the same id can use each other's counters, for
+   * example after a reload.
+   */
+  stateId(policy: P): string;
+  /** Maximum number of units that a key can use at once. */
+  capacity(policy: P): number;
+  /** The policy with `change` applied to each of its numbers of units. */
+  scale(policy: P, change: (units: number) => number): P;
+}

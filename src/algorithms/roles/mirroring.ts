@@ -1,0 +1,38 @@
+/** What sharing strategies need from an algorithm to follow a counter that others charge too. */
+
+/** The length in milliseconds and the number of the buckets in which replicas count. */
+export interface ReplicaBuckets {
+  readonly bucketMs: number;
+  readonly bucketCount: number;
+}
+
+/**
+ * Keeps a local picture of a shared counter: of one in Redis or at a leader (`observe`,
+ * `bucketMs`), or of one that `mesh` and `gossip` replicate (`replicaBuckets`).
+ */
+export interface Mirroring<P, State> {
+  /**
+   * The state of a counter that has `remaining` units, and all of them after `resetMs`. `state` is
+   * what was known before, including when earlier units were charged.
+   * @param isCharged whether units were charged at `now`
+   */
+  observe(
+    policy: P,
+    state: State | undefined,
+    remaining: number,
+    resetMs: number,
+    now: number,
+    isCharged: boolean,
+  ): State;
+  /**
+   * Length of the buckets in which charges are counted. Units can be leased, because they may be
+   * used at any time within their bucket. Undefined if the algorithm has no buckets.
+   */
+  bucketMs?(policy: P): number;
+  /**
+   * The length of the buckets in which replicas count, and the number of buckets for which a charge
+   * counts. All instances must use the same buckets, so these depend only on the policy and the
+   * broadcast interval. Buckets shorter than that interval have no benefit.
+   */
+  replicaBuckets(policy: P, intervalMs: number): ReplicaBuckets;
+}

@@ -1,0 +1,216 @@
+/** Turns a checked file into a `Config`: applies dependent defaults, and inserts the PEM files. */
+import assert from 'node:assert';
+import type { Priority, Rate } from '../core/types.ts';
+import { isWildcard } from './addresses.ts';
+import type {
+  ClientTls,
+  Config,
+  CostConfig,
+  HeaderChanges,
+  LimitConfig,
+  ListenerTls,
+  PeersConfig,
+  RateLimitSettings,
+  RedisConfig,
+  RouteConfig,
+  ServerConfig,
+  UpstreamConfig,
+} from './config.ts';
+import {
+  customersOf,
+  datedRate,
+  deepFreeze,
+  fairKeyOf,
+  planOf,
+  routeName,
+  sharingOf,
+} from './config.ts';
+import { forAllIssuers } from './issuers.ts';
+import type { PemFiles } from './pem-files.ts';
+import { hostsOf } from './pem-files.ts';
+import { highestOf, prioritiesByLimit } from './priorities.ts';
+import type {
+  FileShape,
+  LimitShape,
+  ListenerTlsShape,
+  PeersShape,
+  RateLimitServiceShape,
+  RedisShape,
+  RouteShape,
+  TlsShape,
+} from './schema.ts';
+
+/** The TLS settings of the main listener that `rateLimitService.tls` does not offer. */
+const SERVICE_TLS = { clientAuth: 'required', redirect: undefined, publicPort: 443 } as const;
+
+/** By default, one client can open this share of `server.maxConnections`. */
+const CONNECTIONS_PER_CLIENT_SHARE = 1 / 4;
+
+/** Builds the configuration from a file that has passed all checks, which filled `pem`. */
+export function buildConfig(
+  file: FileShape,
+  pem: PemFiles,
+  extensionData: Config['extensionData'],
+): Config {
+  const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
+  const customers = customersOf(file);
+  const priorities = prioritiesByLimit(file);
+  return deepFreeze({
+    ...file,
+    rateLimitService: service && buildRateLimitService(service, pem),
+    extensionData,
+    pemFiles: pem.texts,
+    tls: tls && buildListenerTls(tls, pem),
+    server: buildServer(server),
+    redis: redis && buildRedis(redis, pem),
+    peers: peers && buildPeers(peers, pem),
+    data: file.data && pem.resolve(file.data),
+    customers: customers && forAllIssuers(customers, file.jwt),
+    clientIpHeader: file.clientIpHeader.toLowerCase(),
+    etcd: etcd && buildEtcd(etcd, pem),
+    upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
+    routes: file.routes.map((route, index) => buildRoute(route, index, file)),
+    limits: mapValues(file.limits, (limit) =>
+      buildLimit(limit, file, highestOf(priorities.get(limit.name))),
+    ),
+  });
+}
+
+function mapValues<T, U>(map: ReadonlyMap<string, T>, convert: (value: T) => U): Map<string, U> {
+  return new Map(Array.from(map, ([name, value]) => [name, convert(value)]));
+}
+
+function buildRateLimitService(service: RateLimitServiceShape, pem: PemFiles): RateLimitSettings {
+  const { tls, xds } = service;
+  return {
+    ...service,
+    tls: tls && buildListenerTls({ ...tls, ...SERVICE_TLS }, pem),
+    xds: xds && { ...xds, tls: xds.tls && readTls(xds.tls, pem) },
+  };
+}
+
+function buildServer(server: FileShape['server']): ServerConfig {
+  const byDefault = Math.ceil(server.maxConnections * CONNECTIONS_PER_CLIENT_SHARE);
+  return { ...server, maxConnectionsPerClient: server.maxConnectionsPerClient ?? byDefault };
+}
+
+function buildEtcd(etcd: NonNullable<FileShape['etcd']>, pem: PemFiles): Config['etcd'] {
+  const usesTls = etcd.endpoints.some((endpoint) => endpoint.startsWith('https:'));
+  return { ...etcd, tls: usesTls ? readTls(etcd.tls, pem) : undefined };
+}
+
+function buildUpstream(upstream: UpstreamConfig, pem: PemFiles): UpstreamConfig {
+  const { tls } = upstream;
+  return { ...upstream, tls: tls && { ...tls, ...readTls(tls, pem) } };
+}
+
+function buildRoute(route: RouteShape, index: number, file: FileShape): RouteConfig {
+  const upstream = route.upstream === undefined ? undefined : file.upstreams.get(route.upstream);
+  return {
+    ...route,
+    name: routeName(route, index),
+    match: { ...route.match, paths: upstream?.paths ?? 'loose' },
+    requestHeaders: headerChanges(route.requestHeaders),
+    responseHeaders: headerChanges(route.responseHeaders),
+    limits: route.limits.map(({ name, cost }) => ({ name, cost: cost && costOf(cost) })),
+  };
+}
+
+function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priority): LimitConfig {
+  const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
+    rates?.map((rate) => datedRate(rate, limit));
+  const planSources = planOf(limit, file);
+
+  return {
+    ...limit,
+    key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
+    fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
+    highestPriority,
+    rates: dated(limit.rates) ?? [],
+    max: limit.max ?? 1,
+    plan: planSources && forAllIssuers(planSources, file.jwt),
+    plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
+    overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
+    sharing: sharingOf(limit, file),
+    cost: costOf(limit.cost),
+    ipv6Prefix: limit.ownIpv6Prefix ?? file.ipv6Prefix,
+  };
+}
+
+/** Applies the defaults that depend on other settings. */
+function costOf({ request, response, llmTokens, llmPrice }: LimitShape['cost']): CostConfig {
+  if (llmPrice !== undefined) {
+    const unweighted = { input: 1, cachedInput: 1, output: 1, maxOutput: llmPrice.maxOutput };
+    return { request: 0, response: undefined, llmTokens: unweighted, llmPrice };
+  }
+
+  const dependsOnResponse = response !== undefined || llmTokens !== undefined;
+  const defaultRequest = dependsOnResponse ? 0 : 1;
+  return {
+    request: request ?? defaultRequest,
+    response,
+    llmTokens: llmTokens && { ...llmTokens, cachedInput: llmTokens.cachedInput ?? llmTokens.input },
+  };
+}
+
+function headerChanges(settings: RouteShape['requestHeaders']): HeaderChanges | undefined {
+  if (settings === undefined) return undefined;
+  const { set, remove } = settings;
+  const isHost = ([name]: readonly [string, string]): boolean => name.toLowerCase() === 'host';
+  const fields = Object.entries(set);
+  return {
+    host: fields.find(isHost)?.[1],
+    set: fields.filter((field) => !isHost(field)).flat(),
+    names: [...Object.keys(set), ...remove],
+  };
+}
+
+function buildListenerTls(tls: ListenerTlsShape, pem: PemFiles): ListenerTls {
+  return {
+    ...tls,
+    clientCa: tls.clientCa && pem.text(tls.clientCa),
+    certificates: tls.certificates.map((files) => {
+      const cert = pem.text(files.cert);
+      const key = pem.text(files.key);
+      assert(cert !== undefined && key !== undefined, 'the checks have read all PEM files');
+      return { cert, key, hosts: hostsOf(cert) };
+    }),
+  };
+}
+
+/** Applies the credentials and the scheme of the URLs. */
+function buildRedis(redis: RedisShape, pem: PemFiles): RedisConfig {
+  const urls = redis.url === undefined ? (redis.cluster ?? []) : [redis.url];
+  const { username, password } = urls.find((url) => url.password !== undefined) ?? redis;
+  const usesTls = redis.tls !== undefined || urls[0]?.tls === true;
+  const verify = redis.tls?.verify ?? true;
+  const tls = usesTls ? { ...readTls(redis.tls, pem), verify } : undefined;
+  const passwordFile = redis.passwordFile && pem.resolve(redis.passwordFile);
+  return { ...redis, username, password, passwordFile, tls };
+}
+
+function buildPeers(peers: PeersShape, pem: PemFiles): PeersConfig {
+  const { listen, advertise = isWildcard(listen.host) ? undefined : listen, discovery } = peers;
+  const { file, dns } = discovery;
+  return {
+    ...peers,
+    advertise,
+    discovery: {
+      ...discovery,
+      file: file && pem.resolve(file),
+      dns: dns && { ...dns, port: dns.port ?? (advertise ?? listen).port },
+    } as PeersConfig['discovery'],
+  };
+}
+
+/** Replaces the paths of files by their content. */
+function readTls(tls: TlsShape | undefined, pem: PemFiles): ClientTls {
+  const text = (path: string | undefined): string | undefined =>
+    path === undefined ? undefined : pem.text(path);
+  return {
+    ca: text(tls?.ca),
+    cert: text(tls?.cert),
+    key: text(tls?.key),
+    servername: tls?.servername,
+  };
+}
