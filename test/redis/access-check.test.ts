@@ -7,7 +7,7 @@ import { StoreError } from '../../src/core/errors.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
-import { checkAccess } from '../../src/sharing/redis/redis-sharing.ts';
+import { checkRedisAccess } from '../../src/redis/access-check.ts';
 
 const script = loadScript('permissions');
 const keys = redisKeys('team');
@@ -30,7 +30,7 @@ const unreachable = (): never => {
   throw new StoreError('SLUICE_STORE_CONNECTION', 'redis: connect ECONNREFUSED');
 };
 const check = (responses: Readonly<Record<string, () => unknown>>): Promise<unknown> =>
-  checkAccess(runnerOf(responses), keys);
+  checkRedisAccess(runnerOf(responses), keys);
 
 describe('the check of Redis permissions', () => {
   it('tries every command that a script calls', () => {

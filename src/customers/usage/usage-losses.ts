@@ -3,25 +3,24 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
-import type { Fleet } from '../../redis/connections/ioredis-client.ts';
+import type { FleetSpread } from '../../redis/connections/ioredis-client.ts';
 import { registrationLeaseMs } from '../../redis/fleet-timing.ts';
-import type { QuestionCarrier } from '../../redis/heartbeat.ts';
+import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
 import type { Marks } from '../../redis/marks/marks.ts';
 import type { Evidence } from '../../redis/marks/verdict.ts';
 import { verdictOf } from '../../redis/marks/verdict.ts';
-import type { RedisTopKeysOptions } from '../../sharing/redis/redis-top-keys.ts';
 
 /** What the counting of usage depends on. */
-export type UsageOptions = Pick<RedisTopKeysOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
+export type UsageOptions = Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
   readonly logger: Logger;
   readonly telemetry: Pick<Telemetry, 'usageLost'>;
   readonly marks: Pick<Marks, 'fleetCall' | 'onFleetEvidence'>;
   /** While heartbeats look for losses, a process without new units makes no calls. */
   readonly heartbeat?: QuestionCarrier;
   /** Lets the processes of a large fleet take turns in repeating lost batches. */
-  readonly fleet?: Fleet;
+  readonly fleet?: FleetSpread;
 };
 
 /** The reply of `usage_watch.lua`. */

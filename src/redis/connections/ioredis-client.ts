@@ -30,13 +30,13 @@ export interface ConnectionOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Without a fleet, the pauses between attempts to connect have no jitter. */
-  readonly fleet?: Fleet;
+  readonly fleet?: FleetSpread;
   /** Is called when a connection fails, or an attempt to connect. */
   readonly onFailure?: () => void;
 }
 
 /** What a connection needs to avoid reconnecting at the same time as all other instances. */
-export interface Fleet {
+export interface FleetSpread {
   readonly random: Random;
   /** Returns the last known number of instances, including this one. */
   readonly liveInstances: () => number;
@@ -192,7 +192,7 @@ export function defined<T extends object>(
  * Returns the milliseconds before a reconnect. They double with each attempt, counted from 1, and
  * have a jitter that grows with the fleet.
  */
-export function reconnectDelay(attempt: number, fleet?: Fleet): number {
+export function reconnectDelay(attempt: number, fleet?: FleetSpread): number {
   const backOffMs = backoffDelay({ first: FIRST_RECONNECT_MS, max: MAX_RECONNECT_MS }, attempt - 1);
   if (fleet === undefined) return backOffMs;
   return retryPauseMs(backOffMs, fleet.liveInstances(), fleet.random);

@@ -19,7 +19,7 @@ import {
   storeError,
 } from '../redis-errors.ts';
 import { hashSlot } from './hash-slot.ts';
-import type { ConnectionOptions, Fleet, ServerAccess } from './ioredis-client.ts';
+import type { ConnectionOptions, FleetSpread, ServerAccess } from './ioredis-client.ts';
 import {
   reconnectDelay,
   replaceAccess,
@@ -61,7 +61,7 @@ export class RedisClusterConnection implements ScriptRunner {
   readonly #cluster: Cluster;
   readonly #clock: Clock;
   readonly #log: OutageLog;
-  readonly #fleet: Fleet | undefined;
+  readonly #fleet: FleetSpread | undefined;
   /** Connected and connecting nodes, by name. */
   readonly #nodes = new Map<string, Redis>();
   /** Connection attempts in progress, by node. */
@@ -377,7 +377,7 @@ export class RedisClusterConnection implements ScriptRunner {
   }
 
   /** Resolves with whether a connected node confirms the slot map, and reconnects if so. */
-  async #confirmSlotMap({ random }: Fleet): Promise<boolean> {
+  async #confirmSlotMap({ random }: FleetSpread): Promise<boolean> {
     // A node with pending calls may hang, so it is only asked if all nodes have some.
     const ready = this.#cluster.nodes('master').filter(({ status }) => status === 'ready');
     const idle = ready.filter(({ commandQueue }) => commandQueue.length === 0);

@@ -9,7 +9,7 @@ import type { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { InstanceLimiter } from '../../../src/limiter/create-limiter.ts';
 import type { LimitSet, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import type { Connection } from '../../../src/sharing/redis/redis-sharing.ts';
+import type { ManagedConnection } from '../../../src/redis/connections/connect.ts';
 import type { Disks } from './disks.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
@@ -90,7 +90,7 @@ export class Instance {
     this.#limits = this.limiter.limits.set([...config.limits.values()]);
   }
 
-  #connect(world: World): Connection {
+  #connect(world: World): ManagedConnection {
     const { nodes } = world;
     const slotOf = (key: string): number => (nodes.length === 1 ? 0 : hashSlot(key));
     const indexOf = (slot: number): number => slot % nodes.length;
