@@ -17,7 +17,7 @@ ARGV[1]  name of the instance
 ARGV[2]  lease in ms; 0 removes the instance
 ARGV[3]  the cursor of the instance in the log of resets
 ARGV[4]  1 if the instance reports a loss of data, otherwise 0
-ARGV[5]  number of readings
+ARGV[5]  number of reads
 then the ARGV of mark.lua
 then for each reading, the member whose score is read, or COUNT_MEMBERS
 then the ARGV of usage_watch.lua, if the instance counts usage

@@ -73,7 +73,7 @@ export class EnvoyService {
     service.use(this.#domains, this.#settings);
     this.#service = service;
 
-    const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
+    const handler = grpcService(service.methods, service.endpoints, service.errorHandlers);
     for (const address of this.#settings.http) {
       await gateway.serveAt(address, handler, 'rateLimitService.http');
     }

@@ -14,7 +14,7 @@ import type { PreparedCall } from './prepared-call.ts';
 import { prepare } from './prepared-call.ts';
 import { TooLargeError } from './protocol/bounded-decoding.ts';
 import { RateLimitResponse_Code } from './protocol/generated/rls_pb.ts';
-import type { Fallbacks, HttpEndpoint, HttpReply, UnaryMethod } from './protocol/grpc-service.ts';
+import type { ErrorHandlers, HttpEndpoint, HttpReply, UnaryMethod } from './protocol/grpc-service.ts';
 import { GrpcError } from './protocol/grpc-service.ts';
 import type { Response } from './protocol/messages.ts';
 import {
@@ -60,7 +60,7 @@ export class RateLimitService {
     ['/healthcheck', () => (this.#isHealthy ? plain(200, 'OK') : plain(500, ''))],
     ['/rlconfig', () => plain(200, this.#tree?.text ?? '')],
   ]);
-  readonly fallbacks: Fallbacks = {
+  readonly errorHandlers: ErrorHandlers = {
     answerUnread: (path, reason) => this.#answerUnread(path, reason),
     reportError: (error) => this.#errors.report('rateLimitService', error),
   };

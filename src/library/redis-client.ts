@@ -8,7 +8,7 @@ import { readRedisUrl } from '../config/addresses.ts';
 import type { Address, RedisConfig } from '../config/config.ts';
 
 /** The settings of the `redis` block that a client replaces. */
-interface RedisAccess extends Pick<RedisConfig, 'username' | 'password' | 'tls'> {
+interface ClientSettings extends Pick<RedisConfig, 'username' | 'password' | 'tls'> {
   readonly url: NonNullable<RedisConfig['url']>;
 }
 
@@ -66,7 +66,7 @@ const TLS_OPTIONS: ReadonlySet<string> = new Set([
  * client, but a URL or a block of settings.
  * @throws TypeError if the client is not one for a single server
  */
-export function accessOfClient(redis: unknown): RedisAccess | undefined {
+export function accessOfClient(redis: unknown): ClientSettings | undefined {
   if (typeof redis !== 'object' || redis === null) return undefined;
   const { options, isCluster, isOpen }: Client = redis;
   if (options === undefined && isOpen === undefined) return undefined;

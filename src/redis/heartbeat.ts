@@ -27,7 +27,7 @@ export interface HeartbeatOptions {
 }
 
 /** A number in a sorted set whose key has the hash tag of the fleet. */
-export interface Reading {
+export interface SortedSetRead {
   readonly key: string;
   /** The member whose score is read. Without a member, the members are counted. */
   readonly member?: string;
@@ -35,8 +35,8 @@ export interface Reading {
 
 /** What one heartbeat asks Redis on behalf of another component, which thus needs no call. */
 export interface Question {
-  readonly readings: readonly Reading[];
-  /** Gets a value for each reading, 0 for a missing one, or no list if the heartbeat has failed. */
+  readonly reads: readonly SortedSetRead[];
+  /** Gets a value for each read, 0 for a missing one, or no list if the heartbeat has failed. */
   readonly onValues: (values: readonly number[] | undefined) => void;
   /** A call of `lua/usage_watch.lua`. Only one question of a heartbeat can have such a call. */
   readonly usageWatch?: ScriptCall;
@@ -63,7 +63,7 @@ interface HeartbeatReply {
   readonly mark: unknown;
   /** The time at which an instance last reported a loss of data, or 0. */
   readonly lastRollback: number;
-  /** The values of the readings of all questions. */
+  /** The values of the reads of all questions. */
   readonly values: readonly number[];
   readonly usageWatch: unknown;
 }
@@ -172,7 +172,7 @@ export class Heartbeat {
   #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
     const { runner, keys, instance, resetLog, marks } = this.#options;
     const mark = marks.fleetCall();
-    const readings = questions.flatMap((question) => question.readings);
+    const reads = questions.flatMap((question) => question.reads);
     const reportsRollback = this.#hasFoundRollback;
     this.#hasFoundRollback = false;
 
@@ -184,7 +184,7 @@ export class Heartbeat {
       keys.topSample,
       keys.lastRollback,
       ...mark.keys,
-      ...readings.map(({ key }) => key),
+      ...reads.map(({ key }) => key),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.keys ?? []),
     ];
     const args = [
@@ -192,9 +192,9 @@ export class Heartbeat {
       this.#isCounted ? registrationLeaseMs(this.live) : 0,
       resetLog.cursor,
       Number(reportsRollback),
-      readings.length,
+      reads.length,
       ...mark.args,
-      ...readings.map(({ member }) => member ?? COUNT_MEMBERS),
+      ...reads.map(({ member }) => member ?? COUNT_MEMBERS),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.args ?? []),
     ];
 
@@ -229,10 +229,10 @@ export class Heartbeat {
 /** Gives each question its part of the reply. */
 function answer(questions: readonly Question[], reply: HeartbeatReply | undefined): void {
   let first = 0;
-  for (const { readings, onValues, usageWatch } of questions) {
+  for (const { reads, onValues, usageWatch } of questions) {
     if (reply !== undefined) usageWatch?.onReply(reply.usageWatch);
-    onValues(reply?.values.slice(first, first + readings.length));
-    first += readings.length;
+    onValues(reply?.values.slice(first, first + reads.length));
+    first += reads.length;
   }
 }
 

@@ -62,7 +62,7 @@ async function start(
   service.use([{ domain: 'd', descriptors }], { ...loaded.config.rateLimitService, ...settings });
 
   const { gateway } = await startGateway(t, { connectionBytes: 1_000_000 });
-  const handler = grpcService(service.methods, service.endpoints, service.fallbacks);
+  const handler = grpcService(service.methods, service.endpoints, service.errorHandlers);
   const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, handler, 'listen');
   return { port, metrics, lines, client: await RawHttp2Client.connect(t, port) };
 }

@@ -78,12 +78,12 @@ export class RedisRecordStore implements RecordStore {
 
   onOutdated(listener: () => void): void {
     const { heartbeat, keys } = this.#options;
-    const readings = [{ key: keys.records }, { key: keys.recordIds, member: DIGEST_MEMBER }];
+    const reads = [{ key: keys.records }, { key: keys.recordIds, member: DIGEST_MEMBER }];
     const onValues = (values: readonly number[] | undefined): void => {
       // A Redis that refuses heartbeats, such as a replica, may still return records.
       if (values === undefined || !this.#isCurrent(values)) listener();
     };
-    heartbeat?.carry(() => ({ readings, onValues }));
+    heartbeat?.carry(() => ({ reads, onValues }));
   }
 
   /** Compares the replica with the number of records in Redis, and with their digest. */

@@ -113,7 +113,7 @@ export class RedisUsage {
     const lastBatches = Array.from(this.#periods.values(), ({ stored }) => stored);
     return {
       usageWatch: this.#losses.nextCall(),
-      readings: Array.from(this.#periods.keys(), (name) => ({ key: keys.usage(name), member })),
+      reads: Array.from(this.#periods.keys(), (name) => ({ key: keys.usage(name), member })),
       onValues: (found) => {
         if (found === undefined) return;
         this.#isBatchMissing = lastBatches.some((batch, index) => Number(found[index]) < batch);

@@ -44,7 +44,7 @@ export interface HttpReply {
 }
 
 /** What a service does where no method or endpoint can answer. */
-export interface Fallbacks {
+export interface ErrorHandlers {
   /**
    * Answers a request whose body is too large, too slow, or does not fit into memory. Returns a
    * message for a method, a reply for an endpoint, or undefined for an HTTP error.
@@ -54,7 +54,7 @@ export interface Fallbacks {
   readonly reportError?: (error: unknown) => void;
 }
 
-interface Handlers extends Fallbacks {
+interface Handlers extends ErrorHandlers {
   readonly methods: ReadonlyMap<string, UnaryMethod>;
   readonly endpoints: ReadonlyMap<string, HttpEndpoint>;
 }
@@ -77,9 +77,9 @@ const UNREAD_REASONS = new Map<HttpError, string>([
 export function grpcService(
   methods: ReadonlyMap<string, UnaryMethod>,
   endpoints: ReadonlyMap<string, HttpEndpoint>,
-  fallbacks: Fallbacks = {},
+  errorHandlers: ErrorHandlers = {},
 ): Service {
-  const handlers = { ...fallbacks, methods, endpoints };
+  const handlers = { ...errorHandlers, methods, endpoints };
   return (request, _client, respond) => {
     if (isFromWebPage(request)) {
       respond(403, ['Content-Type', 'text/plain'], CROSS_SITE);

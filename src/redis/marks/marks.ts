@@ -12,7 +12,7 @@ import { loadScript, runCall } from '../lua-script.ts';
 import type { RedisKeys } from '../redis-keys.ts';
 import type { ProcessMarkOptions } from './process-mark.ts';
 import { ProcessMark } from './process-mark.ts';
-import type { Evidence, Verdict } from './verdict.ts';
+import type { Evidence, MarkVerdict } from './verdict.ts';
 import { verdictOf } from './verdict.ts';
 
 /** The settings and dependencies of {@link Marks}. */
@@ -47,7 +47,7 @@ const RESETS_WITHOUT_MARK =
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Leaves a mark with the time on each node, and concludes a {@link Verdict} from the mark that the
+ * Leaves a mark with the time on each node, and concludes a {@link MarkVerdict} from the mark that the
  * node still has. Each process has its own marks, because others would renew a shared mark and hide
  * a loss.
  *
@@ -72,7 +72,7 @@ export class Marks {
   readonly #written = new Set<string>();
   /** The nodes that have lacked a counter since the last tick. */
   readonly #suspected = new Set<string>();
-  readonly #verdictListeners: ((node: string, verdict: Verdict) => void)[] = [];
+  readonly #verdictListeners: ((node: string, verdict: MarkVerdict) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
   #timer: Timer | undefined;
 
@@ -82,7 +82,7 @@ export class Marks {
   }
 
   /** Calls `listener` with each verdict, including `unchanged`. */
-  onVerdict(listener: (node: string, verdict: Verdict) => void): void {
+  onVerdict(listener: (node: string, verdict: MarkVerdict) => void): void {
     this.#verdictListeners.push(listener);
   }
 
@@ -223,7 +223,7 @@ export class Marks {
     if (verdict.kind === 'lost') this.checkAll();
   }
 
-  #deliver(round: Round, node: string, verdict: Verdict): void {
+  #deliver(round: Round, node: string, verdict: MarkVerdict): void {
     round.awaited -= 1;
     if (verdict.kind === 'unchanged') {
       if (round.awaited > 0 || round.since !== undefined) return;
@@ -235,7 +235,7 @@ export class Marks {
     for (const listener of this.#verdictListeners) listener(node, verdict);
   }
 
-  #report(node: string, { kind, since }: Exclude<Verdict, { kind: 'unchanged' }>): void {
+  #report(node: string, { kind, since }: Exclude<MarkVerdict, { kind: 'unchanged' }>): void {
     const { logger, telemetry } = this.#options;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';

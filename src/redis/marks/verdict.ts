@@ -5,7 +5,7 @@ import { DAY_MS } from '../../core/units.ts';
  * Whether a node has all that this process has written or read there. `since` is a time of the
  * node's clock in Unix milliseconds, before which nothing is missing. It is 0 if all may be.
  */
-export type Verdict =
+export type MarkVerdict =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'lost'; readonly since: number }
   | { readonly kind: 'unknown'; readonly since: number };
@@ -47,7 +47,7 @@ export const MARK_LIFETIME_MS = 7 * DAY_MS;
  * Returns the verdict on a node. A snapshot or a replica has all writes up to some moment, so an
  * older mark proves a loss. An intact mark proves nothing about the writes that have followed it.
  */
-export function verdictOf(evidence: Evidence): Verdict {
+export function verdictOf(evidence: Evidence): MarkVerdict {
   const { confirmed, found, now, hasLaterWrites } = evidence;
   if (found.at < confirmed.at) {
     const mayHaveExpired = found.at === 0 && now - confirmed.at >= MARK_LIFETIME_MS;

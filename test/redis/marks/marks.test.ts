@@ -8,14 +8,14 @@ import { Heartbeat } from '../../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Marks } from '../../../src/redis/marks/marks.ts';
-import type { Verdict } from '../../../src/redis/marks/verdict.ts';
+import type { MarkVerdict } from '../../../src/redis/marks/verdict.ts';
 import { MARK_LIFETIME_MS } from '../../../src/redis/marks/verdict.ts';
 import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { TimedRunner } from '../../../src/redis/timed-runner.ts';
 import { KEYS, MarkedRedis, marksOn } from '../marked-redis.ts';
 
 const COUNTER = [`${KEYS.counters}any`];
-const EMPTY: Verdict = { kind: 'lost', since: 0 };
+const EMPTY: MarkVerdict = { kind: 'lost', since: 0 };
 const HINT_WITHOUT_MARK =
   'repeat the resets of keys that you have made since the snapshot that Redis has loaded, ' +
   'or in the last seconds before the loss if it was empty';
@@ -23,7 +23,7 @@ const HINT_WITHOUT_MARK =
 /** Returns the marks of a process that has just started, and its verdicts except `unchanged`. */
 async function watch(redis: MarkedRedis, process = 'a', runner: ScriptRunner = redis) {
   const marks = marksOn({ clock: redis.clock, runner, process });
-  const verdicts: Verdict[] = [];
+  const verdicts: MarkVerdict[] = [];
   marks.onVerdict((_, verdict) => {
     if (verdict.kind !== 'unchanged') verdicts.push(verdict);
   });

@@ -1,14 +1,14 @@
 /** What a process concludes from its mark. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Evidence, Verdict } from '../../../src/redis/marks/verdict.ts';
+import type { Evidence, MarkVerdict } from '../../../src/redis/marks/verdict.ts';
 import { MARK_LIFETIME_MS, verdictOf } from '../../../src/redis/marks/verdict.ts';
 
 const AT = 1_000_000;
 const RUN = { id: 'first', hasAof: false };
 const OTHER_RUN = { id: 'second', hasAof: false };
-const UNCHANGED: Verdict = { kind: 'unchanged' };
-const UNKNOWN: Verdict = { kind: 'unknown', since: AT };
+const UNCHANGED: MarkVerdict = { kind: 'unchanged' };
+const UNKNOWN: MarkVerdict = { kind: 'unknown', since: AT };
 
 const SAME_SERVER: Evidence = {
   confirmed: { at: AT, run: RUN },
@@ -26,7 +26,7 @@ const WITH_AOF = {
 const OLDER = { ...WITH_AOF.found, at: AT - 1 };
 const MISSING = { found: { at: 0, run: RUN } };
 
-const CASES: Record<string, [Partial<Evidence>, Verdict]> = {
+const CASES: Record<string, [Partial<Evidence>, MarkVerdict]> = {
   'the same server': [{}, UNCHANGED],
   'a renewal whose reply was lost': [{ found: { at: AT + 1, run: RUN } }, UNCHANGED],
   'an intact mark of any age': [{ now: AT + 100 * MARK_LIFETIME_MS }, UNCHANGED],

@@ -2,7 +2,7 @@
 import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { CounterEntry } from '../../counter-map.ts';
-import type { Denial } from './denial.ts';
+import type { CachedDenial } from './denial.ts';
 import type { Fallback } from './fallback.ts';
 import type { Lease } from './lease.ts';
 
@@ -48,7 +48,7 @@ export class Account implements CounterEntry {
    */
   storedUntil = 0;
   /** The last denial by the store, which is repeated for a short time. */
-  denial: Denial | undefined = undefined;
+  denial: CachedDenial | undefined = undefined;
   /** The units that the store has charged ahead of demand. */
   lease: Lease | undefined = undefined;
   /** Exists from the first decision without the store until the store has all units. */

@@ -10,7 +10,7 @@ const FIRST_HOLD_MS = 500;
 const MAX_HOLD_MS = 2_000;
 
 /** The last denial of a counter by the store. It also applies to checks that need more units. */
-export interface Denial {
+export interface CachedDenial {
   /** The units that the denied check needed. */
   readonly needs: number;
   readonly remaining: number;
@@ -25,7 +25,7 @@ export interface Denial {
 
 /** Returns the decision on a check with these needs, or undefined if the denial does not apply. */
 export function repeatDenial(
-  denial: Denial | undefined,
+  denial: CachedDenial | undefined,
   needs: number,
   now: number,
 ): Decision | undefined {
@@ -43,12 +43,12 @@ export function repeatDenial(
 
 /** Returns the denial to remember after the store has denied a check that was sent at `sentAt`. */
 export function denialAfter(
-  last: Denial | undefined,
+  last: CachedDenial | undefined,
   { remaining, retryAfterMs, resetMs }: Decision,
   needs: number,
   sentAt: number,
   now: number,
-): Denial {
+): CachedDenial {
   let holdMs = FIRST_HOLD_MS;
   // After its retry time, the last denial is unrelated: requests may have been allowed since.
   if (last !== undefined && sentAt < last.retryAt) {
