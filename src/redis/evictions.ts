@@ -34,7 +34,7 @@ const HINT =
 /**
  * A counter counts as evicted if it is missing before its expiry, and its node has evicted keys.
  * Neither sign is enough alone: counters also vanish in a restart or by `FLUSHALL`, and Redis also
- * counts the evicted keys of its other users. This class only reports; `Repair` restores counters.
+ * counts the evicted keys of its other users. This class only reports; `Restorer` sends counters.
  */
 export class Evictions {
   readonly #options: EvictionsOptions;

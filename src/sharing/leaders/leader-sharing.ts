@@ -52,7 +52,7 @@ export class LeaderSharing {
       ...options,
       link,
       ledger: this.ledger,
-      onTakeover: () => this.strategy.resend(),
+      onTakeover: () => this.strategy.sendAfterTakeover(),
     });
     this.strategy = new RemoteStrategy({
       ...options,

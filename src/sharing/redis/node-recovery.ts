@@ -23,7 +23,7 @@
  * would give out the units of the others again.
  *
  * Invariants:
- * 1. Only a verdict makes a process restore all its counters. A missing counter repairs itself.
+ * 1. Only a verdict makes a process restore all its counters. A check restores a missing one.
  * 2. A verdict changes the phase at once, so no later reply lowers an account.
  * 3. A node does not serve again before it has given a verdict and its timer.
  * 4. Restoring takes a maximum and charging adds, so no unit is charged before a loss is restored.
@@ -92,7 +92,7 @@ export class NodeRecovery {
     await Promise.all(Array.from(nodes.names(), (node) => this.#ask(node)));
   }
 
-  /** Ends all rounds, and leaves the known losses to the last transfer of `Repair`. */
+  /** Ends all rounds, and leaves the known losses to the last transfer of `Restorer`. */
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const node of this.#rounds.keys()) this.#interrupt(node);
@@ -168,16 +168,16 @@ export class NodeRecovery {
   }
 
   #neededPhase(node: string): FirstPhase {
-    const { repair, permits, store } = this.#options;
+    const { restorer, permits, store } = this.#options;
     if (this.#lostSince.has(node)) return 'restoring';
 
     const isOnNode = (counter: string): boolean => store.nodeOf(store.slotOf(counter)) === node;
-    return repair.hasPending(node) || permits.counters().some(isOnNode) ? 'charging' : 'serving';
+    return restorer.hasPending(node) || permits.counters().some(isOnNode) ? 'charging' : 'serving';
   }
 
   /** Takes the steps of a round at their times. */
   async #follow(node: string, round: Round, timer: RecoveryTimer): Promise<void> {
-    const { clock, store, repair, queue, permits } = this.#options;
+    const { clock, store, restorer, queue, permits } = this.#options;
     const endsAt = clock.monotonic() + timer.leftMs;
     // Permits also expire on a node that has lost nothing. They are sent at the end of this turn.
     permits.renewAll();
@@ -198,24 +198,24 @@ export class NodeRecovery {
 
     if (timer.leftMs > 0) {
       store.phases.enter(node, 'charging');
-      void repair.send();
+      void restorer.send();
       // Units count from their arrival. If many waited for the end, they would deny for too long.
       await this.#waitUntil(round, ownChargesAt);
-      void repair.send();
+      void restorer.send();
       await this.#waitUntil(round, endsAt);
-      await repair.send();
+      await restorer.send();
       if (round.isInterrupted) return;
     }
 
     this.#rounds.delete(node);
     store.phases.enter(node, 'serving');
     // More units may have been allowed during the last transfer.
-    await Promise.all([queue.flush(), repair.send()]);
+    await Promise.all([queue.flush(), restorer.send()]);
   }
 
   async #markLost(node: string): Promise<void> {
     const since = this.#lostSince.get(node);
-    if (since !== undefined) await this.#options.repair.restoreSince(node, since);
+    if (since !== undefined) await this.#options.restorer.markLostSince(node, since);
   }
 
   /** Spreads the instances over the time that they can spare. A small fleet has none. */

@@ -25,8 +25,8 @@ export interface CounterStore {
   slotOf(counter: string): number;
 
   /**
-   * If a slot fails again within this many milliseconds after its repair, both failures count as
-   * one outage, in which an instance gets one share. The default is 0.
+   * If a slot fails again within this many milliseconds after it has returned, both failures count
+   * as one outage, in which an instance gets one share. The default is 0.
    */
   readonly relapseMs?: number;
 

@@ -6,7 +6,7 @@ import { NOT_COUNTED, UNAVAILABLE } from '../strategy.ts';
 import type { Accounts } from './accounts/accounts.ts';
 import type { CheckGroup, GroupReply } from './counter-store.ts';
 import type { Permits } from './permits.ts';
-import type { Repair } from './repair.ts';
+import type { Restorer } from './restorer.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
 /** The checks of one request that go to one slot, with what only this instance needs to know. */
@@ -20,7 +20,7 @@ export interface RequestGroup extends CheckGroup {
 export interface DecisionsOptions {
   readonly accounts: Accounts;
   readonly permits: Permits;
-  readonly repair: Repair;
+  readonly restorer: Restorer;
   readonly uncertain: UncertainCharges;
 }
 
@@ -37,11 +37,11 @@ export class Decisions {
    * `sentAt` by the monotonic clock, and at `sentWall` by the wall clock.
    */
   byReply(group: RequestGroup, reply: GroupReply, sentAt: number, sentWall: number): Reservation {
-    const { accounts, permits, repair } = this.#options;
+    const { accounts, permits, restorer } = this.#options;
     const reservation = accounts.observe(group.checks, reply, sentAt, sentWall);
     // The accounts only replace a reply that is about a lost counter.
     const lacksCounters = reservation !== reply;
-    if (lacksCounters) void repair.send();
+    if (lacksCounters) void restorer.send();
     if (group.permits === undefined || !reply.allowed) return reservation;
 
     for (const [i, check] of group.checks.entries()) {

@@ -13,7 +13,7 @@ import type { LeaseRequest, Phase } from './counter-store.ts';
 import type { RequestGroup } from './decisions.ts';
 import { Decisions } from './decisions.ts';
 import { Permits } from './permits.ts';
-import { Repair } from './repair.ts';
+import { Restorer } from './restorer.ts';
 import { SettleQueue } from './settle-queue.ts';
 import type { StoreNodeOptions } from './store-node.ts';
 import { StoreNodes } from './store-nodes.ts';
@@ -40,7 +40,7 @@ export interface StrategyParts {
   readonly nodes: StoreNodes;
   readonly queue: SettleQueue;
   readonly permits: Permits;
-  readonly repair: Repair;
+  readonly restorer: Restorer;
 }
 
 /** The checks of a request that are in one slot, and their decisions. */
@@ -66,7 +66,7 @@ const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shuttin
  *
  *     CheckQueue           sends checks
  *     Decisions            turns replies and failures into decisions
- *     Repair               sends lost counters and unsent units
+ *     Restorer             sends lost counters and unsent units
  *     Accounts, Permits    what this instance knows and holds
  *     SettleQueue          sends refunds, further charges and releases
  *     StoreNodes           the phase and the time of each slot
@@ -86,7 +86,7 @@ export class RemoteStrategy implements Strategy {
   readonly #queue: SettleQueue;
   readonly #accounts: Accounts;
   readonly #permits: Permits;
-  readonly #repair: Repair;
+  readonly #restorer: Restorer;
   readonly #decisions: Decisions;
   readonly #checks: CheckQueue;
   /** This error is reused, because creating a stack trace takes longer than a decision. */
@@ -119,20 +119,20 @@ export class RemoteStrategy implements Strategy {
       slotOf: (counter) => store.slotOf(counter),
       refill: (check, request) => this.#refill(check, request),
     });
-    const repair = new Repair({ ...options, nodes, accounts, queue, uncertain });
-    const decisions = new Decisions({ accounts, permits, repair, uncertain });
+    const restorer = new Restorer({ ...options, nodes, accounts, queue, uncertain });
+    const decisions = new Decisions({ accounts, permits, restorer, uncertain });
 
     this.#nodes = nodes;
     this.#queue = queue;
     this.#permits = permits;
     this.#accounts = accounts;
-    this.#repair = repair;
+    this.#restorer = restorer;
     this.#decisions = decisions;
     this.#checks = new CheckQueue({ ...options, nodes, queue, decisions });
   }
 
   protected get parts(): StrategyParts {
-    return { nodes: this.#nodes, queue: this.#queue, permits: this.#permits, repair: this.#repair };
+    return { nodes: this.#nodes, queue: this.#queue, permits: this.#permits, restorer: this.#restorer };
   }
 
   /** Finds and probes all nodes. Never rejects. */
@@ -152,7 +152,7 @@ export class RemoteStrategy implements Strategy {
     await waitFor(this.#checks.drain());
     this.#accounts.close();
     this.#permits.close();
-    await waitFor(Promise.all([this.#queue.close(), this.#repair.close()]));
+    await waitFor(Promise.all([this.#queue.close(), this.#restorer.close()]));
     this.#queue.abandon();
   }
 
@@ -307,9 +307,9 @@ export class RemoteStrategy implements Strategy {
    * Sends what the successor of a leader may not have: the units that were allowed without a
    * leader, and the permits in use.
    */
-  resend(): void {
+  sendAfterTakeover(): void {
     this.#permits.renewAll();
-    void this.#repair.send();
+    void this.#restorer.send();
   }
 
   /** Runs an operation for an operator. It bypasses batches and circuit breakers. */

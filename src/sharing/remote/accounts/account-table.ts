@@ -1,4 +1,4 @@
-/** Holds the accounts of an instance in bounded memory, and lists those that need repair. */
+/** Holds the accounts of an instance in bounded memory, and lists those to restore. */
 import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import type { CounterMemory } from '../../counter-map.ts';
 import { CounterMap } from '../../counter-map.ts';
@@ -69,7 +69,7 @@ export class AccountTable {
     this.#accounts.dropExpired(now, steps);
   }
 
-  /** Notes that the store has lost the counter, so that `Repair` restores it. */
+  /** Notes that the store has lost the counter, so that `Restorer` restores it. */
   markLost(account: Account): void {
     account.isLost = true;
     this.addPending(account);

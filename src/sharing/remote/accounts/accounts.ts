@@ -78,7 +78,7 @@ export class Accounts {
     this.#restoreOptions = { ...options, fallbacks, corrections };
   }
 
-  /** The accounts that `Repair` has to send to the store, by slot. */
+  /** The accounts that `Restorer` has to send to the store, by slot. */
   get pending(): ReadonlyMap<number, ReadonlySet<Account>> {
     return this.#table.pending;
   }
@@ -190,7 +190,7 @@ export class Accounts {
   }
 
   /** Notes that nothing has to be sent for the counter anymore, and ends its fallback. */
-  markRepaired(account: Account): void {
+  markRestored(account: Account): void {
     this.#fallbacks.end(account);
     this.#table.removePending(account);
   }

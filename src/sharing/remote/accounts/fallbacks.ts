@@ -195,7 +195,7 @@ export class Fallbacks {
       const instances = Math.min(this.#options.instanceCount(), capacity);
       this.#lastId += 1;
       account.fallback = new Fallback(this.#lastId, instances, state);
-      // Repair removes the fallback after the outage, so it must also find one without units.
+      // `Restorer` ends the fallback after the outage, so it must also find one without units.
       this.#options.table.addPending(account);
     }
     return account.fallback;

@@ -126,7 +126,7 @@ export class Replies {
     return isLost || this.#options.nodes.phaseOf(slot) === 'restoring';
   }
 
-  /** Starts the repair of a lost counter, and returns what the store should have decided. */
+  /** Starts the restore of a lost counter, and returns what the store should have decided. */
   #observeLoss(
     account: Account,
     { leased, at, isNew }: CheckReply,

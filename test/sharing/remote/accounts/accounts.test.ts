@@ -700,7 +700,7 @@ describe('a reservation that was allowed without Redis', () => {
     scene.delayMs = 20;
     const createsCounter = strategy.reserve([c]);
     await scene.pass(10);
-    strategy.resend();
+    strategy.sendAfterTakeover();
     await scene.pass(30);
     await createsCounter;
     assert.equal(await charged(), 300 + 100 + 1);

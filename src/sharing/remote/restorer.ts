@@ -16,8 +16,8 @@ import type { TimedStore } from './timed-store.ts';
 import { replyInTime } from './timed-store.ts';
 import type { UncertainCharges } from './uncertain-charges.ts';
 
-/** The settings and dependencies of {@link Repair}. */
-export interface RepairOptions extends TimedStore {
+/** The settings and dependencies of {@link Restorer}. */
+export interface RestorerOptions extends TimedStore {
   readonly nodes: StoreNodes;
   readonly accounts: Accounts;
   readonly queue: SettleQueue;
@@ -41,14 +41,14 @@ interface Batch {
  * Restores the counters that the store has lost, and charges the units that this instance has
  * allowed without it. It sends every second, as far as the `Phase` of each slot allows.
  */
-export class Repair {
-  readonly #options: RepairOptions;
+export class Restorer {
+  readonly #options: RestorerOptions;
   readonly #timer: Timer;
   #currentTransfer = Promise.resolve();
   #nextTransfer: Promise<void> | undefined;
   #isClosed = false;
 
-  constructor(options: RepairOptions) {
+  constructor(options: RestorerOptions) {
     this.#options = options;
     this.#timer = options.clock.every(SEND_INTERVAL_MS, () => void this.send());
   }
@@ -65,20 +65,20 @@ export class Repair {
     const { accounts, store } = this.#options;
     for (const [slot, pending] of accounts.pending) {
       if (store.nodeOf(slot) !== node) continue;
-      if (pending.values().some((account) => this.#needsRepair(account))) return true;
+      if (pending.values().some((account) => this.#needsRestore(account))) return true;
     }
     return false;
   }
 
   /**
-   * Restores the counters of a node that may lack the writes since a time of its clock, and
-   * resolves when all of them are pending. It does not wait for their next request, which may go to
-   * an instance that does not know the counter.
+   * Marks the counters of a node as lost if it may lack the writes since a time of its clock, and
+   * starts to send them. It does not wait for their next request, which may go to an instance that
+   * does not know the counter. Resolves when all of them are marked.
    *
    * Accounts that have learned nothing since then are left out: the node has their units, and
    * perhaps later refunds by other instances, which a restore would undo.
    */
-  async restoreSince(node: string, since: number): Promise<void> {
+  async markLostSince(node: string, since: number): Promise<void> {
     const { accounts, clock, store } = this.#options;
     for (const part of pagesOf(accounts.values(), ACCOUNTS_PER_TURN)) {
       for (const account of part) {
@@ -139,12 +139,12 @@ export class Repair {
     // In all other phases, the instance still decides by its fallback counters.
     if (nodes.phaseOf(slot) !== 'serving') return true;
     for (const account of accounts) {
-      if (!this.#isUnfinished(account)) this.#options.accounts.markRepaired(account);
+      if (!this.#isUnfinished(account)) this.#options.accounts.markRestored(account);
     }
     return true;
   }
 
-  #needsRepair(account: Account): boolean {
+  #needsRestore(account: Account): boolean {
     return account.isLost || this.#options.accounts.unsentOf(account) > 0;
   }
 
@@ -154,7 +154,7 @@ export class Repair {
    * followed by another one, with a new share.
    */
   #isUnfinished(account: Account): boolean {
-    return this.#needsRepair(account) || account.fallback?.isUnanswered === true;
+    return this.#needsRestore(account) || account.fallback?.isUnanswered === true;
   }
 
   /** Resolves with whether the store has received the counters, and their units if `charges`. */
