@@ -1,6 +1,9 @@
 import { formatDuration } from '../core/units.ts';
 import type { Algorithm } from './algorithm.ts';
 
+/** The shortest `leaseTime` that can be configured. */
+export const MIN_PERMIT_TTL_MS = 100;
+
 /** A limit on the requests that a key may have in flight at the same time. */
 export interface ConcurrencyPolicy {
   readonly algorithm: 'concurrency';

@@ -5,6 +5,7 @@
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
+import { MIN_PERMIT_TTL_MS } from '../algorithms/concurrency.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../algorithms/registry.ts';
 import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
@@ -1048,7 +1049,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   leaseTime: readAs(
     'leaseMs',
     duration(
-      { min: 100, default: '30s' },
+      { min: MIN_PERMIT_TTL_MS, default: '30s' },
       '`concurrency`: time until the requests of a crashed instance stop counting as in ' +
         'progress.',
     ),

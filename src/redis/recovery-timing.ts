@@ -1,11 +1,17 @@
 /** The times that grow with a fleet, so that its instances do not all return to Redis at once. */
 import type { Random } from '../core/random.ts';
 
-/**
- * The duration of a recovery in a small fleet: the longest pause between two attempts to connect,
- * plus half a second.
- */
-export const RECOVERY_MS = 1_500;
+/** The longest pause between two attempts to connect, in a small fleet. */
+export const MAX_RECONNECT_MS = 1_000;
+/** The shortest time for restores. Each instance must be able to reconnect within it. */
+export const RESTORE_MS = MAX_RECONNECT_MS;
+/** The shortest time for charges, which follow the restores. */
+export const CHARGE_MS = 500;
+/** The duration of a recovery in a small fleet. */
+export const RECOVERY_MS = RESTORE_MS + CHARGE_MS;
+/** The last part of any recovery, in which all instances are connected, is for charges. */
+export const CHARGE_FRACTION = CHARGE_MS / RECOVERY_MS;
+
 /** About 250 busy instances would need all of the shortest recovery for their restores. */
 const SMALL_FLEET = 100;
 /** Each further instance adds 1 ms to notice the outage, 1 ms to restore, and 1 ms to charge. */

@@ -12,7 +12,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { reoptimizeStringMethods } from '../../core/string-methods.ts';
 import type { LuaScript } from '../lua-script.ts';
-import { retryPauseMs } from '../recovery-timing.ts';
+import { MAX_RECONNECT_MS, retryPauseMs } from '../recovery-timing.ts';
 import { failureOf, replyIn } from '../redis-errors.ts';
 import { maxWaitMs } from '../timed-runner.ts';
 import { ServerConnector } from './server-connector.ts';
@@ -59,7 +59,6 @@ const CONNECT_TIMEOUT_MS = 2_000;
 /** Outlasts the stalls of a healthy Redis, such as a fork, a slow command or a lost packet. */
 const MIN_SILENCE_MS = 5_000;
 const FIRST_RECONNECT_MS = 50;
-const MAX_RECONNECT_MS = 1_000;
 
 /** Where a call goes, if the client has several nodes. */
 interface Route {

@@ -33,7 +33,7 @@ import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import type { Marks } from '../../redis/marks/marks.ts';
-import { recoveryMs } from '../../redis/recovery-timing.ts';
+import { CHARGE_FRACTION, CHARGE_MS, RESTORE_MS, recoveryMs } from '../../redis/recovery-timing.ts';
 import type { StrategyParts } from '../remote/remote-strategy.ts';
 import type { NodeEvent } from '../remote/store-nodes.ts';
 import type { TimedStore } from '../remote/timed-store.ts';
@@ -48,12 +48,6 @@ export interface NodeRecoveryOptions extends TimedStore, StrategyParts {
   readonly liveInstances: () => number;
 }
 
-/** The last third of a recovery, in which all instances are connected, is for charges. */
-const CHARGE_FRACTION = 1 / 3;
-/** An instance starts to restore at least this long before the charges begin. */
-const RESTORE_MS = 1_000;
-/** An instance starts to charge at least this long before the recovery ends. */
-const CHARGE_MS = 500;
 /** A node that has just returned may be too busy to reply in time, and a new process too slow. */
 const ASK_ATTEMPTS = 3;
 

@@ -1,4 +1,5 @@
 /** Keeps the permits of `concurrency` limits alive in the store while their requests run. */
+import { MIN_PERMIT_TTL_MS } from '../../algorithms/concurrency.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import type { Check, Decision } from '../strategy.ts';
 import type { SettleQueue } from './settle-queue.ts';
@@ -20,8 +21,8 @@ interface HeldPermit {
   renewAt: number;
 }
 
-/** Interval for finding leases to renew: a quarter of the shortest lease that can be configured. */
-const RENEW_MS = 25;
+/** The interval for finding permits to renew. It suffices even for the shortest TTL. */
+const RENEW_MS = MIN_PERMIT_TTL_MS / 4;
 /** Nobody knows when a permit will be released, so denied clients are told to wait this long. */
 const RETRY_AFTER_MS = 1_000;
 
