@@ -3,7 +3,7 @@ Registers an instance as live, or removes it, and returns all news for it. This 
 that an idle instance makes regularly. It takes O(log n) steps for n instances, and removes each
 expired registration once.
 
-KEYS[1]  sorted set of instances by the end of their lease, in Unix ms
+KEYS[1]  sorted set of instances by the end of their TTL, in Unix ms
 KEYS[2]  the log of resets (see announce_reset.lua)
 KEYS[3]  sorted set of the requested limits by the expiry of the request (see top_request.lua)
 KEYS[4]  the times of the resets in that log
@@ -14,7 +14,7 @@ then for each reading, its sorted set
 then the KEYS of usage_watch.lua, if the instance counts usage
 
 ARGV[1]  name of the instance
-ARGV[2]  lease in ms; 0 removes the instance
+ARGV[2]  TTL in ms; 0 removes the instance
 ARGV[3]  the cursor of the instance in the log of resets
 ARGV[4]  1 if the instance reports a loss of data, otherwise 0
 ARGV[5]  number of reads
@@ -51,7 +51,7 @@ local sample_key = KEYS[5]
 local rollback_time_key = KEYS[6]
 local marks_key = KEYS[7]
 local instance = ARGV[1]
-local lease_ms = tonumber(ARGV[2])
+local ttl_ms = tonumber(ARGV[2])
 local reset_cursor = tonumber(ARGV[3])
 local has_found_rollback = ARGV[4] == '1'
 local reading_count = tonumber(ARGV[5])
@@ -62,11 +62,11 @@ redis.call('ZREMRANGEBYSCORE', requests_key, '-inf', now)
 local requested_limits = redis.call('ZRANGE', requests_key, 0, -1)
 
 local joined = 0
-if lease_ms > 0 then
-  joined = redis.call('ZADD', instances_key, now + lease_ms, instance)
-  -- A new instance has a short lease, which must not end the registrations of a large fleet.
-  if redis.call('PTTL', instances_key) < lease_ms * 2 then
-    redis.call('PEXPIRE', instances_key, lease_ms * 2)
+if ttl_ms > 0 then
+  joined = redis.call('ZADD', instances_key, now + ttl_ms, instance)
+  -- A new instance has a short TTL, which must not end the registrations of a large fleet.
+  if redis.call('PTTL', instances_key) < ttl_ms * 2 then
+    redis.call('PEXPIRE', instances_key, ttl_ms * 2)
   end
 else
   redis.call('ZREM', instances_key, instance)
@@ -75,7 +75,7 @@ redis.call('ZREMRANGEBYSCORE', instances_key, '-inf', now)
 
 local live_instances = redis.call('ZCARD', instances_key)
 if #requested_limits > 0 then
-  if not is_publisher(sample_key, instance, lease_ms, live_instances, now) then
+  if not is_publisher(sample_key, instance, ttl_ms, live_instances, now) then
     requested_limits = {}
   end
 end

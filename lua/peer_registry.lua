@@ -1,11 +1,11 @@
 --[[
 Registers a peer as live, or removes it. Returns all live peers if they have changed.
 
-KEYS[1]  sorted set of peers by the end of their lease, in Unix ms
+KEYS[1]  sorted set of peers by the end of their TTL, in Unix ms
 KEYS[2]  version of that set, which changes whenever a peer is added or removed
 
 ARGV[1]  address of the peer
-ARGV[2]  lease in ms; 0 removes the peer, and needs no further arguments
+ARGV[2]  TTL in ms; 0 removes the peer, and needs no further arguments
 ARGV[3]  version of the list that the peer has, or an empty string
 
 Reply    nothing after a removal, otherwise
@@ -20,10 +20,10 @@ local VERSION_DIGITS = 16
 local peers_key = KEYS[1]
 local version_key = KEYS[2]
 local address = ARGV[1]
-local lease_ms = tonumber(ARGV[2])
+local ttl_ms = tonumber(ARGV[2])
 local known_version = ARGV[3]
 
-if lease_ms == 0 then
+if ttl_ms == 0 then
   redis.call('ZREM', peers_key, address)
   redis.call('DEL', version_key)
   return {}
@@ -31,11 +31,11 @@ end
 
 local now = server_time()
 local expired = redis.call('ZREMRANGEBYSCORE', peers_key, '-inf', now)
-local joined = redis.call('ZADD', peers_key, now + lease_ms, address)
+local joined = redis.call('ZADD', peers_key, now + ttl_ms, address)
 
--- A short lease must not end the longer leases of other peers.
-if redis.call('PTTL', peers_key) < lease_ms * 2 then
-  redis.call('PEXPIRE', peers_key, lease_ms * 2)
+-- A short TTL must not end the longer TTLs of other peers.
+if redis.call('PTTL', peers_key) < ttl_ms * 2 then
+  redis.call('PEXPIRE', peers_key, ttl_ms * 2)
 end
 
 -- Unlike a counter, a hash with the time does not repeat after Redis has lost data.
@@ -44,7 +44,7 @@ if not version or expired > 0 or joined == 1 then
   local change = (version or '') .. ' ' .. now .. ' ' .. address .. ' ' .. known_version
   version = string.sub(redis.sha1hex(change), 1, VERSION_DIGITS)
 end
-redis.call('SET', version_key, version, 'PX', lease_ms * 2)
+redis.call('SET', version_key, version, 'PX', ttl_ms * 2)
 
 if version == known_version then
   return { joined, version, {} }

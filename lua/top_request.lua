@@ -3,7 +3,7 @@ Requests the busiest keys of a limit from all instances, or from a sample of a l
 receive the request with their next heartbeat.
 
 KEYS[1]  sorted set of the requested limits by the expiry of the request, in Unix ms
-KEYS[2]  sorted set of instances by the end of their lease, in Unix ms
+KEYS[2]  sorted set of instances by the end of their TTL, in Unix ms
 KEYS[3]  the sample of a large fleet (see include/top_sample.lua)
 
 ARGV[1]  name of the limit

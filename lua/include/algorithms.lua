@@ -38,7 +38,7 @@ four. Each returns whether the permit was held.
     Releases the permit of a request that has ended.
 
   renew(i, policy, permit)
-    Renews the lease of a request in flight.
+    Renews the permit of a request in flight.
 ]]
 local function load_algorithm(code, now)
   --- @include "reset_header"

@@ -4,16 +4,16 @@ larger fleet, they are a sample: the first instances whose heartbeats arrive aft
 sample is a sorted set of instances by the end of their place in it, in Unix ms.
 ]]
 local MAX_PUBLISHERS = 256
--- A place lasts for two of the five heartbeat intervals of a lease. A crashed instance is thus
+-- A place lasts for two of the five heartbeat intervals of a TTL. A crashed instance is thus
 -- replaced before its summaries expire.
-local PLACE_PER_LEASE = 0.4
+local PLACE_PER_TTL = 0.4
 
 -- Returns whether an instance is to publish. Gives it a free place, or renews its place.
-local function is_publisher(sample_key, instance, lease_ms, live_instances, now)
+local function is_publisher(sample_key, instance, ttl_ms, live_instances, now)
   if live_instances <= MAX_PUBLISHERS then
     return true
   end
-  if lease_ms == 0 then
+  if ttl_ms == 0 then
     redis.call('ZREM', sample_key, instance)
     return false
   end
@@ -24,9 +24,9 @@ local function is_publisher(sample_key, instance, lease_ms, live_instances, now)
     return false
   end
 
-  redis.call('ZADD', sample_key, now + math.floor(lease_ms * PLACE_PER_LEASE), instance)
-  if redis.call('PTTL', sample_key) < lease_ms then
-    redis.call('PEXPIRE', sample_key, lease_ms)
+  redis.call('ZADD', sample_key, now + math.floor(ttl_ms * PLACE_PER_TTL), instance)
+  if redis.call('PTTL', sample_key) < ttl_ms then
+    redis.call('PEXPIRE', sample_key, ttl_ms)
   end
   return true
 end

@@ -6,7 +6,7 @@
 local LOSS_LIFETIME_MS = 132 * 24 * 60 * 60 * 1000
 local RUN_ID_LENGTH = 40
 local WITNESS = 0
-local LEASES_PER_DOUBT = 2
+local TTLS_PER_DOUBT = 2
 
 -- Stores the run of the server. Returns the time of the previous call if another server has taken
 -- over since then without continuing its AOF.
@@ -31,7 +31,7 @@ local function store_run(server_key, now)
 end
 
 -- Raises the doubt, or extends it to another change of the server. Returns the number of witnesses.
-local function raise_doubt(doubt_key, processes_key, from, to, lease_ms)
+local function raise_doubt(doubt_key, processes_key, from, to, ttl_ms)
   local witnesses = redis.call('ZRANGE', processes_key, 0, -1)
   for at = 1, #witnesses do
     redis.call('ZADD', processes_key, WITNESS, witnesses[at])
@@ -41,24 +41,24 @@ local function raise_doubt(doubt_key, processes_key, from, to, lease_ms)
     redis.call('ZADD', doubt_key, from, 'from')
   end
   redis.call('ZADD', doubt_key, to, 'to')
-  redis.call('ZADD', doubt_key, server_time() + LEASES_PER_DOUBT * lease_ms, 'deadline')
+  redis.call('ZADD', doubt_key, server_time() + TTLS_PER_DOUBT * ttl_ms, 'deadline')
   return #witnesses
 end
 
 -- Notes that a process is live or has ended. A witness stays until it vouches for this server.
-local function register(processes_key, process, lease_ms, vouched_run)
+local function register(processes_key, process, ttl_ms, vouched_run)
   local is_witness = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == WITNESS
   if is_witness and vouched_run ~= server_run().id then
     return
   end
 
-  if lease_ms == 0 then
+  if ttl_ms == 0 then
     redis.call('ZREM', processes_key, process)
     return
   end
   local now = server_time()
   redis.call('ZADD', processes_key, now, process)
-  redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS + 1, now - lease_ms)
+  redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS + 1, now - ttl_ms)
 end
 
 -- Returns 'cleared', 'open' or 'unwitnessed' for a doubt that has had witnesses.
@@ -80,7 +80,7 @@ local function watch_usage(keys_before, arguments_before)
   local doubt_key = KEYS[keys_before + 5]
   local process = ARGV[arguments_before + 1]
   local now = tonumber(ARGV[arguments_before + 2])
-  local lease_ms = tonumber(ARGV[arguments_before + 3])
+  local ttl_ms = tonumber(ARGV[arguments_before + 3])
   local vouched_run = ARGV[arguments_before + 4]
   local known_since = tonumber(ARGV[arguments_before + 5])
   local known_losses = tonumber(ARGV[arguments_before + 6])
@@ -107,9 +107,9 @@ local function watch_usage(keys_before, arguments_before)
   local intact_until = store_run(server_key, now)
   local has_witness = true
   if intact_until then
-    has_witness = raise_doubt(doubt_key, processes_key, intact_until, now, lease_ms) > 0
+    has_witness = raise_doubt(doubt_key, processes_key, intact_until, now, ttl_ms) > 0
   end
-  register(processes_key, process, lease_ms, vouched_run)
+  register(processes_key, process, ttl_ms, vouched_run)
 
   local doubt = {}
   local from = redis.call('ZSCORE', doubt_key, 'from')

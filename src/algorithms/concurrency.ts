@@ -10,7 +10,7 @@ export interface ConcurrencyPolicy {
   /** Maximum number of requests in flight. */
   readonly limit: number;
   /** A permit expires if it is not renewed for this long, because its instance has crashed. */
-  readonly leaseMs: number;
+  readonly permitTtlMs: number;
 }
 
 /**
@@ -23,12 +23,12 @@ export interface ConcurrencyPolicy {
 export const concurrency: Algorithm<ConcurrencyPolicy> = {
   summary: 'a maximum number of requests in progress',
   settings: ['max', 'leaseTime'],
-  policies: ({ max, leaseMs }) => [{ algorithm: 'concurrency', limit: max, leaseMs }],
-  describe: ({ limit, leaseMs }) => `${limit} at once, lease ${formatDuration(leaseMs)}`,
+  policies: ({ max, permitTtlMs }) => [{ algorithm: 'concurrency', limit: max, permitTtlMs }],
+  describe: ({ limit, permitTtlMs }) => `${limit} at once, lease ${formatDuration(permitTtlMs)}`,
   stateId: () => 'c',
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),
-  luaArguments: ({ limit, leaseMs }) => ['c', limit, leaseMs, 0],
-  policyOf: ([code, limit, leaseMs]) =>
-    code === 'c' ? { algorithm: 'concurrency', limit, leaseMs } : undefined,
+  luaArguments: ({ limit, permitTtlMs }) => ['c', limit, permitTtlMs, 0],
+  policyOf: ([code, limit, permitTtlMs]) =>
+    code === 'c' ? { algorithm: 'concurrency', limit, permitTtlMs } : undefined,
 };

@@ -1047,7 +1047,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       'algorithm.',
   ),
   leaseTime: readAs(
-    'leaseMs',
+    'permitTtlMs',
     duration(
       { min: MIN_PERMIT_TTL_MS, default: '30s' },
       '`concurrency`: time until the requests of a crashed instance stop counting as in ' +

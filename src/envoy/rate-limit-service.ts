@@ -14,7 +14,12 @@ import type { PreparedCall } from './prepared-call.ts';
 import { prepare } from './prepared-call.ts';
 import { TooLargeError } from './protocol/bounded-decoding.ts';
 import { RateLimitResponse_Code } from './protocol/generated/rls_pb.ts';
-import type { ErrorHandlers, HttpEndpoint, HttpReply, UnaryMethod } from './protocol/grpc-service.ts';
+import type {
+  ErrorHandlers,
+  HttpEndpoint,
+  HttpReply,
+  UnaryMethod,
+} from './protocol/grpc-service.ts';
 import { GrpcError } from './protocol/grpc-service.ts';
 import type { Response } from './protocol/messages.ts';
 import {

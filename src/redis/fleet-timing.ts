@@ -9,7 +9,7 @@ const MS_PER_FURTHER_INSTANCE = 1;
 /** In larger fleets, each wait is shortened at random by up to this part. */
 const JITTER = 0.2;
 /** An instance counts as live until it has missed this many heartbeats. */
-const INTERVALS_PER_LEASE = 5;
+const INTERVALS_PER_TTL = 5;
 
 /**
  * Returns the time between two heartbeats of an instance, in milliseconds: 1 s for up to 500
@@ -27,6 +27,6 @@ export function heartbeatWaitMs(instances: number, random: Pick<Random, 'next'>)
 }
 
 /** Returns for how many milliseconds after its last heartbeat an instance counts as live. */
-export function registrationLeaseMs(instances: number): number {
-  return INTERVALS_PER_LEASE * heartbeatIntervalMs(instances);
+export function registrationTtlMs(instances: number): number {
+  return INTERVALS_PER_TTL * heartbeatIntervalMs(instances);
 }

@@ -1,7 +1,7 @@
 /** Reports to Redis regularly that this instance runs, and reads what concerns all instances. */
 import type { Clock, Timer } from '../core/clock.ts';
 import type { Random } from '../core/random.ts';
-import { heartbeatIntervalMs, heartbeatWaitMs, registrationLeaseMs } from './fleet-timing.ts';
+import { heartbeatIntervalMs, heartbeatWaitMs, registrationTtlMs } from './fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript, runCall } from './lua-script.ts';
 import type { Marks } from './marks/marks.ts';
@@ -71,15 +71,15 @@ interface HeartbeatReply {
 /**
  * Registers this instance in Redis, and reads the number of live instances, which determines the
  * share of each instance during an outage. After a loss of data or a silence of Redis, a lower
- * number is ignored for one lease, until the other instances have registered again.
+ * number is ignored for one TTL, until the other instances have registered again.
  *
  * An idle instance reads no marks on the other nodes. An instance that finds a loss therefore
  * reports it, and all instances then check all their marks.
  *
  * The heartbeat is the only regular call of an idle instance: records and usage add a
  * {@link Question} to it, and only make calls of their own if the answer shows a change. Its
- * interval grows with the fleet. The lease and the next wait follow from the same number of
- * instances, so the lease lasts for several heartbeats however the fleet changes.
+ * interval grows with the fleet. The TTL and the next wait follow from the same number of
+ * instances, so the TTL lasts for several heartbeats however the fleet changes.
  */
 export class Heartbeat {
   readonly #options: HeartbeatOptions;
@@ -154,7 +154,7 @@ export class Heartbeat {
     const wasSilent = silentMs > SILENT_INTERVALS * heartbeatIntervalMs(this.live);
     if (!isFirstReply && (reply.hasJoined || wasSilent)) {
       this.#liveBeforeLoss = this.live;
-      this.#doubtedUntil = clock.monotonic() + registrationLeaseMs(this.#liveBeforeLoss);
+      this.#doubtedUntil = clock.monotonic() + registrationTtlMs(this.#liveBeforeLoss);
     }
 
     this.#live = Math.max(1, reply.liveInstances);
@@ -189,7 +189,7 @@ export class Heartbeat {
     ];
     const args = [
       instance,
-      this.#isCounted ? registrationLeaseMs(this.live) : 0,
+      this.#isCounted ? registrationTtlMs(this.live) : 0,
       resetLog.cursor,
       Number(reportsRollback),
       reads.length,

@@ -34,12 +34,12 @@ export class PeerRegistry implements RegistryStore {
   }
 
   /**
-   * Registers `address` for `leaseMs` milliseconds by the clock of Redis.
+   * Registers `address` for `ttlMs` milliseconds by the clock of Redis.
    * @throws StoreError if Redis is unavailable
    */
-  async beat(address: string, leaseMs: number): Promise<Registrations> {
+  async beat(address: string, ttlMs: number): Promise<Registrations> {
     const known = this.#list;
-    const args = [address, leaseMs, known.version];
+    const args = [address, ttlMs, known.version];
     const reply = await this.#runner.run(this.#script, this.#keys, args);
 
     const [added, version, listed]: unknown[] = Array.isArray(reply) ? reply : [];
@@ -51,7 +51,7 @@ export class PeerRegistry implements RegistryStore {
   }
 
   /**
-   * Removes `address`, by a lease of 0 ms.
+   * Removes `address`, by a TTL of 0 ms.
    * @throws StoreError if Redis is unavailable
    */
   async leave(address: string): Promise<void> {

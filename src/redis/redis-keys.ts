@@ -10,9 +10,9 @@ export function redisKeys(prefix: string) {
     pattern: `${prefix}:*`,
     /** Prefix of counter keys, followed by the name of the counter. */
     counters: `${prefix}:c:`,
-    /** Sorted set of live instances by the end of their lease. */
+    /** Sorted set of live instances by the end of their TTL. */
     instances: `${prefix}:{fleet}:instances`,
-    /** Sorted set of peers that use Redis for discovery, by the end of their lease. */
+    /** Sorted set of peers that use Redis for discovery, by the end of their TTL. */
     peers: `${prefix}:{fleet}:peers`,
     /** Changes whenever a peer is added or removed, so that an unchanged list is not sent. */
     peersVersion: `${prefix}:{fleet}:peers-version`,

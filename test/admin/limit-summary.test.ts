@@ -26,7 +26,7 @@ const BASE = {
   buckets: 36,
   burst: undefined,
   max: 1,
-  leaseMs: 30_000,
+  permitTtlMs: 30_000,
   lease: 'none',
   plan: undefined,
   plans: new Map(),

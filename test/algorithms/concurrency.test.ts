@@ -29,7 +29,7 @@ function histories(
     permit: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'),
     move,
     limit: fc.integer({ min: 0, max: 6 }),
-    leaseMs: fc.constantFrom(1_000, 1_500, 10_000, 30_000),
+    permitTtlMs: fc.constantFrom(1_000, 1_500, 10_000, 30_000),
   });
   return fc
     .tuple(
@@ -37,12 +37,13 @@ function histories(
       fc.integer({ min: 1, max: 6 }),
     )
     .map(([events, limit]) => {
-      let policy = { algorithm: 'concurrency' as const, limit, leaseMs: 1_000 };
+      let policy = { algorithm: 'concurrency' as const, limit, permitTtlMs: 1_000 };
       let now = 1_700_000_000_000;
       const steps: PermitStep[] = [];
       for (const { op, permit, ...rest } of events) {
-        now = Math.floor(now + rest.move * policy.leaseMs);
-        if (op === 'reload') policy = { ...policy, limit: rest.limit, leaseMs: rest.leaseMs };
+        now = Math.floor(now + rest.move * policy.permitTtlMs);
+        if (op === 'reload')
+          policy = { ...policy, limit: rest.limit, permitTtlMs: rest.permitTtlMs };
         else steps.push({ op, policy, permit, now });
       }
       return steps;

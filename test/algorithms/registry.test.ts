@@ -10,7 +10,7 @@ test('every algorithm has its own code in Lua and its own counter names', () => 
     buckets: 12,
     burst: 1,
     max: 1,
-    leaseMs: 1_000,
+    permitTtlMs: 1_000,
   };
   const policies = ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
     ALGORITHMS[name].policies(numbers),

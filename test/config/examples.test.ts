@@ -150,7 +150,7 @@ test('a file with many settings loads with all its values', () => {
     buckets: 36,
     burst: undefined,
     max: 1,
-    leaseMs: 30_000,
+    permitTtlMs: 30_000,
     lease: 'none',
   });
 });

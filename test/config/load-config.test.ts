@@ -111,7 +111,7 @@ test('a concurrency limit gets its lease time', () => {
   const config = configOf(SMALL.replace('rate: 100/1m', 'algorithm: concurrency\n    max: 3'));
   const limit = config.limits.get('per-client');
   assert.ok(limit?.algorithm === 'concurrency');
-  assert.deepEqual([limit.max, limit.leaseMs], [3, 30_000]);
+  assert.deepEqual([limit.max, limit.permitTtlMs], [3, 30_000]);
 });
 
 test('methods, hosts, header names, addresses and blocks are normalized to one spelling', () => {

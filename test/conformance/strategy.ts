@@ -18,7 +18,7 @@ const NUMBERS = {
   buckets: 13,
   burst: undefined,
   max: 2,
-  leaseMs: 30_000,
+  permitTtlMs: 30_000,
 };
 /** One for each algorithm with a counter. */
 export const WINDOWED: readonly Policy[] = [
@@ -28,7 +28,7 @@ export const WINDOWED: readonly Policy[] = [
   ).filter((policy) => 'windowMs' in policy),
   { algorithm: 'calendar-window', limit: 5, windowMs: AGE, end: 3 * AGE },
 ];
-const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, leaseMs: 30_000 };
+const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 };
 
 let serial = 0;
 export function check(policy: Policy, extra: Partial<Check> = {}): Check {

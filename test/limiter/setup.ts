@@ -44,7 +44,7 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     buckets: 36,
     burst: undefined,
     max: 1,
-    leaseMs: 30_000,
+    permitTtlMs: 30_000,
     lease: 'none',
     ...extra,
   };

@@ -4,10 +4,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { StoreError } from '../../src/core/errors.ts';
+import { checkRedisAccess } from '../../src/redis/access-check.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
-import { checkRedisAccess } from '../../src/redis/access-check.ts';
 
 const script = loadScript('permissions');
 const keys = redisKeys('team');

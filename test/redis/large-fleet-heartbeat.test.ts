@@ -35,7 +35,7 @@ function heartbeatOn(runner: ScriptRunner, clock: VirtualClock, marks = noMarks(
 /** One instance in a fleet whose size the test sets. It records the time and lease of each call. */
 class Scene implements ScriptRunner {
   readonly clock = new VirtualClock();
-  readonly calls: { readonly at: number; readonly leaseMs: number }[] = [];
+  readonly calls: { readonly at: number; readonly ttlMs: number }[] = [];
   size = LARGE;
   isRegistered = false;
 
@@ -44,8 +44,8 @@ class Scene implements ScriptRunner {
   readonly onReconnect = () => {};
   readonly together = (send: () => void) => send();
 
-  readonly run: ScriptRunner['run'] = async (_script, _keys, [, leaseMs]) => {
-    this.calls.push({ at: this.clock.monotonic(), leaseMs: Number(leaseMs) });
+  readonly run: ScriptRunner['run'] = async (_script, _keys, [, ttlMs]) => {
+    this.calls.push({ at: this.clock.monotonic(), ttlMs: Number(ttlMs) });
     const joined = this.isRegistered ? 0 : 1;
     this.isRegistered = true;
     return [this.size, 0, joined, [], [], 0, 0, []];
@@ -85,9 +85,9 @@ describe('the heartbeats of a fleet', () => {
       await scene.pass(60_000);
     }
 
-    for (const [index, { at, leaseMs }] of scene.calls.entries()) {
+    for (const [index, { at, ttlMs }] of scene.calls.entries()) {
       const next = scene.calls[index + 1];
-      if (next !== undefined) assert.ok(5 * (next.at - at) <= leaseMs, `at ${at}`);
+      if (next !== undefined) assert.ok(5 * (next.at - at) <= ttlMs, `at ${at}`);
     }
     assert.equal(await scene.pass(10_000), 10);
   });

@@ -10,7 +10,7 @@ import { eventually } from '../support/eventually.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
 
 const keys = redisKeys('team');
-const LONG_LEASE_MS = 600_000;
+const LONG_TTL_MS = 600_000;
 const addressesOf = (count: number) => Array.from({ length: count }, (_, i) => `peer-${i}:7946`);
 
 /** Starts a Redis in which `count` peers are registered. */
@@ -26,7 +26,7 @@ async function redisWith(count: number) {
   });
   await connection.start();
   const others = new PeerRegistry(connection, keys);
-  await Promise.all(addressesOf(count).map((address) => others.beat(address, LONG_LEASE_MS)));
+  await Promise.all(addressesOf(count).map((address) => others.beat(address, LONG_TTL_MS)));
 
   const sentBytes = async () =>
     Number(/total_net_output_bytes:(\d+)/.exec(await redis.cli('INFO', 'stats'))?.[1]);
@@ -52,19 +52,19 @@ describe('the registry in Redis', { timeout: 120_000 }, () => {
   it('sends the list only after a change', async () => {
     await using fleet = await redisWith(400);
     const { registry, others, redis } = fleet;
-    const listed = async () => (await registry.beat('me:1', LONG_LEASE_MS)).addresses.length;
+    const listed = async () => (await registry.beat('me:1', LONG_TTL_MS)).addresses.length;
     assert.equal(await listed(), 401);
     assert.ok((await fleet.bytesPerCall(listed)) < 150);
     assert.equal(await listed(), 401);
 
     await others.leave('peer-0:7946');
-    await others.beat('new:1', LONG_LEASE_MS);
-    const { addresses } = await registry.beat('me:1', LONG_LEASE_MS);
+    await others.beat('new:1', LONG_TTL_MS);
+    const { addresses } = await registry.beat('me:1', LONG_TTL_MS);
     assert.ok(addresses.includes('new:1') && !addresses.includes('peer-0:7946'));
 
     await others.beat('new:1', 1);
     await eventually('the lease has expired', async () => (await listed()) === 400);
-    assert.ok(Number(await redis.cli('PTTL', keys.peers)) > LONG_LEASE_MS, 'the others stay');
+    assert.ok(Number(await redis.cli('PTTL', keys.peers)) > LONG_TTL_MS, 'the others stay');
 
     await redis.cli('FLUSHALL');
     assert.equal(await listed(), 1);

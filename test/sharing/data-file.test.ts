@@ -76,7 +76,7 @@ test('counters survive a restart, with each algorithm', async (t) => {
   const checks = policies.map((policy) => check(policy, { cost: 40 }));
   const first = await start(directory);
   for (const c of checks) first.strategy.reserve([c]);
-  const permit = check({ algorithm: 'concurrency', limit: 1, leaseMs: 30_000 });
+  const permit = check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 30_000 });
   assert.equal(first.strategy.reserve([permit]).allowed, true);
   await first.file.close();
   const second = await start(directory);

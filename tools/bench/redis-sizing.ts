@@ -18,7 +18,10 @@ const POLICIES: readonly (readonly [name: string, policy: Policy])[] = [
     { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 3_600_000, buckets: 36 },
   ],
   ['token-bucket', { algorithm: 'token-bucket', limit: 1_000, windowMs: 3_600_000, burst: 1_000 }],
-  ['concurrency, 1 in flight', { algorithm: 'concurrency', limit: 1_000_000, leaseMs: 3_600_000 }],
+  [
+    'concurrency, 1 in flight',
+    { algorithm: 'concurrency', limit: 1_000_000, permitTtlMs: 3_600_000 },
+  ],
 ];
 const KEYS = 20_000;
 const CHECKS = 60_000;

@@ -12,7 +12,7 @@ export interface LimitNumbers {
   /** `concurrency` */
   readonly max: number;
   /** `concurrency` */
-  readonly leaseMs: number;
+  readonly permitTtlMs: number;
 }
 
 /**

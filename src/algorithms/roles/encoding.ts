@@ -9,7 +9,7 @@ export type LuaArguments = readonly [code: string, limit: number, periodMs: numb
 /** Converts policies of the type `P` to numbers and back. */
 export interface PolicyEncoding<P> {
   /**
-   * The arguments of the Lua counterpart: its code, the limit, the window (or lease) in
+   * The arguments of the Lua counterpart: its code, the limit, the window (or TTL) in
    * milliseconds, one more number.
    */
   luaArguments(policy: P): LuaArguments;

@@ -10,11 +10,11 @@ import type { Discovery } from './discovery.ts';
 /** A store in which instances register for a limited time. */
 export interface RegistryStore {
   /**
-   * Registers `address` (`host:port`) for the next `leaseMs` milliseconds, and returns all
+   * Registers `address` (`host:port`) for the next `ttlMs` milliseconds, and returns all
    * registered instances.
    * @throws StoreError
    */
-  beat(address: string, leaseMs: number): Promise<Registrations>;
+  beat(address: string, ttlMs: number): Promise<Registrations>;
   /**
    * Removes the registration of `address`.
    *
@@ -44,13 +44,13 @@ export interface RegistryDiscoveryOptions {
 
 const INTERVAL_MS = 1_000;
 /** An instance that has not renewed its registration for this long is removed. */
-const LEASE_MS = 5 * INTERVAL_MS;
+const REGISTRATION_TTL_MS = 5 * INTERVAL_MS;
 const TIMEOUT_MS = 3_000;
 
 /**
  * Finds instances that register in a common store, every second. While the store is unavailable,
  * the last known addresses stay. If the store has lost its data, or all registrations have expired,
- * instances register again one by one. Therefore, no known address is removed until one lease
+ * instances register again one by one. Therefore, no known address is removed until one TTL
  * duration has passed.
  */
 export class RegistryDiscovery implements Discovery {
@@ -99,7 +99,7 @@ export class RegistryDiscovery implements Discovery {
   async #beat(): Promise<void> {
     const { store, address, clock } = this.#options;
     try {
-      const beat = store.beat(address, LEASE_MS);
+      const beat = store.beat(address, REGISTRATION_TTL_MS);
       const registrations = await withDeadline(clock, TIMEOUT_MS, beat, timeout);
       this.#log.works();
       if (!this.#isStopped) this.#update(registrations);
@@ -112,7 +112,7 @@ export class RegistryDiscovery implements Discovery {
 
   #update({ addresses, joined }: Registrations): void {
     const now = this.#options.clock.monotonic();
-    if (joined && this.#known !== undefined) this.#keepAllUntil = now + LEASE_MS;
+    if (joined && this.#known !== undefined) this.#keepAllUntil = now + REGISTRATION_TTL_MS;
 
     const kept = now < this.#keepAllUntil ? (this.#known ?? []) : [];
     this.#report([...addresses, ...kept]);
@@ -142,11 +142,11 @@ export class EtcdRegistryStore implements RegistryStore {
     this.#prefix = `${prefix}/hosts/`;
   }
 
-  async beat(address: string, leaseMs: number): Promise<Registrations> {
+  async beat(address: string, ttlMs: number): Promise<Registrations> {
     const client = this.#client;
     const key = this.#prefix + address;
     if (this.#lease === undefined || !(await client.keepAlive(this.#lease)))
-      this.#lease = await client.grant(leaseMs);
+      this.#lease = await client.grant(ttlMs);
 
     let leases = await client.read(this.#prefix);
     // The registration is missing, or belongs to the lease of an earlier process, which will

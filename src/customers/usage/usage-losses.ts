@@ -4,7 +4,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
 import type { FleetSpread } from '../../redis/connections/ioredis-client.ts';
-import { registrationLeaseMs } from '../../redis/fleet-timing.ts';
+import { registrationTtlMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
@@ -180,7 +180,7 @@ export class UsageLosses {
   nextCall(): ScriptCall {
     const { keys, instance, clock, fleet } = this.#options;
     if (this.#stage === 'unused') this.#stage = 'watching';
-    const leaseMs = this.#stage === 'ended' ? 0 : registrationLeaseMs(fleet?.liveInstances() ?? 1);
+    const ttlMs = this.#stage === 'ended' ? 0 : registrationTtlMs(fleet?.liveInstances() ?? 1);
     const now = Math.floor(clock.now());
     const since = this.countedSince ?? now;
     const sent = [...this.#unsaved];
@@ -188,7 +188,7 @@ export class UsageLosses {
     const { usageProcesses, usageLosses, usageSince, usageServer, usageDoubt } = keys;
     return {
       keys: [usageProcesses, usageLosses, usageSince, usageServer, usageDoubt],
-      args: [instance, now, leaseMs, this.#vouchedRun, since, this.#losses.size, ...sent.flat()],
+      args: [instance, now, ttlMs, this.#vouchedRun, since, this.#losses.size, ...sent.flat()],
       onReply: (reply) => {
         for (const [member] of sent) this.#unsaved.delete(member);
         this.#replied(reply as WatchReply, now);

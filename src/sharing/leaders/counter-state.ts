@@ -64,7 +64,7 @@ export function decide(
     return algorithmOf(policy).decide(policy, unitsIn(stored, policy), cost, now, undefined, needs);
   }
 
-  const { limit, leaseMs: resetMs } = policy;
+  const { limit, permitTtlMs: resetMs } = policy;
   const permits = permitsIn(stored, policy, now);
   const isHeld = permit !== undefined && permits.has(permit);
   const free = limit - permits.size;
@@ -95,13 +95,13 @@ export function unitsIn(
 /** Removes the permits whose lease has ended, and returns the others. The map is not a copy. */
 export function permitsIn(
   stored: CounterSnapshot | undefined,
-  { leaseMs }: ConcurrencyPolicy,
+  { permitTtlMs }: ConcurrencyPolicy,
   now: number,
 ): PermitEnds {
   if (!(stored?.state instanceof Map)) return new Map();
 
   for (const [permit, end] of stored.state) {
-    if (end > now && end <= now + leaseMs + WRONG_CLOCK_MS) break;
+    if (end > now && end <= now + permitTtlMs + WRONG_CLOCK_MS) break;
     stored.state.delete(permit);
   }
   return stored.state;

@@ -7,10 +7,10 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import { silentTelemetry } from '../../core/telemetry.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
+import type { Candidates } from './candidates/candidates.ts';
 import { Leadership } from './leadership.ts';
 import { Ledger } from './ledger.ts';
 import { PeerStore } from './peer-store.ts';
-import type { Candidates } from './candidates/candidates.ts';
 import { ListReader } from './wire/list-reader.ts';
 import { PeerLink } from './wire/peer-link.ts';
 

@@ -23,6 +23,8 @@ import type {
 } from '../remote/counter-store.ts';
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
+import type { SavedCounter } from './candidates/candidates.ts';
+import { PARTITIONS } from './candidates/candidates.ts';
 import type { CounterSnapshot, CounterState, LastReset } from './counter-state.ts';
 import {
   decide,
@@ -33,8 +35,6 @@ import {
   saveCounter,
   unitsIn,
 } from './counter-state.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
-import { PARTITIONS } from './candidates/candidates.ts';
 
 /** The settings and dependencies of {@link Ledger}. */
 export interface LedgerOptions {
@@ -232,7 +232,7 @@ export class Ledger {
     const permits = permitsIn(this.#find(counter, now), policy, now);
     // Deleting first moves the permit to the end of the map, which keeps the ends in order.
     permits.delete(permit);
-    permits.set(permit, now + policy.leaseMs);
+    permits.set(permit, now + policy.permitTtlMs);
     this.#store(counter, policy, permits, now);
   }
 
@@ -446,7 +446,7 @@ function mergerOf(own: CounterSnapshot, other: CounterSnapshot, now: number): Co
 }
 
 function expiryOf(policy: Policy, state: CounterState, now: number): number {
-  if (policy.algorithm === 'concurrency') return now + policy.leaseMs;
+  if (policy.algorithm === 'concurrency') return now + policy.permitTtlMs;
   if (state === undefined || state instanceof Map) return now;
   return algorithmOf(policy).expiresAt(policy, state);
 }

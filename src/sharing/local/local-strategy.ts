@@ -50,7 +50,7 @@ const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'the gateway is shuttin
 
 /**
  * Counts in the memory of one instance, without sharing. The limit is exact for each instance, so N
- * instances together allow up to N times the limit. Permits have no lease, because they end with
+ * instances together allow up to N times the limit. Permits have no TTL, because they end with
  * the process.
  */
 export class LocalStrategy implements Strategy {
@@ -158,7 +158,7 @@ export class LocalStrategy implements Strategy {
       allowed,
       remaining: Math.max(0, policy.limit - held - (allowed ? 1 : 0)),
       retryAfterMs: allowed ? 0 : PERMIT_RETRY_MS,
-      resetMs: policy.leaseMs,
+      resetMs: policy.permitTtlMs,
       at: now,
       permit: allowed ? this.#permits.toString(PERMIT_RADIX) : undefined,
       next: undefined,
@@ -259,7 +259,7 @@ export class LocalStrategy implements Strategy {
       return {
         present: held > 0,
         remaining: Math.max(0, policy.limit - held),
-        resetMs: held > 0 ? policy.leaseMs : 0,
+        resetMs: held > 0 ? policy.permitTtlMs : 0,
       };
     }
 

@@ -2,6 +2,7 @@
 import { hostname } from 'node:os';
 import type { RedisConfig } from '../../config/config.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { accessError, checkRedisAccess, tryOut } from '../../redis/access-check.ts';
 import type { ManagedConnection, RedisClientOptions } from '../../redis/connections/connect.ts';
 import { accessOf, connect } from '../../redis/connections/connect.ts';
@@ -14,7 +15,6 @@ import type { RedisKeys } from '../../redis/redis-keys.ts';
 import { redisKeys } from '../../redis/redis-keys.ts';
 import { ResetLog } from '../../redis/reset-log.ts';
 import { TimedRunner } from '../../redis/timed-runner.ts';
-import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import type { RedisAccess } from './redis-access.ts';
 import { RedisStore } from './redis-store.ts';

@@ -16,7 +16,7 @@ export interface PermitsOptions {
 /** A permit of a request in flight. */
 interface HeldPermit {
   readonly check: Check;
-  readonly leaseMs: number;
+  readonly permitTtlMs: number;
   /** Time of the next renewal, on the monotonic clock. */
   renewAt: number;
 }
@@ -73,9 +73,9 @@ export class Permits {
   keep(check: Check, permit: string): void {
     if (check.policy.algorithm !== 'concurrency') return;
     const { clock } = this.#options;
-    const { leaseMs } = check.policy;
-    const renewAt = clock.monotonic() + renewalInterval(leaseMs);
-    this.#held.set(permit, { check, leaseMs, renewAt });
+    const { permitTtlMs } = check.policy;
+    const renewAt = clock.monotonic() + renewalInterval(permitTtlMs);
+    this.#held.set(permit, { check, permitTtlMs, renewAt });
     this.#counts.set(check.counter, this.#countOf(check.counter) + 1);
     this.#renewAt = Math.min(this.#renewAt, renewAt);
     this.#timer ??= clock.every(RENEW_MS, () => this.#renewDue());
@@ -116,7 +116,7 @@ export class Permits {
         ? Math.max(0, share - held - (allowed ? 1 : 0))
         : Number.POSITIVE_INFINITY,
       retryAfterMs: allowed ? 0 : RETRY_AFTER_MS,
-      resetMs: policy.algorithm === 'concurrency' ? policy.leaseMs : 0,
+      resetMs: policy.algorithm === 'concurrency' ? policy.permitTtlMs : 0,
       at: 0,
       by: onFailure,
       permit,
@@ -154,7 +154,7 @@ export class Permits {
     this.#renewAt = Number.POSITIVE_INFINITY;
     for (const [permit, held] of this.#held) {
       if (now >= held.renewAt) {
-        held.renewAt = now + renewalInterval(held.leaseMs);
+        held.renewAt = now + renewalInterval(held.permitTtlMs);
         this.#options.queue.renew(held.check, permit);
       }
       this.#renewAt = Math.min(this.#renewAt, held.renewAt);
@@ -162,7 +162,7 @@ export class Permits {
   }
 }
 
-/** A third of the lease, to tolerate two lost renewals. */
-function renewalInterval(leaseMs: number): number {
-  return leaseMs / 3;
+/** A third of the TTL, to tolerate two lost renewals. */
+function renewalInterval(permitTtlMs: number): number {
+  return permitTtlMs / 3;
 }

@@ -132,7 +132,12 @@ export class RemoteStrategy implements Strategy {
   }
 
   protected get parts(): StrategyParts {
-    return { nodes: this.#nodes, queue: this.#queue, permits: this.#permits, restorer: this.#restorer };
+    return {
+      nodes: this.#nodes,
+      queue: this.#queue,
+      permits: this.#permits,
+      restorer: this.#restorer,
+    };
   }
 
   /** Finds and probes all nodes. Never rejects. */

@@ -47,7 +47,7 @@ export function policyOf(
     buckets,
     burst,
     max: 1,
-    leaseMs: 1,
+    permitTtlMs: 1,
   });
   if (policy === undefined) throw new RangeError('no policy for a rate');
   return policy;

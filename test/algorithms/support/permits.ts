@@ -33,25 +33,25 @@ function apply(ends: LeaseEnds, step: PermitStep): string {
   if (op !== 'renew' && op !== 'release') return '-';
 
   const wasHeld = ends.has(permit);
-  if (op === 'renew') ends.set(permit, now + policy.leaseMs);
+  if (op === 'renew') ends.set(permit, now + policy.permitTtlMs);
   else ends.delete(permit);
   return wasHeld ? 'yes' : 'no';
 }
 
 function decide(ends: LeaseEnds, { op, policy, permit, now }: PermitStep): string {
-  const { limit, leaseMs } = policy;
+  const { limit, permitTtlMs } = policy;
   const isHeld = op === 'acquire' && ends.has(permit);
-  if (!isHeld && ends.size >= limit) drop(ends, (end) => end > now + leaseMs + BOGUS_MS);
+  if (!isHeld && ends.size >= limit) drop(ends, (end) => end > now + permitTtlMs + BOGUS_MS);
 
   if (!isHeld && ends.size >= limit) {
     // The time at which enough leases have expired for one more permit.
-    const freeAt = [...ends.values()].sort((a, b) => a - b)[ends.size - limit] ?? now + leaseMs;
-    return `no 0 ${freeAt - now} ${leaseMs}`;
+    const freeAt = [...ends.values()].sort((a, b) => a - b)[ends.size - limit] ?? now + permitTtlMs;
+    return `no 0 ${freeAt - now} ${permitTtlMs}`;
   }
 
   const remaining = Math.max(0, limit - ends.size - (isHeld ? 0 : 1));
-  if (op === 'acquire') ends.set(permit, now + leaseMs);
-  return `yes ${remaining} 0 ${leaseMs}`;
+  if (op === 'acquire') ends.set(permit, now + permitTtlMs);
+  return `yes ${remaining} 0 ${permitTtlMs}`;
 }
 
 function drop(ends: LeaseEnds, isOver: (end: number) => boolean): void {

@@ -22,7 +22,7 @@ import { startRelay } from '../../support/relay.ts';
 import type { Line } from '../etcd/candidates.ts';
 import { accessTo, loggerTo } from '../etcd/candidates.ts';
 
-const LEASE_MS = 5_000;
+const REGISTRATION_TTL_MS = 5_000;
 /** Servers count whole milliseconds, by a clock of their own. */
 const ROUNDING_MS = 10;
 
@@ -146,7 +146,7 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       const crashing = c.crash();
       await all([a], a.address);
       const sinceRenewalMs = performance.now() - c.renewedAt();
-      assert.ok(sinceRenewalMs > LEASE_MS - ROUNDING_MS, 'its lease has expired');
+      assert.ok(sinceRenewalMs > REGISTRATION_TTL_MS - ROUNDING_MS, 'its lease has expired');
       await crashing;
       const again = await start(c.address);
       await all([a, again], a.address, c.address);
@@ -225,8 +225,8 @@ describe('registry discovery', () => {
     const heartbeats: string[] = [];
     let respond: (registered: { addresses: readonly string[]; joined: boolean }) => void = () => {};
     const store: RegistryStore = {
-      beat: (address, leaseMs) => {
-        heartbeats.push(`${address} ${leaseMs}`);
+      beat: (address, ttlMs) => {
+        heartbeats.push(`${address} ${ttlMs}`);
         return new Promise((resolve) => {
           respond = resolve;
         });

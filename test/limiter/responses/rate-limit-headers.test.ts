@@ -159,7 +159,7 @@ describe('the rate limit headers', () => {
       );
       assert.equal(effective(policy, denied(0, 45)), 45);
     }
-    const inFlight: Policy = { algorithm: 'concurrency', limit: 8, leaseMs: 30_000 };
+    const inFlight: Policy = { algorithm: 'concurrency', limit: 8, permitTtlMs: 30_000 };
     assert.deepEqual(
       [effective(inFlight, allowed(3, 0)), effective(inFlight, denied(0, 30))],
       [undefined, 1],
@@ -169,7 +169,7 @@ describe('the rate limit headers', () => {
   it('contain a unit and no window for concurrency', () => {
     const { policy } = policyItem(
       'in-flight',
-      { algorithm: 'concurrency', limit: 8, leaseMs: 30_000 },
+      { algorithm: 'concurrency', limit: 8, permitTtlMs: 30_000 },
       false,
     );
     assert.deepEqual(parseList(policy), [['in-flight', { q: 8, qu: 'concurrent-requests' }]]);

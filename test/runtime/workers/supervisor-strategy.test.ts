@@ -115,7 +115,7 @@ describe('a strategy of the supervisor', () => {
   it('releases the permits of a worker that has exited', async () => {
     const shared = local();
     const [first, second] = [share(shared), share(shared)];
-    const c = check({ algorithm: 'concurrency', limit: 2, leaseMs: 30_000 });
+    const c = check({ algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 });
     const allowed = async (by: Strategy): Promise<boolean> => (await by.reserve([c])).allowed;
     assert.equal(await allowed(first.strategy), true);
     assert.equal(await allowed(second.strategy), true);
@@ -133,7 +133,7 @@ describe('a strategy of the supervisor', () => {
       reserve: (checks: readonly Check[]) => reply.promise.then(() => reserve(checks)),
     });
     const { server } = share(remote);
-    const c = check({ algorithm: 'concurrency', limit: 1, leaseMs: 30_000 });
+    const c = check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 30_000 });
     server.handlers['policy']?.('local', 0, c.policy);
     const pending = server.handlers['reserve']?.('local', [[c.counter, 0, 1, false, 'local']]);
     server.close();

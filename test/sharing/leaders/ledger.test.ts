@@ -37,7 +37,7 @@ const POLICIES: Readonly<Record<string, Policy>> = {
   'b:s:k': { algorithm: 'sliding-window', limit: 30, windowMs: 5_000, buckets: 36 },
   'c:f:k': { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 },
   'd:t:k': { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 15 },
-  'e:c:k': { algorithm: 'concurrency', limit: 3, leaseMs: 1_000 },
+  'e:c:k': { algorithm: 'concurrency', limit: 3, permitTtlMs: 1_000 },
 };
 const COUNTERS = Object.keys(POLICIES);
 /** Of a limit with permits. */
@@ -313,7 +313,7 @@ describe('counters of a ledger that move to another instance', () => {
     a.charge(7);
     const permits = {
       counter: PERMITS,
-      policy: { algorithm: 'concurrency', limit: 3, leaseMs: 10_000 },
+      policy: { algorithm: 'concurrency', limit: 3, permitTtlMs: 10_000 },
     } as const;
     a.settle([{ kind: 'renew', ...permits, permit: 'permit' }]);
     a.moveTo(b);

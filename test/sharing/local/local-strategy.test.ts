@@ -87,7 +87,7 @@ describe('the local strategy', () => {
 
   it('never evicts a counter with requests in progress', () => {
     const { strategy } = setup(10);
-    const held = check({ algorithm: 'concurrency', limit: 1, leaseMs: 30_000 });
+    const held = check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 30_000 });
     const reservation = send(strategy, held);
     for (let i = 0; i < 1_000; i++) send(strategy, check(PER_MINUTE));
     assert.equal(send(strategy, held).allowed, false);
@@ -98,7 +98,7 @@ describe('the local strategy', () => {
   it('exceeds the maximum number of counters only for requests in progress', () => {
     const { strategy } = setup(10);
     for (let i = 0; i < 50; i++)
-      send(strategy, check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 }));
+      send(strategy, check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 1_000 }));
     assert.equal(strategy.size, 50);
   });
 

@@ -52,7 +52,7 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
       } while (performance.now() < until);
       sizes.push(Number(await redis.cli('MEMORY', 'USAGE', redisKey(check.counter))));
     }
-    const flight: Policy = { algorithm: 'concurrency', limit: 1_000_000, leaseMs: DAY_MS };
+    const flight: Policy = { algorithm: 'concurrency', limit: 1_000_000, permitTtlMs: DAY_MS };
     const held = 500;
     const counter = `c${LONGEST}`.slice(0, 200);
     await Promise.all(

@@ -171,7 +171,7 @@ describe('groups of checks on several shards', () => {
   it('acquire permits on all shards or on none', async () => {
     const limits = [2, 5, 9];
     const checks = limits.map((limit, i) =>
-      checkOf(`held${i}`, { algorithm: 'concurrency', limit, leaseMs: 60_000 }),
+      checkOf(`held${i}`, { algorithm: 'concurrency', limit, permitTtlMs: 60_000 }),
     );
     const all = await Promise.all(
       Array.from({ length: 30 }, (_, n) => gateways[n % 3]?.strategy.reserve(checks)),

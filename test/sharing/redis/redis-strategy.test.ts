@@ -13,7 +13,7 @@ import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
-const PERMIT: Policy = { algorithm: 'concurrency', limit: 1, leaseMs: 60_000 };
+const PERMIT: Policy = { algorithm: 'concurrency', limit: 1, permitTtlMs: 60_000 };
 
 function instanceOn({ port }: Redis, options: GatewayOptions = {}): Promise<TestGateway> {
   return gatewayOn({ host: '127.0.0.1', port, database: 0 }, { timeoutMs: 2_000, ...options });
@@ -207,7 +207,7 @@ describe('keys in Redis', () => {
     for (const policy of [...WINDOWED, PERMIT]) {
       for (const periodMs of [50, 60_000]) {
         const period =
-          policy.algorithm === 'concurrency' ? { leaseMs: periodMs } : { windowMs: periodMs };
+          policy.algorithm === 'concurrency' ? { permitTtlMs: periodMs } : { windowMs: periodMs };
         // Counters of a calendar remain for another minute.
         const end = 'end' in policy ? { end: Date.now() + periodMs - 60_000 } : {};
         const c = check({ ...policy, ...period, ...end, limit: 1_000 });

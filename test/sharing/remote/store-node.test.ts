@@ -270,7 +270,7 @@ describe('after a failure', () => {
 
   it('the release of a permit is retried until it succeeds, because it is idempotent', async () => {
     const { cluster, strategy, pass, callsOf } = await setup();
-    const permit = check(2, { algorithm: 'concurrency', limit: 1, leaseMs: 60_000 });
+    const permit = check(2, { algorithm: 'concurrency', limit: 1, permitTtlMs: 60_000 });
     const decided = strategy.reserve([permit]);
     await pass(10);
     const [decision] = (await decided).decisions;

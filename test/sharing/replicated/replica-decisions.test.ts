@@ -429,7 +429,10 @@ describe('a group of checks', () => {
     const { instance } = alone();
     assert.throws(
       () =>
-        instance.counts.reserve([check({ algorithm: 'concurrency', limit: 1, leaseMs: 1_000 })], 1),
+        instance.counts.reserve(
+          [check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 1_000 })],
+          1,
+        ),
       /concurrency/,
     );
   });

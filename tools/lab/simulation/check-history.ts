@@ -526,11 +526,11 @@ class Counter {
   }
 
   #hasPermit(request: PlayedRequest, knownAt: number): boolean {
-    const { leaseMs, max } = this.limit;
+    const { permitTtlMs, max } = this.limit;
     const { sentAt, decidedAt } = request;
     const held = this.#requests.filter((other) => {
       // The permit of a crashed instance expires.
-      const until = Math.min(other.settledAt + sentAt - knownAt, other.lostAt + leaseMs);
+      const until = Math.min(other.settledAt + sentAt - knownAt, other.lostAt + permitTtlMs);
       return other !== request && other.sentAt <= decidedAt && until >= sentAt;
     });
     return held.length < max;

@@ -35,7 +35,7 @@ export class PeerRegistry {
         });
       });
     return {
-      beat: (address, leaseMs) => call(() => this.#register(address, leaseMs)),
+      beat: (address, ttlMs) => call(() => this.#register(address, ttlMs)),
       leave: (address) => call(() => void this.#ends.delete(address)),
     };
   }
@@ -44,17 +44,17 @@ export class PeerRegistry {
   hang(): void {
     this.#isHung = true;
   }
-  resume(leaseMs = 5_000): void {
+  resume(ttlMs = 5_000): void {
     this.#isHung = false;
     for (const address of this.#ends.keys())
-      this.#ends.set(address, this.#world.clock.monotonic() + leaseMs);
+      this.#ends.set(address, this.#world.clock.monotonic() + ttlMs);
   }
 
-  #register(address: string, leaseMs: number): Registrations {
+  #register(address: string, ttlMs: number): Registrations {
     const now = this.#world.clock.monotonic();
     for (const [each, end] of this.#ends) if (end <= now) this.#ends.delete(each);
     const joined = !this.#ends.has(address);
-    this.#ends.set(address, now + leaseMs);
+    this.#ends.set(address, now + ttlMs);
     return { addresses: [...this.#ends.keys()], joined };
   }
 }

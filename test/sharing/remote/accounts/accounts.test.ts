@@ -485,7 +485,7 @@ describe('while Redis is down', () => {
     const scene = new Scene();
     const strategy = await scene.start(2);
     scene.isDown = true;
-    const c = check({ algorithm: 'concurrency', limit: 6, leaseMs: 3_000 });
+    const c = check({ algorithm: 'concurrency', limit: 6, permitTtlMs: 3_000 });
     assert.equal(await allowed(scene, strategy, { ...c, needs: 2 }), 2);
     assert.equal(await allowed(scene, strategy, c), 1);
   });
@@ -505,7 +505,7 @@ describe('while Redis is down', () => {
       const scene = new Scene();
       const strategy = await scene.start();
       scene.isDown = true;
-      const c = check({ algorithm: 'concurrency', limit: 2, leaseMs: 3_000 }, { onFailure });
+      const c = check({ algorithm: 'concurrency', limit: 2, permitTtlMs: 3_000 }, { onFailure });
       const [decision] = (await scene.reserve(strategy, c)).decisions;
       assert.ok(decision?.permit !== undefined);
       scene.isDown = false;
