@@ -4,7 +4,20 @@ import type { SharingName } from '../core/types.ts';
 import type { DataFileOptions } from './data-file.ts';
 import { DataFile } from './data-file.ts';
 import type { DataFileContent } from './data-format.ts';
-import type { SavedCounter } from './leaders/candidates/candidates.ts';
+
+/**
+ * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
+ * state consists of the integers of a window, or of the name and the end of each permit. A
+ * window that was reset has the word `reset` and two times before its integers.
+ */
+export type SavedCounter = readonly [
+  key: string,
+  code: string,
+  limit: number,
+  periodMs: number,
+  extra: number,
+  ...state: readonly (number | string)[],
+];
 
 /** Whose counters a file has, and where it is. */
 export interface CountersFileOptions extends Omit<DataFileOptions, 'name' | 'isRequired'> {

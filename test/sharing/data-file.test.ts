@@ -21,7 +21,7 @@ import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { countersFile } from '../../src/sharing/counters-file.ts';
 import { DataFile } from '../../src/sharing/data-file.ts';
 import { DataStatus } from '../../src/sharing/data-status.ts';
-import type { SavedCounter } from '../../src/sharing/leaders/candidates/candidates.ts';
+import type { SavedCounter } from '../../src/sharing/counters-file.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';

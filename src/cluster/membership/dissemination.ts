@@ -4,7 +4,7 @@ import type { Writer } from '../wire/binary.ts';
 import type { MemberList } from './member-list.ts';
 import type { MessageHead, SyncRequest, SyncResponse, Update } from './swim-messages.ts';
 import {
-  readResponse,
+  readSyncResponse,
   startMessage,
   startRequest,
   startResponse,
@@ -75,7 +75,7 @@ export class Dissemination {
     const writer = startRequest(kind, channel.maxRequest);
     this.#writeRefutable(writer, to);
     if (kind === 'state') this.#writeState(writer);
-    return readResponse(await channel.request(to, writer.view()));
+    return readSyncResponse(await channel.request(to, writer.view()));
   }
 
   respond(kind: SyncRequest['kind'], from: string): Uint8Array {

@@ -137,7 +137,7 @@ export function readMessage(payload: Uint8Array): Message {
 }
 
 /** @throws WireError */
-export function readRequest(payload: Uint8Array): SyncRequest {
+export function readSyncRequest(payload: Uint8Array): SyncRequest {
   const reader = new Reader(payload);
   const kind = REQUESTS[reader.byte()];
   if (kind === undefined) throw new WireError('is an unknown request');
@@ -145,7 +145,7 @@ export function readRequest(payload: Uint8Array): SyncRequest {
 }
 
 /** @throws WireError */
-export function readResponse(payload: Uint8Array): SyncResponse {
+export function readSyncResponse(payload: Uint8Array): SyncResponse {
   const reader = new Reader(payload);
   const self = { address: readAddress(reader), incarnation: reader.number() };
   return { self, updates: readUpdates(reader) };

@@ -13,7 +13,7 @@ import type { MemberRecord } from './member-list.ts';
 import { MemberList } from './member-list.ts';
 import { Suspicion } from './suspicion.ts';
 import type { SyncResponse, Update } from './swim-messages.ts';
-import { isPresent, readMessage, readRequest } from './swim-messages.ts';
+import { isPresent, readMessage, readSyncRequest } from './swim-messages.ts';
 
 /** A protocol period is five ticks: one second. */
 const TICK_MS = 200;
@@ -284,7 +284,7 @@ export class Swim implements Membership {
   }
 
   #respond(from: Peer, payload: Uint8Array): Uint8Array {
-    const { kind, updates } = readRequest(payload);
+    const { kind, updates } = readSyncRequest(payload);
     if (!this.#isStopped && from.address !== this.self.address) {
       this.receivedFrom(from, true);
       this.#applyState(updates);

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import type { PeerRejection } from '../../core/telemetry.ts';
-import { FrameReader, frame, PART, PART_READ } from './frame.ts';
+import { PeerFrameReader, frame, PART, PART_READ } from './frame.ts';
 import { REQUEST_TIMEOUT_MS } from './transport.ts';
 
 /** Frames with more bytes are sent in parts of this size. */
@@ -43,9 +43,9 @@ interface LargeFrame {
 export class FrameStream {
   readonly #socket: Socket;
   readonly #options: FrameStreamOptions;
-  readonly #reader: FrameReader;
+  readonly #reader: PeerFrameReader;
   /** Reads the large frames from the contents of parts. */
-  readonly #partReader: FrameReader;
+  readonly #partReader: PeerFrameReader;
   #partRejection: PeerRejection | undefined;
   readonly #largeFrames: LargeFrame[] = [];
   #queuedBytes = 0;
@@ -54,8 +54,8 @@ export class FrameStream {
   constructor(socket: Socket, options: FrameStreamOptions) {
     this.#socket = socket;
     this.#options = options;
-    this.#partReader = new FrameReader(false, options.limitOf, options.onFrame);
-    this.#reader = new FrameReader(
+    this.#partReader = new PeerFrameReader(false, options.limitOf, options.onFrame);
+    this.#reader = new PeerFrameReader(
       options.startsWithPreface,
       (type) => this.#limitOf(type),
       (type, bytes) => this.#receive(type, bytes),

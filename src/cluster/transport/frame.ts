@@ -2,7 +2,7 @@
 import type { PeerRejection } from '../../core/telemetry.ts';
 
 /** The first bytes of each connection, sent by the side that opened it. The last is a version. */
-export const PREFACE = Buffer.from('SLU1', 'latin1');
+export const PEER_PREFACE = Buffer.from('SLU1', 'latin1');
 
 /** A frame is a type, a length of three bytes (big-endian), and as many bytes. */
 export const FRAME_HEAD = 4;
@@ -17,7 +17,7 @@ export const MESSAGE = 2;
 export const REQUEST = 3;
 export const RESPONSE = 4;
 /** Acknowledges everything that was sent on this connection. */
-export const ACK = 5;
+export const ACKNOWLEDGED = 5;
 /** Reports that the request with this ID gets no response. */
 export const DECLINED = 6;
 /** Contains the next bytes of a large frame. Other frames may come between two parts. */
@@ -68,7 +68,7 @@ const NOTHING = Buffer.alloc(0);
  * Splits a stream into frames. Checks each length against a maximum, and allocates no more than has
  * arrived.
  */
-export class FrameReader {
+export class PeerFrameReader {
   readonly #limitOf: (type: number) => number | undefined;
   readonly #onFrame: (type: number, bytes: Buffer) => boolean;
   /** Bytes of the preface that have arrived. */
@@ -90,22 +90,22 @@ export class FrameReader {
     limitOf: (type: number) => number | undefined,
     onFrame: (type: number, bytes: Buffer) => boolean,
   ) {
-    this.#prefaceBytes = startsWithPreface ? 0 : PREFACE.length;
+    this.#prefaceBytes = startsWithPreface ? 0 : PEER_PREFACE.length;
     this.#limitOf = limitOf;
     this.#onFrame = onFrame;
   }
 
   /** Whether the rest of a frame or of the preface is still to come. */
   get isInsideFrame(): boolean {
-    return this.held > 0 || this.#prefaceBytes < PREFACE.length;
+    return this.held > 0 || this.#prefaceBytes < PEER_PREFACE.length;
   }
 
   /** Reads the next bytes. Returns an error if they are invalid; nothing may be pushed then. */
   push(chunk: Buffer): PeerRejection | undefined {
     let start = 0;
-    for (; this.#prefaceBytes < PREFACE.length && start < chunk.length; start++) {
-      const isVersion = this.#prefaceBytes === PREFACE.length - 1;
-      if (chunk[start] !== PREFACE[this.#prefaceBytes]) return isVersion ? 'version' : 'malformed';
+    for (; this.#prefaceBytes < PEER_PREFACE.length && start < chunk.length; start++) {
+      const isVersion = this.#prefaceBytes === PEER_PREFACE.length - 1;
+      if (chunk[start] !== PEER_PREFACE[this.#prefaceBytes]) return isVersion ? 'version' : 'malformed';
       this.#prefaceBytes++;
     }
 

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
 import {
-  ACK,
+  ACKNOWLEDGED,
   DECLINED,
   frame,
   HELLO,
@@ -97,7 +97,7 @@ export class AcceptedConnection {
   tick(now: number): void {
     if (this.#isAckPending && this.#state === 'peer') {
       this.#isAckPending = false;
-      this.#socket.write(frame(ACK, new Uint8Array()));
+      this.#socket.write(frame(ACKNOWLEDGED, new Uint8Array()));
     }
 
     if (this.#isNotReading(now)) {

@@ -9,7 +9,7 @@ import { codeOf, reasonOf } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
 import {
-  ACK,
+  ACKNOWLEDGED,
   DECLINED,
   FRAME_HEAD,
   ID_BYTES,
@@ -44,7 +44,7 @@ const IDLE_TIMEOUT_MS = 60_000;
 export const RECONNECT_BACKOFF_MS: Backoff = { first: 100, max: 5_000 };
 /** The maximum bytes of each type of frame that the peer may send back. */
 const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
-  [ACK, 0],
+  [ACKNOWLEDGED, 0],
   [RESPONSE, ID_BYTES + MAX_REQUEST],
   [DECLINED, ID_BYTES],
   [REFUSED, 1],
@@ -243,7 +243,7 @@ export class TcpConnection {
 
   /** Handles a complete frame. Returns whether further frames should be read. */
   #receive(type: number, bytes: Buffer): boolean {
-    if (type === ACK) return true;
+    if (type === ACKNOWLEDGED) return true;
     if (type === REFUSED) {
       this.#refused(bytes);
       return false;

@@ -7,7 +7,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { UnsentRequestError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { FRAME_HEAD, frame, HELLO, ID_BYTES, PREFACE } from './frame.ts';
+import { FRAME_HEAD, frame, HELLO, ID_BYTES, PEER_PREFACE } from './frame.ts';
 import { addressToBind, parseHostPort } from './peer-address.ts';
 import { requestError } from './pending-requests.ts';
 import { AcceptedConnection } from './tcp-acceptor.ts';
@@ -197,7 +197,7 @@ export class TcpEndpoint {
 
   /** Returns the first bytes of a connection: the preface and a new greeting. */
   #greeting(): Buffer {
-    return Buffer.concat([PREFACE, frame(HELLO, this.#handler?.hello() ?? new Uint8Array())]);
+    return Buffer.concat([PEER_PREFACE, frame(HELLO, this.#handler?.hello() ?? new Uint8Array())]);
   }
 
   #tickAccepted(): void {

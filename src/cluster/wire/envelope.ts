@@ -25,8 +25,8 @@ const NUMBERS = 3;
 const MIN_BYTES = FIXED_BYTES + 2 + NUMBERS + TAG_BYTES;
 
 /** `hello` opens a connection. */
-export type Kind = 'message' | 'request' | 'response' | 'hello';
-const KINDS: readonly Kind[] = ['message', 'request', 'response', 'hello'];
+export type EnvelopeKind = 'message' | 'request' | 'response' | 'hello';
+const KINDS: readonly EnvelopeKind[] = ['message', 'request', 'response', 'hello'];
 
 /** A signed message. */
 export interface Sealed {
@@ -37,7 +37,7 @@ export interface Sealed {
 
 /** An authentic message that has not been received before. */
 export interface Opened {
-  readonly kind: Kind;
+  readonly kind: EnvelopeKind;
   readonly subject: number;
   readonly from: Peer;
   /** Whether the message was signed for this instance alone. */
@@ -160,7 +160,7 @@ export class Envelope {
   }
 
   #seal(
-    kind: Kind,
+    kind: EnvelopeKind,
     subject: number,
     payload: Uint8Array,
     sequence: number,
@@ -230,7 +230,7 @@ export class Envelope {
   }
 
   /** Returns the sender of an authentic message, unless the message is too old or is a replay. */
-  #take(from: Peer, sequence: number, time: number, kind: Kind): Peer | Rejected {
+  #take(from: Peer, sequence: number, time: number, kind: EnvelopeKind): Peer | Rejected {
     // A response is as recent as its request.
     if (kind === 'response') return from;
     if (Math.abs(this.#clock.now() - time) > MAX_CLOCK_GAP_MS) return rejected('clock', from);

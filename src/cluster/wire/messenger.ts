@@ -7,12 +7,12 @@ import { ErrorLog } from '../../core/logger.ts';
 import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Peer, Receiver } from '../cluster.ts';
 import type { Mismatch, Transport } from '../transport/transport.ts';
-import type { Kind, Opened, Rejected } from './envelope.ts';
+import type { EnvelopeKind, Opened, Rejected } from './envelope.ts';
 import { Envelope, envelopeBytes } from './envelope.ts';
 import { PeerClocks } from './peer-clocks.ts';
 import { SUBJECTS } from './subjects.ts';
 
-function needsAddress(subject: number, kind: Kind): boolean {
+function needsAddress(subject: number, kind: EnvelopeKind): boolean {
   return SUBJECTS[subject]?.addressed.includes(kind) === true;
 }
 

@@ -2,23 +2,23 @@
 import assert from 'node:assert/strict';
 import { PEER_SHARINGS, SHARINGS } from '../../core/sharings.ts';
 import type { PeerTraffic } from '../../core/telemetry.ts';
-import type { Kind } from './envelope.ts';
+import type { EnvelopeKind } from './envelope.ts';
 
 /** What the messages with one subject byte are for, and how they are signed. */
-export interface Subject {
+export interface EnvelopeSubject {
   readonly traffic: PeerTraffic;
   /**
    * The kinds that are signed for their receiver, so they cannot be replayed to another member.
    * Other kinds are signed once for all receivers.
    */
-  readonly addressed: readonly Kind[];
+  readonly addressed: readonly EnvelopeKind[];
 }
 
 /** All subjects, at the index of their byte on the wire. Never change or reuse a number. */
-export const SUBJECTS: readonly (Subject | undefined)[] = listSubjects();
+export const SUBJECTS: readonly (EnvelopeSubject | undefined)[] = listSubjects();
 
-function listSubjects(): Subject[] {
-  const subjects: Subject[] = [];
+function listSubjects(): EnvelopeSubject[] {
+  const subjects: EnvelopeSubject[] = [];
   // An instance joins through any address of a member, before it knows the advertised address.
   subjects[1] = { traffic: 'membership', addressed: [] };
   subjects[6] = { traffic: 'top', addressed: ['message', 'request'] };
@@ -29,7 +29,7 @@ function listSubjects(): Subject[] {
     assert(channel, `the strategy ${traffic} needs a channel in core/sharings.ts`);
     assert(!subjects[channel.subject], `the subject of the strategy ${traffic} is already taken`);
 
-    const addressed: Kind[] = channel.isBroadcast ? ['request'] : ['message', 'request'];
+    const addressed: EnvelopeKind[] = channel.isBroadcast ? ['request'] : ['message', 'request'];
     subjects[channel.subject] = { traffic, addressed };
   }
   return subjects;

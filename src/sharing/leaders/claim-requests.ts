@@ -52,7 +52,7 @@ export class ClaimRequests {
       try {
         return { result: 'responded', response: await protocol.request(peer, kind, message) };
       } catch (error) {
-        const failure = failureOf(error);
+        const failure = noResponseOf(error);
         if (failure.result !== 'unsent' || clock.monotonic() >= until) return failure;
       }
       await sleep(clock, UNSENT_RETRY_MS);
@@ -80,7 +80,7 @@ export class ClaimRequests {
 }
 
 /** Classifies the error of a request, and throws it again if it is a bug. */
-export function failureOf(error: unknown): NoResponse {
+export function noResponseOf(error: unknown): NoResponse {
   if (error instanceof UnsentRequestError) return { result: 'unsent' };
   if (error instanceof PeerError) return { result: error.refused ? 'stopped' : 'silent' };
   if (error instanceof WireError) return { result: 'silent' };

@@ -7,7 +7,7 @@ import { WireError } from '../../core/errors.ts';
 import { isHigher } from './candidates/ranking.ts';
 import type { ClaimRequests, NoResponse } from './claim-requests.ts';
 import type { LeaderContext, Partition } from './partition.ts';
-import type { ClaimAnswer, Free, Given, Page, Term } from './wire/messages.ts';
+import type { ClaimAnswer, FreeAnswer, GivenAnswer, Page, Term } from './wire/messages.ts';
 
 /**
  * `handed-over`: the leader has given its counters. `taken-over`: no instance leads, and this
@@ -61,7 +61,7 @@ export class Claim {
   readonly #awaited = new Set<string>();
   /** The peers that have answered, or are known to have stopped. */
   readonly #answered = new Set<string>();
-  readonly #free = new Map<string, Free>();
+  readonly #free = new Map<string, FreeAnswer>();
   /** The transfers of counters from leaders, which a claim never abandons. */
   readonly #transfers: Promise<void>[] = [];
   readonly #handedOver = Promise.withResolvers<void>();
@@ -229,7 +229,7 @@ export class Claim {
   }
 
   /** Merges the counters that a leader hands over. */
-  #receive(leader: string, { term, createdAt, page }: Given): Promise<void> {
+  #receive(leader: string, { term, createdAt, page }: GivenAnswer): Promise<void> {
     const partition = this.#partition;
     // Only the first leader replaces copies, and never the counters of an instance that leads or
     // has led. Otherwise the higher count remains.
@@ -335,7 +335,7 @@ export class Claim {
    * Fetches the copies of a live peer until they have arrived, or `SLOW_PEER_MS` has passed. They
    * may be the only counters, as when the response with which the peer has handed over was lost.
    */
-  async #insist(peer: string, free: Free): Promise<boolean> {
+  async #insist(peer: string, free: FreeAnswer): Promise<boolean> {
     const { clock, isAvailable } = this.#options;
     while (!(await this.#fetchCopy(peer, free))) {
       const isLate = clock.monotonic() >= this.#deadline;
@@ -346,7 +346,7 @@ export class Claim {
   }
 
   /** Returns whether this instance has got all copies of the peer. */
-  async #fetchCopy(peer: string, { hasCounters, createdAt }: Free): Promise<boolean> {
+  async #fetchCopy(peer: string, { hasCounters, createdAt }: FreeAnswer): Promise<boolean> {
     const partition = this.#partition;
     if (hasCounters) {
       const message = { partition: partition.number };

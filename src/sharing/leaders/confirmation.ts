@@ -1,5 +1,5 @@
 /** With `leader`, stops a leader from deciding soon after a network partition has cut it off. */
-import { failureOf } from './claim-requests.ts';
+import { noResponseOf } from './claim-requests.ts';
 import type { LeaderContext, Leading } from './partition.ts';
 
 /** A leader decides for this long after it has sent the last ping that confirmed it. */
@@ -93,7 +93,7 @@ export class Confirmation {
   /** A peer that refuses the connection has stopped, and so cannot take over either. */
   #ping(peer: string, onAnswer: () => void): void {
     this.#context.protocol.request(peer, 'ping', {}).then(onAnswer, (error: unknown) => {
-      if (failureOf(error).result === 'stopped') onAnswer();
+      if (noResponseOf(error).result === 'stopped') onAnswer();
     });
   }
 

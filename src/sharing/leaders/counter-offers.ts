@@ -2,12 +2,12 @@
 import { sleep } from '../../core/clock.ts';
 import { partitionOf } from './ledger.ts';
 import type { LeaderContext, Partition } from './partition.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import type { Offer, OfferResult } from './wire/messages.ts';
 import { counterPages } from './wire/pages.ts';
 
-/** The dependencies of {@link Restore}. */
-export interface RestoreOptions extends LeaderContext {
+/** The dependencies of {@link CounterOffers}. */
+export interface CounterOffersOptions extends LeaderContext {
   /** Returns the instance that decides on a partition, which may be this instance. */
   readonly leaderOf: (partition: number) => string | undefined;
 }
@@ -20,13 +20,13 @@ const ATTEMPTS = 20;
  * Of two counts, the higher one remains. They are not added, because both may contain the same
  * charges. A leader whose counters are newer ignores a file, which would undo resets and refunds.
  */
-export class Restore {
-  readonly #options: RestoreOptions;
+export class CounterOffers {
+  readonly #options: CounterOffersOptions;
   /** The partitions that do not need the counters of the file, because they have newer ones. */
   readonly #outdatedFiles = new Set<number>();
   #isReturning = false;
 
-  constructor(options: RestoreOptions) {
+  constructor(options: CounterOffersOptions) {
     this.#options = options;
     options.protocol.on('offer', (_from, offer) => this.#accept(offer));
   }

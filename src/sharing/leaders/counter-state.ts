@@ -9,7 +9,7 @@ import { algorithmOf } from '../../algorithms/registry.ts';
 import type { CounterDecision } from '../../algorithms/roles/counting.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Check } from '../strategy.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import { ListReader } from './wire/list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './wire/policy-codec.ts';
 
@@ -38,7 +38,7 @@ export interface CounterSnapshot {
 }
 
 /** A decision that is not charged yet. Decisions on permits have no `next` state. */
-export type Verdict = Omit<CounterDecision<WindowedState | undefined>, 'at'>;
+export type UnchargedDecision = Omit<CounterDecision<WindowedState | undefined>, 'at'>;
 
 /** Permits that end this much later than a new permit were granted by a wrong clock. */
 const WRONG_CLOCK_MS = 3_600_000;
@@ -59,7 +59,7 @@ export function decide(
   { policy, cost, needs }: Pick<Check, 'policy' | 'cost' | 'needs'>,
   permit: string | undefined,
   now: number,
-): Verdict {
+): UnchargedDecision {
   if (policy.algorithm !== 'concurrency') {
     return algorithmOf(policy).decide(policy, unitsIn(stored, policy), cost, now, undefined, needs);
   }

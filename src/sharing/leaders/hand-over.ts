@@ -4,7 +4,7 @@ import { WireError } from '../../core/errors.ts';
 import { isHigher } from './candidates/ranking.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import type { ClaimAnswer, Page, WantedPartition } from './wire/messages.ts';
 import { PAGE_BYTES, pageAt, roomFor } from './wire/pages.ts';
 

@@ -7,8 +7,8 @@ import type { DataFile } from '../data-file.ts';
 import type { HostedStrategy, LeaderReport, StrategyDeps } from '../hosting.ts';
 import { RegisteredCandidates } from './candidates/registered-candidates.ts';
 import { LeaderSharing } from './leader-sharing.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
-import { PARTITIONS } from './candidates/candidates.ts';
+import type { SavedCounter } from '../counters-file.ts';
+import { PARTITIONS } from './wire/messages.ts';
 import type { Strategy } from '../strategy.ts';
 
 /** Creates the strategy `random-leaders`, in which every peer may lead. */
@@ -63,7 +63,7 @@ class HostedLeaders implements HostedStrategy {
       {
         read: () => this.#counters(),
         restore: (counters, savedAt) =>
-          this.#leaders.leadership.restore.offerFile(savedAt, counters),
+          this.#leaders.leadership.offers.offerFile(savedAt, counters),
       },
     );
   }

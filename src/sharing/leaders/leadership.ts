@@ -19,7 +19,7 @@ import type { Claiming, LeaderContext, Leading, Partition } from './partition.ts
 import { FOLLOWING, Partitions } from './partition.ts';
 import { Replication } from './replication.ts';
 import { Reports } from './reports.ts';
-import { Restore } from './counter-offers.ts';
+import { CounterOffers } from './counter-offers.ts';
 import type { Candidates } from './candidates/candidates.ts';
 import type { Report } from './wire/messages.ts';
 import { Protocol } from './wire/messages.ts';
@@ -72,7 +72,7 @@ const WARNING_MS = 60_000;
  * each of them sees. In a network partition, that only holds with candidates from etcd.
  */
 export class Leadership {
-  readonly restore: Restore;
+  readonly offers: CounterOffers;
   readonly #context: LeaderContext;
   readonly #claimOptions: ClaimOptions;
   readonly #logger: Logger;
@@ -152,7 +152,7 @@ export class Leadership {
       onCopyComplete: () => this.#claimAllWanted(),
       isCutOffFrom: (peer) => this.#reachability.isCutOffFrom(peer),
     });
-    this.restore = new Restore({ ...context, leaderOf: (number) => this.leaderOf(number) });
+    this.offers = new CounterOffers({ ...context, leaderOf: (number) => this.leaderOf(number) });
   }
 
   /** Begins to claim. Resolves when each partition has a leader, after at most a second. */
@@ -280,7 +280,7 @@ export class Leadership {
     this.#claimAllWanted();
     this.#reports.send(this.#tick);
     this.#replication.sendChanges();
-    void this.restore.returnCounters();
+    void this.offers.returnCounters();
   }
 
   #setTicked(): void {

@@ -23,8 +23,6 @@ import type {
 } from '../remote/counter-store.ts';
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
-import type { SavedCounter } from './candidates/candidates.ts';
-import { PARTITIONS } from './candidates/candidates.ts';
 import type { CounterSnapshot, CounterState, LastReset } from './counter-state.ts';
 import {
   decide,
@@ -35,6 +33,8 @@ import {
   saveCounter,
   unitsIn,
 } from './counter-state.ts';
+import type { SavedCounter } from '../counters-file.ts';
+import { PARTITIONS } from './wire/messages.ts';
 
 /** The settings and dependencies of {@link Ledger}. */
 export interface LedgerOptions {
@@ -139,21 +139,21 @@ export class Ledger {
   #checkGroup({ checks, permits, leases }: CheckGroup, now: number): GroupReply {
     const decided = checks.map((check, index) => {
       const stored = this.#find(check.counter, now);
-      const verdict = decide(stored, check, permits?.[index], now);
-      return { check, verdict, isNew: stored === undefined };
+      const decision = decide(stored, check, permits?.[index], now);
+      return { check, decision, isNew: stored === undefined };
     });
-    const allowed = decided.every(({ check, verdict }) => verdict.allowed || check.shadow);
+    const allowed = decided.every(({ check, decision }) => decision.allowed || check.shadow);
 
-    const decisions = decided.map(({ check, verdict, isNew }, index) => {
-      const { remaining, retryAfterMs, resetMs } = verdict;
+    const decisions = decided.map(({ check, decision, isNew }, index) => {
+      const { remaining, retryAfterMs, resetMs } = decision;
       const permit = permits?.[index];
       const lease = leases?.[index];
-      if (!verdict.allowed) return deniedReply(remaining, retryAfterMs, resetMs, now, lease);
+      if (!decision.allowed) return deniedReply(remaining, retryAfterMs, resetMs, now, lease);
 
       let leased = lease === undefined ? NO_LEASE_REQUESTED : 0;
       if (allowed) {
         if (permit !== undefined) this.#holdPermit(check, permit, now);
-        else this.#store(check.counter, check.policy, verdict.next, now);
+        else this.#store(check.counter, check.policy, decision.next, now);
         if (lease !== undefined) leased = this.#lease(check, lease, now);
       }
       return allowedReply(remaining, resetMs, now, permit, isNew, leased);

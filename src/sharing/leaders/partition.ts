@@ -5,7 +5,7 @@ import type { Clock } from '../../core/clock.ts';
 import type { Ranking } from './candidates/ranking.ts';
 import type { Ledger } from './ledger.ts';
 import type { Candidates } from './candidates/candidates.ts';
-import { PARTITIONS } from './candidates/candidates.ts';
+import { PARTITIONS } from './wire/messages.ts';
 import type { Protocol, Term } from './wire/messages.ts';
 
 /** Another instance decides, or none does. */
@@ -113,7 +113,7 @@ export class Partitions {
   }
 }
 
-/** What leadership, claims, replication and restore all work with. */
+/** What leadership, claims, replication and offers all work with. */
 export interface LeaderContext {
   /** The address of this instance. */
   readonly self: string;

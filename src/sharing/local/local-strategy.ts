@@ -6,7 +6,7 @@ import { SluiceError, StoreError } from '../../core/errors.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
-import type { SavedCounter } from '../leaders/candidates/candidates.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
 import { decideWithoutCounters } from '../strategy.ts';
 
@@ -168,7 +168,7 @@ export class LocalStrategy implements Strategy {
   /** Stores the next state of the counter, or the permit. */
   #charge(
     { counter, policy }: Pick<Check, 'counter' | 'policy'>,
-    { at, next, permit }: Charge,
+    { at, next, permit }: StateChange,
   ): void {
     if (permit !== undefined) {
       this.#holdPermit(counter, policy, permit, at);
@@ -286,4 +286,4 @@ export class LocalStrategy implements Strategy {
 
 /** The decision of an algorithm, or on a permit. */
 type LocalDecision = Decision & { readonly next: WindowedState | undefined };
-type Charge = Pick<LocalDecision, 'at' | 'next' | 'permit'>;
+type StateChange = Pick<LocalDecision, 'at' | 'next' | 'permit'>;

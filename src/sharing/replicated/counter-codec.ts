@@ -6,7 +6,7 @@ import type {
   BucketId,
   CounterMessage,
   Counts,
-  Origin,
+  CountOrigin,
   OriginCounts,
 } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';
@@ -76,8 +76,8 @@ export function decodeCounters(payload: Uint8Array): CounterMessage {
   return { origins, records: readRecords(from, origins.length) };
 }
 
-function readOrigins(from: Reader): Origin[] {
-  const origins: Origin[] = [];
+function readOrigins(from: Reader): CountOrigin[] {
+  const origins: CountOrigin[] = [];
   // If the number is too high, the bytes end first.
   for (let left = from.number(); left > 0; left--) {
     const address = readName(from, origins.at(-1)?.address ?? '');

@@ -40,7 +40,7 @@ export const MAX_LEVEL = 16;
  * An instance whose counts are in a message, or a subtree of instances, with the sum of their
  * counts.
  */
-export interface Origin extends Peer {
+export interface CountOrigin extends Peer {
   /**
    * Milliseconds since the oldest change in the message (own counts), or since the origin last
    * updated its counts (relayed ones).
@@ -64,6 +64,6 @@ export interface BucketCounts extends BucketId {
 
 /** Counts by origin: the sender's own, or those that it relays. */
 export interface CounterMessage {
-  readonly origins: readonly Origin[];
+  readonly origins: readonly CountOrigin[];
   readonly records: readonly BucketCounts[];
 }

@@ -31,7 +31,7 @@ const ROUNDING_ERROR = 1e-9;
 const READ_ONLY = { cost: 0 };
 
 /** Where to record a check. */
-interface Charge {
+interface ChargeTarget {
   readonly counter: ReplicaCounter;
   readonly index: number;
   /** For token buckets: the levels after the charge. */
@@ -39,7 +39,7 @@ interface Charge {
   readonly visibleLevel: TokenBucketState | undefined;
 }
 
-type Outcome = Decision & Charge;
+type Outcome = Decision & ChargeTarget;
 /** The numbers of a decision, without its share. */
 type Numbers = Pick<Decision, 'allowed' | 'remaining' | 'retryAfterMs' | 'resetMs'>;
 
@@ -307,7 +307,7 @@ export class ReplicaDecisions {
 
   /** Records the demand of a check, and also its charge if `isCharged` is true. */
   #record(
-    { counter, index, level, visibleLevel }: Charge,
+    { counter, index, level, visibleLevel }: ChargeTarget,
     cost: number,
     isCharged: boolean,
     now: number,

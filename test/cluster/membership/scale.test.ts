@@ -8,7 +8,7 @@ import type { Channel, Receiver } from '../../../src/cluster/cluster.ts';
 import { Swim } from '../../../src/cluster/membership/swim.ts';
 import {
   readMessage,
-  readResponse,
+  readSyncResponse,
   startMessage,
   startRequest,
   writeUpdate,
@@ -82,7 +82,7 @@ it('peers that do not fit into one response are in the next ones', () => {
   for (let i = 0; i < 4; i++) {
     const response =
       receiver?.request({ address: addressOf(0), incarnation: 1 }, request) ?? new Uint8Array();
-    for (const { address } of readResponse(response).updates) received.add(address);
+    for (const { address } of readSyncResponse(response).updates) received.add(address);
   }
   assert.equal(received.size, 10_001);
 });

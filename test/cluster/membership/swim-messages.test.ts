@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import type { MessageHead, Update } from '../../../src/cluster/membership/swim-messages.ts';
 import {
   readMessage,
-  readRequest,
-  readResponse,
+  readSyncRequest,
+  readSyncResponse,
   startMessage,
   startRequest,
   startResponse,
@@ -49,11 +49,11 @@ describe('a membership message', () => {
         assert.deepEqual(readMessage(writer.view()), { ...what, updates });
         const request = startRequest('state', 10_000);
         for (const each of updates) writeUpdate(request, each);
-        assert.deepEqual(readRequest(request.view()), { kind: 'state', updates });
+        assert.deepEqual(readSyncRequest(request.view()), { kind: 'state', updates });
         const self = { address: '10.0.0.1:7946', incarnation: 7 };
         const response = startResponse(self, 10_000);
         for (const each of updates) writeUpdate(response, each);
-        assert.deepEqual(readResponse(response.view()), { self, updates });
+        assert.deepEqual(readSyncResponse(response.view()), { self, updates });
       }),
     );
   });
@@ -74,7 +74,7 @@ describe('a membership message', () => {
   });
 
   it('causes a WireError and no other exception if it is invalid', () => {
-    const readers = [readMessage, readRequest, readResponse];
+    const readers = [readMessage, readSyncRequest, readSyncResponse];
     const whole = startMessage({ kind: 'ping-req', sequence: 3, target: '10.0.0.1:7946' }, 1_000);
     writeUpdate(whole, {
       address: 'a:1',

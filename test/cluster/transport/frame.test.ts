@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { FrameReader, frame, PREFACE } from '../../../src/cluster/transport/frame.ts';
+import { PeerFrameReader, frame, PEER_PREFACE } from '../../../src/cluster/transport/frame.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 const LIMIT = 70_000;
 
-function reader(taken: (readonly [number, string])[], startsWithPreface = true): FrameReader {
+function reader(taken: (readonly [number, string])[], startsWithPreface = true): PeerFrameReader {
   const limitOf = (type: number): number | undefined => (type < 3 ? LIMIT : undefined);
-  return new FrameReader(startsWithPreface, limitOf, (type, bytes) => {
+  return new PeerFrameReader(startsWithPreface, limitOf, (type, bytes) => {
     taken.push([type, bytes.toString('latin1')]);
     return true;
   });
@@ -28,7 +28,7 @@ describe('frames of a stream', () => {
         fc.infiniteStream(fc.oneof(fc.integer({ min: 1, max: 9 }), fc.nat({ max: 50_000 }))),
         (sent, cuts) => {
           const stream = Buffer.concat([
-            PREFACE,
+            PEER_PREFACE,
             ...sent.map(([type, bytes]) => frame(type, bytes)),
           ]);
           const taken: (readonly [number, string])[] = [];
@@ -54,20 +54,20 @@ describe('frames of a stream', () => {
     const taken: (readonly [number, string])[] = [];
     assert.equal(reader(taken).push(Buffer.from('G')), 'malformed');
     assert.equal(reader(taken).push(Buffer.from('SLU2')), 'version');
-    assert.equal(reader(taken).push(Buffer.concat([PREFACE, Buffer.of(9, 0, 0, 0)])), 'malformed');
+    assert.equal(reader(taken).push(Buffer.concat([PEER_PREFACE, Buffer.of(9, 0, 0, 0)])), 'malformed');
     assert.equal(
-      reader(taken).push(Buffer.concat([PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])),
+      reader(taken).push(Buffer.concat([PEER_PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])),
       'too_large',
     );
     const slow = reader(taken);
-    slow.push(PREFACE);
+    slow.push(PEER_PREFACE);
     assert.equal(slow.push(Buffer.of(1, 0xff, 0xff)), undefined);
     assert.equal(slow.push(Buffer.of(0xff)), 'too_large');
     assert.deepEqual(taken, []);
   });
 
   it('use memory for received bytes, not for announced ones', () => {
-    const target = new FrameReader(
+    const target = new PeerFrameReader(
       false,
       () => 16 << 20,
       () => true,
@@ -76,7 +76,7 @@ describe('frames of a stream', () => {
     const readers = Array.from(
       { length: 200 },
       () =>
-        new FrameReader(
+        new PeerFrameReader(
           false,
           () => 16 << 20,
           () => true,
@@ -93,7 +93,7 @@ describe('frames of a stream', () => {
 
   it('are no longer parsed once the handler returns false', () => {
     let count = 0;
-    const target = new FrameReader(
+    const target = new PeerFrameReader(
       false,
       () => 10,
       () => {
@@ -108,7 +108,7 @@ describe('frames of a stream', () => {
 
   it('are held until their handler returns, so that it can release them by closing', () => {
     const held: number[] = [];
-    const target: FrameReader = new FrameReader(
+    const target: PeerFrameReader = new PeerFrameReader(
       false,
       () => 10,
       () => held.push(target.held) > 0,

@@ -8,7 +8,7 @@ import {
   frame,
   HELLO,
   numberedFrame,
-  PREFACE,
+  PEER_PREFACE,
   REQUEST,
 } from '../../../src/cluster/transport/frame.ts';
 import {
@@ -187,7 +187,7 @@ for (const name of ['udp', 'tcp'] as const) {
 
       // This sender never confirms a part.
       const socket = connect(portOf(peer.address), '127.0.0.1').on('error', () => {});
-      socket.write(Buffer.concat([PREFACE, frame(HELLO, peer.inbox.hello()), ...requests]));
+      socket.write(Buffer.concat([PEER_PREFACE, frame(HELLO, peer.inbox.hello()), ...requests]));
 
       await eventually('each is handled or declined', () => handled + rejections.length === 40);
       socket.destroy();

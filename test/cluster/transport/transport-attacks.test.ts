@@ -11,7 +11,7 @@ import {
   MESSAGE,
   numberedFrame,
   PART,
-  PREFACE,
+  PEER_PREFACE,
   REQUEST,
 } from '../../../src/cluster/transport/frame.ts';
 import { MAX_PENDING_REQUESTS } from '../../../src/cluster/transport/transport.ts';
@@ -23,7 +23,7 @@ import { isPeerError, startInstance } from '../../conformance/transport.ts';
 import { eventually } from '../../support/eventually.ts';
 import { network } from './networks.ts';
 
-const GREETING = Buffer.concat([PREFACE, frame(HELLO, Buffer.from('valid hello'))]);
+const GREETING = Buffer.concat([PEER_PREFACE, frame(HELLO, Buffer.from('valid hello'))]);
 
 for (const name of ['udp', 'tcp'] as const) {
   describe(`the peer port with ${name}`, () => {
@@ -63,9 +63,9 @@ for (const name of ['udp', 'tcp'] as const) {
       for (const bytes of [
         Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
         Buffer.from([0x16, 3, 1, 2, 0]),
-        Buffer.concat([PREFACE, frame(MESSAGE, Buffer.from('no greeting'))]),
-        Buffer.concat([PREFACE, frame(REQUEST, Buffer.from('no greeting'))]),
-        Buffer.concat([PREFACE, frame(PART, Buffer.from('no greeting'))]),
+        Buffer.concat([PEER_PREFACE, frame(MESSAGE, Buffer.from('no greeting'))]),
+        Buffer.concat([PEER_PREFACE, frame(REQUEST, Buffer.from('no greeting'))]),
+        Buffer.concat([PEER_PREFACE, frame(PART, Buffer.from('no greeting'))]),
       ]) {
         const socket = await open(bytes);
         await socket.ended;
@@ -75,14 +75,14 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('closes connections that announce a long greeting before it arrives', async () => {
-      const socket = await open(PREFACE, Buffer.of(HELLO, 0, 2, 1));
+      const socket = await open(PEER_PREFACE, Buffer.of(HELLO, 0, 2, 1));
       await socket.ended;
       assert.deepEqual(rejections, ['too_large']);
     });
 
     it('closes connections with an invalid greeting, and ignores the frames after it', async () => {
       const socket = await open(
-        PREFACE,
+        PEER_PREFACE,
         frame(HELLO, Buffer.from('valid hello!')),
         frame(MESSAGE, Buffer.from('x')),
       );
@@ -92,7 +92,7 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('closes connections that send their greeting too slowly', async () => {
       const silent = await open();
-      const slow = await open(PREFACE.subarray(0, 2));
+      const slow = await open(PEER_PREFACE.subarray(0, 2));
       await works();
       for (let i = 0; i < 3; i++) {
         clock.advance(1_000);

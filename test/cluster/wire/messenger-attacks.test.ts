@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { connect } from 'node:net';
 import { describe, it } from 'node:test';
-import { frame, HELLO, MESSAGE, PREFACE, REQUEST } from '../../../src/cluster/transport/frame.ts';
+import { frame, HELLO, MESSAGE, PEER_PREFACE, REQUEST } from '../../../src/cluster/transport/frame.ts';
 import { Envelope } from '../../../src/cluster/wire/envelope.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -168,7 +168,7 @@ describe('a message', () => {
       systemClock,
     );
     const stream = Buffer.concat([
-      PREFACE,
+      PEER_PREFACE,
       frame(HELLO, stranger.seal('hello', 0, new Uint8Array()).bytes),
       frame(MESSAGE, a.sent[0]?.bytes ?? new Uint8Array()),
       frame(REQUEST, stranger.seal('request', 2, Buffer.from('?')).bytes),

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import { startEtcd } from '../../support/etcd.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';

@@ -1,7 +1,7 @@
 /** Counters that return to a leader fill its gaps, and never undo what it has decided since. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Restore } from '../../../src/sharing/leaders/counter-offers.ts';
+import { CounterOffers } from '../../../src/sharing/leaders/counter-offers.ts';
 import type { Instance } from './protocol-bench.ts';
 import { Bench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
 
@@ -9,11 +9,11 @@ import { Bench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
 class Pair extends Bench {
   readonly leader = this.at(0);
   readonly peer = this.at(1);
-  readonly #restore = this.#restoreOn(this.peer);
+  readonly #offers = this.#offersOn(this.peer);
 
   constructor() {
     super(2);
-    this.#restoreOn(this.leader);
+    this.#offersOn(this.leader);
     this.leader.lead();
     this.leader.charge(4);
     this.peer.charge(9);
@@ -23,17 +23,17 @@ class Pair extends Bench {
   /** Offers the counters of the peer as a file. Its age is measured from the leader's start. */
   offerFile(ageMs: number): Promise<void> {
     const counters = [...this.peer.context.ledger.read(PARTITION)];
-    return this.wait(this.#restore.offerFile(this.leader.partition.createdAt - ageMs, counters));
+    return this.wait(this.#offers.offerFile(this.leader.partition.createdAt - ageMs, counters));
   }
 
   /** Returns the counters of the peer, which was a leader until now. */
   returnCounters(): Promise<void> {
     this.peer.partition.unreturnedAt ??= this.clock.now();
-    return this.wait(this.#restore.returnCounters());
+    return this.wait(this.#offers.returnCounters());
   }
 
-  #restoreOn({ context }: Instance): Restore {
-    return new Restore({ ...context, leaderOf: () => this.leader.address });
+  #offersOn({ context }: Instance): CounterOffers {
+    return new CounterOffers({ ...context, leaderOf: () => this.leader.address });
   }
 }
 

@@ -9,7 +9,7 @@ import type { Telemetry } from '../../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import { LeaderSharing } from '../../../src/sharing/leaders/leader-sharing.ts';
-import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import { network } from '../../cluster/transport/networks.ts';
 import { eventually } from '../../support/eventually.ts';
 

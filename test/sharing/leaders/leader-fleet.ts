@@ -13,8 +13,9 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { Leadership } from '../../../src/sharing/leaders/leadership.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { Candidates, Kind } from '../../../src/sharing/leaders/candidates/candidates.ts';
-import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import type { Candidates } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import type { MessageKind } from '../../../src/sharing/leaders/wire/peer-link.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import { PeerLink } from '../../../src/sharing/leaders/wire/peer-link.ts';
 import type { VirtualInstance } from '../../cluster/membership/virtual-cluster.ts';
 import { VirtualFleet } from '../../cluster/membership/virtual-cluster.ts';
@@ -119,9 +120,9 @@ export class Leader {
   link: PeerLink | undefined;
   takeovers = 0;
   /** Is called before each request, which fails if it throws. */
-  beforeRequest: ((to: string, kind: Kind) => void) | undefined;
+  beforeRequest: ((to: string, kind: MessageKind) => void) | undefined;
   /** Is called with each response. It can lose the response by throwing, or delay it. */
-  afterRequest: ((to: string, kind: Kind) => Promise<void> | undefined) | undefined;
+  afterRequest: ((to: string, kind: MessageKind) => Promise<void> | undefined) | undefined;
 
   constructor(fleet: LeaderFleet, machine: VirtualInstance) {
     this.#fleet = fleet;

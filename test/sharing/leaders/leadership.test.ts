@@ -8,8 +8,8 @@ import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { isHigher } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { SavedCounter } from '../../../src/sharing/leaders/candidates/candidates.ts';
-import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import type { SavedCounter } from '../../../src/sharing/counters-file.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import type { Leader } from './leader-fleet.ts';
 import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';
 
@@ -497,7 +497,7 @@ describe('counters of a file', () => {
     await fleet.start(x);
     await fleet.run(3_000);
     await fleet.start(y);
-    await fleet.wait(y.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
+    await fleet.wait(y.leadership?.offers.offerFile(...saved) ?? Promise.resolve());
     assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
   });
 
@@ -512,7 +512,7 @@ describe('counters of a file', () => {
 
       for (const { instance, saved } of files) {
         await fleet.start(instance);
-        await fleet.wait(instance.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
+        await fleet.wait(instance.leadership?.offers.offerFile(...saved) ?? Promise.resolve());
       }
       assert.deepEqual(await fleet.check(COUNTERS, 2), NONE);
     });
@@ -531,7 +531,7 @@ describe('counters of a file', () => {
       await fleet.run(downMs);
 
       await fleet.start(crashed);
-      await fleet.wait(crashed.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
+      await fleet.wait(crashed.leadership?.offers.offerFile(...saved) ?? Promise.resolve());
       assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
     });
   }
@@ -545,7 +545,7 @@ describe('counters of a file', () => {
       for (const counter of COUNTERS) ledger?.reset({ counter, policy: POLICY });
     await fleet.wait(y.stop());
     await fleet.start(y);
-    await fleet.wait(y.leadership?.restore.offerFile(...saved) ?? Promise.resolve());
+    await fleet.wait(y.leadership?.offers.offerFile(...saved) ?? Promise.resolve());
     assert.deepEqual(await fleet.check(COUNTERS, LIMIT + 2), USED);
     assert.ok(x);
   });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { envelopeBytes } from '../../../src/cluster/wire/envelope.ts';
-import { PARTITIONS } from '../../../src/sharing/leaders/candidates/candidates.ts';
+import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import type { Leader } from './leader-fleet.ts';
 import { LeaderFleet } from './leader-fleet.ts';
 

@@ -1,21 +1,4 @@
-/** What the parts of `leaders/` share: partitions, candidates, and the contents of messages. */
-
-/** The number of partitions into which keys are divided. All instances must agree on it. */
-export const PARTITIONS = 64;
-
-/**
- * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
- * state consists of the integers of a window, or of the name and the end of each permit. A
- * window that was reset has the word `reset` and two times before its integers.
- */
-export type SavedCounter = readonly [
-  key: string,
-  code: string,
-  limit: number,
-  periodMs: number,
-  extra: number,
-  ...state: readonly (number | string)[],
-];
+/** What `leader` and `random-leaders` differ in: which instances may lead. */
 
 /**
  * Says which instances may lead. With `random-leaders`, these are all peers that have announced
@@ -40,17 +23,3 @@ export interface Candidates {
   /** Renews the registration of this instance now, and resolves with whether that has worked. */
   renew(): Promise<boolean>;
 }
-
-/** The kinds of messages between leaders. */
-export type Kind =
-  | 'call'
-  | 'reset'
-  | 'report'
-  | 'heartbeat'
-  | 'ping'
-  | 'claim'
-  | 'copies'
-  | 'fetch'
-  | 'replicate'
-  | 'copy-broken'
-  | 'offer';

@@ -7,7 +7,7 @@ import type { Member, Membership } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
 import { hash, mix } from '../../../core/hash.ts';
 import type { Candidates } from './candidates.ts';
-import { PARTITIONS } from './candidates.ts';
+import { PARTITIONS } from '../wire/messages.ts';
 
 /** The peers to which claims can go. */
 export interface Audience {

@@ -18,9 +18,11 @@ import {
   variants,
   where,
 } from '../../../core/json-readers.ts';
-import type { SavedCounter } from '../candidates/candidates.ts';
-import { PARTITIONS } from '../candidates/candidates.ts';
+import type { SavedCounter } from '../../counters-file.ts';
 import type { PeerLink } from './peer-link.ts';
+
+/** The number of partitions into which keys are divided. All instances must agree on it. */
+export const PARTITIONS = 64;
 
 /** The instances that have the current counters of a partition. */
 export interface Term {
@@ -55,7 +57,7 @@ export interface Report {
 }
 
 /** Repeats a report without sending it again. */
-export interface Heartbeat {
+export interface ReportHeartbeat {
   /** The digest of the current report of the sender. */
   readonly digest: number;
   /** The digest of the last report that the sender has got from the receiver. */
@@ -79,7 +81,7 @@ export interface Page {
 }
 
 /** The receiver of a claim has stopped deciding, and sends its counters. */
-export interface Given {
+export interface GivenAnswer {
   readonly result: 'given';
   readonly term: Term | undefined;
   readonly createdAt: number;
@@ -87,7 +89,7 @@ export interface Given {
 }
 
 /** The receiver of a claim neither leads nor claims the partition, and says what it knows. */
-export interface Free {
+export interface FreeAnswer {
   readonly result: 'free';
   readonly term: Term | undefined;
   readonly createdAt: number;
@@ -101,8 +103,8 @@ export interface Free {
  * the receiver has a lower weight, but must finish its own claim first.
  */
 export type ClaimAnswer =
-  | Given
-  | Free
+  | GivenAnswer
+  | FreeAnswer
   | { readonly result: 'refused'; readonly leader: string }
   | { readonly result: 'busy' };
 
@@ -132,7 +134,7 @@ export type OfferResult = 'merged' | 'has-newer' | 'not-leader';
 /** The body of each kind of message. */
 export interface Messages {
   readonly report: Report;
-  readonly heartbeat: Heartbeat;
+  readonly heartbeat: ReportHeartbeat;
   /** Asks for a sign that the link to the receiver works in both directions. */
   readonly ping: object;
   /** Asks for all partitions that the sender wants from the receiver at this moment. */
@@ -190,8 +192,8 @@ const wantedPartition = object<WantedPartition>({
 });
 
 const claimAnswer = variants<ClaimAnswer>({
-  given: object<Given>({ result: oneOf('given'), term: optional(term), createdAt: count, page }),
-  free: object<Free>({
+  given: object<GivenAnswer>({ result: oneOf('given'), term: optional(term), createdAt: count, page }),
+  free: object<FreeAnswer>({
     result: oneOf('free'),
     term: optional(term),
     createdAt: count,
@@ -204,7 +206,7 @@ const claimAnswer = variants<ClaimAnswer>({
 
 const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
   report,
-  heartbeat: object<Heartbeat>({ digest: count, ack: optional(count) }),
+  heartbeat: object<ReportHeartbeat>({ digest: count, ack: optional(count) }),
   ping: object({}),
   claim: object({ wanted: array(wantedPartition) }),
   copies: object({ partition }),

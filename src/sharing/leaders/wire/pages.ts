@@ -1,5 +1,5 @@
 /** Divides counters into pages, each of which fits into one request or response. */
-import type { SavedCounter } from '../candidates/candidates.ts';
+import type { SavedCounter } from '../../counters-file.ts';
 
 /**
  * The room in one page, in estimated bytes. JSON needs up to 6 bytes for one character, so a page

@@ -3,7 +3,20 @@ import type { Channel, Peer } from '../../../cluster/cluster.ts';
 import { WireError } from '../../../core/errors.ts';
 import type { Json } from '../../../core/json-readers.ts';
 import { listOf, parseJson } from '../../../core/json-readers.ts';
-import type { Kind } from '../candidates/candidates.ts';
+
+/** The kinds of messages between leaders. */
+export type MessageKind =
+  | 'call'
+  | 'reset'
+  | 'report'
+  | 'heartbeat'
+  | 'ping'
+  | 'claim'
+  | 'copies'
+  | 'fetch'
+  | 'replicate'
+  | 'copy-broken'
+  | 'offer';
 
 /** What can be sent: lists, or the objects of `messages.ts`. */
 type Body = Json | object;
@@ -33,12 +46,12 @@ export class PeerLink {
    * Sends a message that may be lost. Large bodies are sent as a request, so that they do not
    * displace messages in the queue of the peer.
    */
-  send(to: string, kind: Kind, body: Body): void {
+  send(to: string, kind: MessageKind, body: Body): void {
     this.#transmit(to, encode(kind, body));
   }
 
   /** Sends like {@link send} and returns true, unless the message is too large for a request. */
-  sendIfFits(to: string, kind: Kind, body: Body): boolean {
+  sendIfFits(to: string, kind: MessageKind, body: Body): boolean {
     const payload = encode(kind, body);
     if (payload.length > this.#channel.maxRequest) return false;
 
@@ -56,7 +69,7 @@ export class PeerLink {
    * @throws PeerError if the peer does not respond
    * @throws WireError if the response is not JSON
    */
-  async request(to: string, kind: Kind, body: Body): Promise<Json> {
+  async request(to: string, kind: MessageKind, body: Body): Promise<Json> {
     return parseJson(await this.#channel.request(to, encode(kind, body)));
   }
 
@@ -64,11 +77,11 @@ export class PeerLink {
    * Sets the handler for one kind of message. The handler returns the response to a request, and
    * throws a `WireError` if the body is malformed.
    */
-  on(kind: Kind, handle: Handler): void {
+  on(kind: MessageKind, handle: Handler): void {
     this.#handlers.set(kind, handle);
   }
 }
 
-function encode(kind: Kind, body: Body): Buffer {
+function encode(kind: MessageKind, body: Body): Buffer {
   return Buffer.from(JSON.stringify([kind, body]));
 }
