@@ -18,15 +18,15 @@ import {
 } from './frame.ts';
 import { FrameStream } from './frame-stream.ts';
 import type { TransportHandler } from './transport.ts';
-import { MAX_PENDING_BYTES, MAX_REQUEST, MISMATCHES } from './transport.ts';
+import { IDLE_TIMEOUT_MS, MAX_PENDING_BYTES, MAX_REQUEST, MISMATCHES } from './transport.ts';
 
 /** The time that a peer has to send its greeting. */
 const HELLO_TIMEOUT_MS = 2_000;
 /** The time that a peer has to complete a frame, or to read MIN_READ_BYTES of its responses. */
 const FRAME_TIMEOUT_MS = 10_000;
 const MIN_READ_BYTES = 64 * 1024;
-/** A connection without any data is closed after this time. */
-const IDLE_TIMEOUT_MS = 120_000;
+/** A connection without any data is closed after this time, if its peer has failed to do so. */
+const ABANDONED_MS = 2 * IDLE_TIMEOUT_MS;
 /** Maximum size of the incomplete frames of all connections in bytes. */
 const MAX_HELD_BYTES = 64 * 1024 ** 2;
 
@@ -93,7 +93,7 @@ export class AcceptedConnection {
     this.#options.onClosed();
   }
 
-  /** Must be called about once per second: acknowledges what was read, and applies the timeouts. */
+  /** Acknowledges what was read, and applies the timeouts. Call it every `ACK_INTERVAL_MS`. */
   tick(now: number): void {
     if (this.#isAckPending && this.#state === 'peer') {
       this.#isAckPending = false;
@@ -145,7 +145,7 @@ export class AcceptedConnection {
     if (this.#state !== 'peer') return;
 
     const now = clock.monotonic();
-    this.#timeoutAt = now + IDLE_TIMEOUT_MS;
+    this.#timeoutAt = now + ABANDONED_MS;
     if (this.#stream.isInsideFrame) this.#frameSince ??= now;
   }
 

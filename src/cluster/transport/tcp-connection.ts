@@ -1,4 +1,5 @@
 /** The TCP connections that this instance opens to its peers. */
+import { MAX_CLOCK_GAP_MS } from '../wire/replay-guard.ts';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
@@ -22,25 +23,21 @@ import {
 import { FrameStream } from './frame-stream.ts';
 import { PendingRequests } from './pending-requests.ts';
 import type { Mismatch } from './transport.ts';
-import { MAX_REQUEST, MISMATCHES } from './transport.ts';
+import { ACK_INTERVAL_MS, IDLE_TIMEOUT_MS, MAX_REQUEST, MISMATCHES } from './transport.ts';
 
 export const MAX_QUEUE_BYTES = 512 * 1024;
 /**
- * Older messages are dropped, because newer messages contain their counts too, and peers reject
- * messages older than 10 s.
+ * Older messages are dropped, because newer messages contain their counts too, and peers would
+ * soon reject them as replays.
  */
-export const MAX_QUEUE_AGE_MS = 5_000;
+export const MAX_QUEUE_AGE_MS = MAX_CLOCK_GAP_MS / 2;
 export const CONNECT_TIMEOUT_MS = 2_000;
 /** An attempt to connect may be restarted after this time. TCP would retry only after a second. */
 const LATE_MS = 500;
-/**
- * Peers acknowledge every second. If the acknowledgment is missing, reconnect: that detects a
- * broken connection sooner than TCP.
- */
-export const ACK_TIMEOUT_MS = 4_000;
+/** Without an acknowledgment for this long, the connection is replaced, sooner than TCP would. */
+export const ACK_TIMEOUT_MS = 4 * ACK_INTERVAL_MS;
 /** If a request times out after a silence of this length, the connection is replaced at once. */
 export const SUSPICIOUS_SILENCE_MS = 2_000;
-const IDLE_TIMEOUT_MS = 60_000;
 export const RECONNECT_BACKOFF_MS: Backoff = { first: 100, max: 5_000 };
 /** The maximum bytes of each type of frame that the peer may send back. */
 const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([

@@ -1,4 +1,5 @@
 /** The transport between peers over TCP. */
+import { ACK_INTERVAL_MS } from './transport.ts';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import { cannotListen } from '../../config/addresses.ts';
@@ -68,7 +69,6 @@ export class TcpTransport implements Transport {
 /** Maximum number of connections that this instance opens, one per peer. */
 const MAX_CONNECTIONS = 4_096;
 const CONNECTION_TICK_MS = 500;
-const ENDPOINT_TICK_MS = 1_000;
 /**
  * Maximum number of accepted connections without a greeting. Peers send it in their first packet.
  */
@@ -126,7 +126,7 @@ export class TcpEndpoint {
       server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
         this.#server = server;
         this.#timers = [
-          clock.every(ENDPOINT_TICK_MS, () => this.#tickAccepted()),
+          clock.every(ACK_INTERVAL_MS, () => this.#tickAccepted()),
           clock.every(CONNECTION_TICK_MS, () => this.#tickConnections()),
         ];
         resolve((server.address() as AddressInfo).port);

@@ -5,6 +5,10 @@ import type { PeerRejection } from '../../core/telemetry.ts';
 export const MAX_REQUEST = 4 * 1024 ** 2;
 /** Timeout of requests, including the time to connect. */
 export const REQUEST_TIMEOUT_MS = 3_000;
+/** The receiver of a TCP connection acknowledges what it has read at this interval. */
+export const ACK_INTERVAL_MS = 1_000;
+/** The instance that has opened a TCP connection closes it after this time without use. */
+export const IDLE_TIMEOUT_MS = 60_000;
 /** Maximum number of requests that wait for the response of one peer. */
 export const MAX_PENDING_REQUESTS = 1_024;
 /** No request is added while this many bytes of requests, or of responses, wait for one peer. */

@@ -1,4 +1,6 @@
 /** Decides which partitions this instance leads, and knows the leaders of the others. */
+import assert from 'node:assert/strict';
+import { REGISTRATION_MS } from './candidates/registered-candidates.ts';
 import type { Member, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
@@ -45,8 +47,9 @@ export interface LeadershipOptions {
 const TICK_MS = 100;
 /** Links are examined in every fifth tick. */
 const REACHABILITY_TICKS = 5;
-/** Without a tick for this long, this instance stops leading. Peers need 5 s to replace it. */
+/** Without a tick for this long, this instance stops leading. */
 const PAUSE_MS = 1_000;
+assert(PAUSE_MS < REGISTRATION_MS, 'a paused leader must stop before its peers can replace it');
 /** At its start, an instance waits this long for the reports of its peers. */
 const REPORTS_MS = 300;
 /** The longest waits for all partitions to have a leader: at the start, and at the end. */
@@ -55,9 +58,9 @@ const LEAVE_MS = 1_500;
 const POLL_MS = 10;
 /**
  * For this time after its start, an instance leaves new partitions to peers with a higher weight,
- * which may be starting, too. It is below `START_MS`, so that the instance can claim the rest.
+ * which may be starting, too. It claims the rest in the last two ticks of its start.
  */
-const YIELD_MS = 800;
+const YIELD_MS = START_MS - 2 * TICK_MS;
 /** The shortest time between two checks whether a peer has stopped. */
 const VERIFY_MS = 100;
 /** The shortest time between two warnings that the counters of partitions are missing. */

@@ -1,4 +1,6 @@
 /** Keeps counters on the instances themselves: the leader of each partition decides on it. */
+import assert from 'node:assert/strict';
+import { LAST_WITHDRAWAL_MS } from './candidates/reachability.ts';
 import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -52,11 +54,9 @@ const MAX_REDIRECTS = 2;
  */
 const CLAIM_WAIT_SHARE = 0.5;
 
-/**
- * A partition can lose its leader several times when a network partition begins or heals. This time
- * covers the 12 seconds after which the last instance withdraws (`reachability.ts`).
- */
+/** A partition can lose its leader again for this long, when links break or heal. */
 const RELAPSE_MS = 15_000;
+assert(RELAPSE_MS > LAST_WITHDRAWAL_MS, 'each withdrawal can take the leader of a partition');
 
 const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key yet' } as const;
 

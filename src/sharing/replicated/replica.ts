@@ -1,4 +1,5 @@
 /** One instance's copy of the counters of all instances. */
+import { MAX_CLOCK_GAP_MS } from '../../cluster/wire/replay-guard.ts';
 import type { Peer } from '../../cluster/cluster.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
@@ -27,8 +28,6 @@ export interface ReplicaOptions {
   readonly onMerge: (ageMs: number) => void;
 }
 
-/** Maximum clock difference: buckets further in the future are ignored. */
-const SKEW_MS = 10_000;
 /** Maximum number of peers in one bucket. */
 const MAX_PEERS = 20_000;
 
@@ -205,7 +204,7 @@ export class Replica {
    */
   #bucketOf(id: BucketId, now: number): ReplicaBucket | undefined {
     const { bucketMs, bucketCount, index, epoch } = id;
-    if ((index + bucketCount) * bucketMs <= now || (index - 1) * bucketMs > now + SKEW_MS)
+    if ((index + bucketCount) * bucketMs <= now || (index - 1) * bucketMs > now + MAX_CLOCK_GAP_MS)
       return undefined;
     let counter = this.#counters.get(id.counter);
     if (counter?.bucketMs !== bucketMs || counter.bucketCount !== bucketCount) {

@@ -2,18 +2,22 @@
 
 import type { LeaderContext } from '../partition.ts';
 import type { Report } from '../wire/messages.ts';
+import { REGISTRATION_MS } from './registered-candidates.ts';
 
 /**
  * A link counts as broken after this time without a report. By then, the registration of an
  * instance that has crashed or lost etcd has expired, so its peers do not withdraw because of it.
  */
-const SILENCE_MS = 7_000;
+const SILENCE_MS = REGISTRATION_MS + 2_000;
 /** Each peer sends one heartbeat in each tick. Large fleets wait for this many rounds. */
 const SILENT_ROUNDS = 3;
 /** Several broken links count this much later, when all peers have reported their own links. */
 const SEVERAL_LINKS_FACTOR = 1.2;
 /** A single broken link counts this much later, after instances with many have withdrawn. */
 const SINGLE_LINK_FACTOR = 1.7;
+
+/** This long after links have broken, the last instance of a small fleet has withdrawn. */
+export const LAST_WITHDRAWAL_MS = SINGLE_LINK_FACTOR * SILENCE_MS;
 
 /** What this instance knows about the link to a candidate. Times are monotonic milliseconds. */
 interface Link {

@@ -17,7 +17,8 @@ export interface RegisteredCandidatesOptions {
 }
 
 const INTERVAL_MS = 1_000;
-const REGISTRATION_TTL_MS = 5_000;
+/** A registration ends if it is not renewed for this long. Peers then replace its leader. */
+export const REGISTRATION_MS = 5 * INTERVAL_MS;
 /** A registration is valid for this part of its time here, because clocks may differ in speed. */
 const SAFE_PART = 0.9;
 const TIMEOUT_MS = 1_000;
@@ -104,9 +105,9 @@ export class RegisteredCandidates implements Candidates {
 
     const sentAt = clock.monotonic();
     try {
-      const reply = store.beat(membership.self.address, REGISTRATION_TTL_MS);
+      const reply = store.beat(membership.self.address, REGISTRATION_MS);
       const { addresses } = await withDeadline(clock, TIMEOUT_MS, reply, noReply);
-      this.#validUntil = sentAt + REGISTRATION_TTL_MS * SAFE_PART;
+      this.#validUntil = sentAt + REGISTRATION_MS * SAFE_PART;
 
       // The ranking is updated whenever the array is replaced.
       const sorted = [...addresses].sort();
