@@ -12,7 +12,7 @@ import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts
 import type { CrowdSummary, FleetTop, TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { KeyAdmin } from '../limiter/key-admin.ts';
 import type { Explanation } from '../limiter/request-decision.ts';
-import type { PeersReport } from '../sharing/peers/peer-sharing.ts';
+import type { PeersStatus } from '../sharing/peers/peers-status.ts';
 import type { Metrics } from '../telemetry/metrics/metrics.ts';
 import type { AdminRules } from './access.ts';
 import type { LimitSummary } from './schemas.ts';
@@ -81,7 +81,7 @@ export interface AdminDeps {
   /** Describes an upstream that is much slower than usual. Returns undefined for any other. */
   slowUpstream(name: string): SlowUpstream | undefined;
   /** Describes the peers of this instance, if it is configured to have any. */
-  peers(): PeersReport | undefined;
+  peers(): PeersStatus | undefined;
 }
 
 /** The result of a reload. */

@@ -4,10 +4,10 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
 import type { LeaderStats, Telemetry } from '../core/telemetry.ts';
-import type { LeaderSharingName } from '../core/types.ts';
 import type { CounterMemory } from './counter-map.ts';
 import type { DataStatus } from './data-status.ts';
 import type { PeerSharing } from './peers/peer-sharing.ts';
+import type { LeaderStatus } from './peers/peers-status.ts';
 import type { RedisSharing } from './redis/redis-sharing.ts';
 import type { Strategy } from './strategy.ts';
 
@@ -49,17 +49,9 @@ export interface HostedStrategy {
   /** Hands counters over to peers. It is called after the instance has said goodbye to them. */
   handOver?(): Promise<void>;
   /** Returns the leaders that this instance knows, for the admin API. */
-  leaders?(): readonly LeaderReport[];
+  leaders?(): readonly LeaderStatus[];
   /** Counts the partitions that this instance leads, and its claims, for the metrics. */
   leaderStats?(): LeaderStats;
-}
-
-/** An instance that leads partitions of the counters. */
-export interface LeaderReport {
-  readonly sharing: LeaderSharingName;
-  readonly address: string;
-  /** The number of partitions that it leads. */
-  readonly partitions: number;
 }
 
 /** Hosts a strategy that needs nothing but its own `start` and `close`. */

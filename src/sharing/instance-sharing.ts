@@ -11,7 +11,8 @@ import { CounterMemory } from './counter-map.ts';
 import { DataStatus } from './data-status.ts';
 import { FleetSizeWatch } from './fleet-size-watch.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
-import type { PeerSharing, PeerSharingDeps, PeersReport } from './peers/peer-sharing.ts';
+import type { PeerSharing, PeerSharingDeps } from './peers/peer-sharing.ts';
+import type { PeersStatus } from './peers/peers-status.ts';
 import type { RedisSharing, RedisSharingOptions } from './redis/redis-sharing.ts';
 import { loadStrategies } from './registry.ts';
 import type { Strategy } from './strategy.ts';
@@ -146,7 +147,7 @@ export class InstanceSharing {
 
   /** The number of known instances that share limits, including this one. */
   get liveInstances(): number {
-    return Math.max(this.redis?.heartbeat.live ?? 1, this.peers?.instances ?? 1);
+    return Math.max(this.redis?.heartbeat.live ?? 1, this.peers?.liveInstances ?? 1);
   }
 
   /** The number of counters in memory. */
@@ -185,9 +186,9 @@ export class InstanceSharing {
   }
 
   /** Describes the peers and leaders, if the configuration has peers. */
-  reportPeers(): PeersReport | undefined {
+  reportPeers(): PeersStatus | undefined {
     const leaders = [...this.#hosted.values()].flatMap((hosted) => hosted.leaders?.() ?? []);
-    return this.peers?.report(leaders);
+    return this.peers?.status(leaders);
   }
 
   /**
@@ -236,7 +237,7 @@ export class InstanceSharing {
 
   /** Returns the number of live instances that take part in a strategy, including this one. */
   #instancesOf(name: SharingName): number {
-    if (usesPeers(name)) return 1 + (this.peers?.membership.peers.length ?? 0);
+    if (usesPeers(name)) return this.peers?.liveInstances ?? 1;
     return this.redis?.heartbeat.live ?? 1;
   }
 

@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { sourceImports } from '../support/source-imports.ts';
 
 /** The folders of src/ that still have cycles. Remove a folder when its last cycle is gone. */
-const FOLDERS_WITH_CYCLES = ['http/http2/', 'proxy/', 'sharing/'];
+const FOLDERS_WITH_CYCLES = ['http/http2/', 'proxy/'];
 
 /** Returns a description of each cycle that a depth-first search of the imports finds. */
 function findCycles(): string[] {

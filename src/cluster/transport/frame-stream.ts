@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import type { PeerRejection } from '../../core/telemetry.ts';
-import { PeerFrameReader, frame, PART, PART_READ } from './frame.ts';
+import { frame, PART, PART_READ, PeerFrameReader } from './frame.ts';
 import { REQUEST_TIMEOUT_MS } from './transport.ts';
 
 /** Frames with more bytes are sent in parts of this size. */

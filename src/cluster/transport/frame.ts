@@ -105,7 +105,8 @@ export class PeerFrameReader {
     let start = 0;
     for (; this.#prefaceBytes < PEER_PREFACE.length && start < chunk.length; start++) {
       const isVersion = this.#prefaceBytes === PEER_PREFACE.length - 1;
-      if (chunk[start] !== PEER_PREFACE[this.#prefaceBytes]) return isVersion ? 'version' : 'malformed';
+      if (chunk[start] !== PEER_PREFACE[this.#prefaceBytes])
+        return isVersion ? 'version' : 'malformed';
       this.#prefaceBytes++;
     }
 

@@ -1,5 +1,5 @@
 /** The TCP connections that this instance opens to its peers. */
-import { MAX_CLOCK_GAP_MS } from '../wire/replay-guard.ts';
+
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import type { Address } from '../../config/config.ts';
@@ -9,6 +9,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { codeOf, reasonOf } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
+import { MAX_CLOCK_GAP_MS } from '../wire/replay-guard.ts';
 import {
   ACKNOWLEDGED,
   DECLINED,

@@ -1,5 +1,5 @@
 /** The transport between peers over TCP. */
-import { ACK_INTERVAL_MS } from './transport.ts';
+
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import { cannotListen } from '../../config/addresses.ts';
@@ -14,7 +14,7 @@ import { requestError } from './pending-requests.ts';
 import { AcceptedConnection } from './tcp-acceptor.ts';
 import { TcpConnection } from './tcp-connection.ts';
 import type { Transport, TransportHandler } from './transport.ts';
-import { MAX_REQUEST } from './transport.ts';
+import { ACK_INTERVAL_MS, MAX_REQUEST } from './transport.ts';
 
 /** The settings and dependencies that the transports over TCP and UDP have in common. */
 export interface TransportOptions {

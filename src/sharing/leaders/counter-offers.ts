@@ -1,8 +1,8 @@
 /** Brings counters back to a leader that lacks them: from data files, and from returning peers. */
 import { sleep } from '../../core/clock.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import { partitionOf } from './ledger.ts';
 import type { LeaderContext, Partition } from './partition.ts';
-import type { SavedCounter } from '../counters-file.ts';
 import type { Offer, OfferResult } from './wire/messages.ts';
 import { counterPages } from './wire/pages.ts';
 

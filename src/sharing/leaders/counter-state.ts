@@ -8,8 +8,8 @@ import type { Policy, WindowedPolicy, WindowedState } from '../../algorithms/pol
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { CounterDecision } from '../../algorithms/roles/counting.ts';
 import { WireError } from '../../core/errors.ts';
-import type { Check } from '../strategy.ts';
 import type { SavedCounter } from '../counters-file.ts';
+import type { Check } from '../strategy.ts';
 import { ListReader } from './wire/list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './wire/policy-codec.ts';
 

@@ -1,10 +1,10 @@
 /** Answers the claims of peers, and sends them counters page by page. */
 import type { Peer } from '../../cluster/cluster.ts';
 import { WireError } from '../../core/errors.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import { isHigher } from './candidates/ranking.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';
-import type { SavedCounter } from '../counters-file.ts';
 import type { ClaimAnswer, Page, WantedPartition } from './wire/messages.ts';
 import { PAGE_BYTES, pageAt, roomFor } from './wire/pages.ts';
 

@@ -2,14 +2,15 @@
 import assert from 'node:assert/strict';
 import type { LeaderStats } from '../../core/telemetry.ts';
 import type { LeaderSharingName } from '../../core/types.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import { countersFile } from '../counters-file.ts';
 import type { DataFile } from '../data-file.ts';
-import type { HostedStrategy, LeaderReport, StrategyDeps } from '../hosting.ts';
+import type { HostedStrategy, StrategyDeps } from '../hosting.ts';
+import type { LeaderStatus } from '../peers/peers-status.ts';
+import type { Strategy } from '../strategy.ts';
 import { RegisteredCandidates } from './candidates/registered-candidates.ts';
 import { LeaderSharing } from './leader-sharing.ts';
-import type { SavedCounter } from '../counters-file.ts';
 import { PARTITIONS } from './wire/messages.ts';
-import type { Strategy } from '../strategy.ts';
 
 /** Creates the strategy `random-leaders`, in which every peer may lead. */
 export function hostRandomLeaders(deps: StrategyDeps): HostedStrategy {
@@ -90,7 +91,7 @@ class HostedLeaders implements HostedStrategy {
     return this.#leaders.ledger.size;
   }
 
-  leaders(): readonly LeaderReport[] {
+  leaders(): readonly LeaderStatus[] {
     if (!this.#isStarted) return [];
 
     const counts = new Map<string, number>();

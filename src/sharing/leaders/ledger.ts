@@ -9,6 +9,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
+import type { SavedCounter } from '../counters-file.ts';
 import type {
   CheckGroup,
   CounterWithPolicy,
@@ -33,7 +34,6 @@ import {
   saveCounter,
   unitsIn,
 } from './counter-state.ts';
-import type { SavedCounter } from '../counters-file.ts';
 import { PARTITIONS } from './wire/messages.ts';
 
 /** The settings and dependencies of {@link Ledger}. */

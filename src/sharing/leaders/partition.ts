@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
+import type { Candidates } from './candidates/candidates.ts';
 import type { Ranking } from './candidates/ranking.ts';
 import type { Ledger } from './ledger.ts';
-import type { Candidates } from './candidates/candidates.ts';
-import { PARTITIONS } from './wire/messages.ts';
 import type { Protocol, Term } from './wire/messages.ts';
+import { PARTITIONS } from './wire/messages.ts';
 
 /** Another instance decides, or none does. */
 export interface Following {

@@ -1,6 +1,5 @@
 /** Keeps counters on the instances themselves: the leader of each partition decides on it. */
 import assert from 'node:assert/strict';
-import { LAST_WITHDRAWAL_MS } from './candidates/reachability.ts';
 import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
@@ -23,6 +22,7 @@ import type {
 } from '../remote/counter-store.ts';
 import { PROBE_POLICY } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
+import { LAST_WITHDRAWAL_MS } from './candidates/reachability.ts';
 import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import { partitionOf } from './ledger.ts';

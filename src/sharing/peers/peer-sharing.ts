@@ -1,6 +1,18 @@
-/** The connections of an instance to its peers, which all strategies without Redis use. */
+/**
+ * Makes an instance a part of the cluster of its peers, as the `peers` block of the configuration
+ * describes it. It counts nothing itself: the strategies `mesh`, `gossip`, `leader` and
+ * `random-leaders` build on it.
+ *
+ * ```text
+ * discovery ── addresses ──▶ membership ── who is alive ──▶ strategies
+ * (file, DNS, Redis, etcd)     (SWIM)                           │
+ *                                │ its channel                  │ a channel for each
+ *                                ▼                              ▼
+ *                            connections: signed messages on one TCP or UDP port
+ * ```
+ */
 import { hostname } from 'node:os';
-import type { Channel, Member, Membership, Peer } from '../../cluster/cluster.ts';
+import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
 import { Swim } from '../../cluster/membership/swim.ts';
 import { untilReached } from '../../cluster/membership/until-reached.ts';
@@ -10,10 +22,11 @@ import { SluiceError } from '../../core/errors.ts';
 import type { PeerTraffic } from '../../core/telemetry.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { PeerStates } from '../../telemetry/metrics/gauges.ts';
-import type { LeaderReport } from '../hosting.ts';
 import type { OwnedMembership, PeerConnections, PeerConnectionsDeps } from './peer-connections.ts';
 import { connectPeers } from './peer-connections.ts';
 import { PeerTopKeys } from './peer-top-keys.ts';
+import type { LeaderStatus, MemberStatus, PeersStatus } from './peers-status.ts';
+import { countStates } from './peers-status.ts';
 
 /** What {@link PeerSharing} depends on. */
 export interface PeerSharingDeps extends PeerConnectionsDeps {
@@ -21,36 +34,31 @@ export interface PeerSharingDeps extends PeerConnectionsDeps {
   readonly address: Address;
   /** Replaces the connections to peers, for simulations. */
   readonly connectPeers?: ((self: Peer) => PeerConnections) | undefined;
-  /** The start time of this process, in Unix milliseconds. */
+  /** When this process started, in Unix milliseconds. By it, peers recognize a restart. */
   readonly startedAt: number;
   /** Returns the busiest keys of a limit on this instance, or undefined for an unknown limit. */
   readonly top: (limit: string) => TopSummary | undefined;
-}
-
-/** The peers and leaders, as seen by this instance. */
-export interface PeersReport {
-  readonly self: Peer;
-  /** How peers are found: `hosts`, `file`, `dns`, `redis` or `etcd`. */
-  readonly discovery: string;
-  readonly visibleShare: number;
-  /** In this report, `since` is in Unix milliseconds. */
-  readonly peers: readonly (Member & { readonly clockAheadMs?: number | undefined })[];
-  readonly leaders: readonly LeaderReport[];
 }
 
 /** The maximum wait for a peer at startup. Running peers respond within milliseconds. */
 const JOIN_WAIT_MS = 2_000;
 
 /**
- * The transport, membership and discovery of peers, created from the `peers` block of the
- * configuration. Each strategy gets a channel of its own on the one transport.
+ * The discovery, membership and connections that all strategies with peers share. Its owner uses it
+ * in this order:
+ *
+ * 1. The constructor opens no socket. The strategies take their {@link channel}.
+ * 2. {@link join} opens the port and finds the peers.
+ * 3. {@link checkAddress} waits until a peer has connected back. Then the strategies start.
+ * 4. {@link leave} ends it all, also after a failed check.
  */
 export class PeerSharing {
   readonly config: PeersConfig;
   /** The address at which peers reach this instance. */
   readonly address: Address;
-  /** The store in which candidates of the strategy `leader` register, if there is etcd. */
+  /** Where instances register to lead with the strategy `leader`. It is undefined without etcd. */
   readonly leaderRegistry: RegistryStore | undefined;
+  /** Exchanges the busiest keys of each limit with peers, for the dashboard and `sluice top`. */
   readonly topKeys: PeerTopKeys;
   readonly #deps: PeerSharingDeps;
   readonly #connections: PeerConnections;
@@ -72,6 +80,7 @@ export class PeerSharing {
     const membership =
       connections.membership ??
       new Swim({ self, channel, clock, random, logger, telemetry, forgetAfterMs });
+    // A message on any channel shows that its sender is alive.
     connections.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
     this.#membership = membership;
 
@@ -91,12 +100,15 @@ export class PeerSharing {
     return this.#membership;
   }
 
-  /** The number of alive and suspect instances, including this one. */
-  get instances(): number {
+  /** The number of instances that this one exchanges messages with, including itself. */
+  get liveInstances(): number {
     return this.#membership.peers.length + 1;
   }
 
-  /** The number of instances that may be running, including this one and unreachable ones. */
+  /**
+   * The number of instances that may be running: the live ones, and those that are unreachable.
+   * These may still allow requests behind a network partition, so each keeps its share of a limit.
+   */
   get fleetSize(): number {
     return this.#membership.fleetSize;
   }
@@ -106,13 +118,14 @@ export class PeerSharing {
     return this.#connections.channel(traffic);
   }
 
-  /** Applies the settings that a reload can change: the secrets. */
+  /** Applies the one setting that a reload can change: the secrets that sign the messages. */
   reload({ secrets }: PeersConfig): void {
     if (secrets !== undefined) this.#connections.useSecrets?.(secrets);
   }
 
   /**
-   * Listens for peers and joins them. Resolves even if there are no peers.
+   * Listens for peers, and introduces this instance to the addresses that discovery finds.
+   * Resolves even if no peer responds, because this may be the first instance.
    *
    * @throws SluiceError SLUICE_LISTEN if the port cannot be opened
    */
@@ -130,8 +143,9 @@ export class PeerSharing {
   }
 
   /**
-   * Checks that peers reach this instance at its address, which fails for an address in a network
-   * of Docker, for example. A configured address only causes an error in the log, because it may
+   * Checks that peers reach this instance at its address, and that no other instance uses it. A
+   * wrong address that Sluice has found by itself, such as one inside a network of Docker, stops
+   * the start. An address from `peers.advertise` only causes an error in the log, because it may
    * become reachable later.
    *
    * @throws SluiceError SLUICE_LISTEN if an address that was found automatically is wrong
@@ -155,7 +169,8 @@ export class PeerSharing {
   /**
    * Says goodbye to the peers, and closes all connections.
    *
-   * @param handOver runs after the goodbye, while messages can still be sent
+   * @param handOver lets leaders pass on their counters. It runs after the goodbye, so that peers
+   *   no longer choose this instance, and while messages can still be sent.
    */
   async leave(handOver: () => Promise<unknown>): Promise<void> {
     this.#membership.stop();
@@ -163,29 +178,26 @@ export class PeerSharing {
     await this.#connections.close();
   }
 
-  /** Returns the number of peers in each state, and the largest difference between clocks. */
+  /** Counts the peers in each state, for the metrics. */
   states(): PeerStates {
-    const states = { alive: 0, suspect: 0, dead: 0, gone: 0 };
-    let clockDifference = 0;
-    for (const { state, address } of this.#membership.all) {
-      states[state] += 1;
-      const aheadMs = state === 'alive' ? this.#connections.clockAheadMs(address) : undefined;
-      if (aheadMs !== undefined) clockDifference = Math.max(clockDifference, Math.abs(aheadMs));
-    }
-    return { ...states, clockDifference };
+    return countStates(this.#members());
   }
 
-  /** Describes the peers and the given leaders for the admin API. */
-  report(leaders: readonly LeaderReport[]): PeersReport {
+  /** Describes the peers for the admin API. Only the strategies know the `leaders`. */
+  status(leaders: readonly LeaderStatus[]): PeersStatus {
+    const { self, visibleShare } = this.#membership;
+    const discovery = this.#connections.discovery.source;
+    return { self, discovery, visibleShare, peers: this.#members(), leaders };
+  }
+
+  #members(): readonly MemberStatus[] {
     const { clock } = this.#deps;
-    const { self, visibleShare, all } = this.#membership;
-    const monotonicEpoch = clock.now() - clock.monotonic();
-    const peers = all.map((member) => ({
+    // Membership measures time on the monotonic clock, which means nothing to an operator.
+    const monotonicToUnixMs = clock.now() - clock.monotonic();
+    return this.#membership.all.map((member) => ({
       ...member,
-      since: Math.round(monotonicEpoch + member.since),
+      since: Math.round(member.since + monotonicToUnixMs),
       clockAheadMs: this.#connections.clockAheadMs(member.address),
     }));
-    const discovery = this.#connections.discovery.source;
-    return { self, discovery, visibleShare, peers, leaders };
   }
 }

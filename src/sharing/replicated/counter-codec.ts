@@ -5,8 +5,8 @@ import type {
   BucketCounts,
   BucketId,
   CounterMessage,
-  Counts,
   CountOrigin,
+  Counts,
   OriginCounts,
 } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';

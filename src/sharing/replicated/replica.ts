@@ -1,6 +1,7 @@
 /** One instance's copy of the counters of all instances. */
-import { MAX_CLOCK_GAP_MS } from '../../cluster/wire/replay-guard.ts';
+
 import type { Peer } from '../../cluster/cluster.ts';
+import { MAX_CLOCK_GAP_MS } from '../../cluster/wire/replay-guard.ts';
 import type { CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { BucketId, CounterMessage, OriginCounts } from './counter-message.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { PeerFrameReader, frame, PEER_PREFACE } from '../../../src/cluster/transport/frame.ts';
+import { frame, PEER_PREFACE, PeerFrameReader } from '../../../src/cluster/transport/frame.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 const LIMIT = 70_000;
@@ -54,7 +54,10 @@ describe('frames of a stream', () => {
     const taken: (readonly [number, string])[] = [];
     assert.equal(reader(taken).push(Buffer.from('G')), 'malformed');
     assert.equal(reader(taken).push(Buffer.from('SLU2')), 'version');
-    assert.equal(reader(taken).push(Buffer.concat([PEER_PREFACE, Buffer.of(9, 0, 0, 0)])), 'malformed');
+    assert.equal(
+      reader(taken).push(Buffer.concat([PEER_PREFACE, Buffer.of(9, 0, 0, 0)])),
+      'malformed',
+    );
     assert.equal(
       reader(taken).push(Buffer.concat([PEER_PREFACE, Buffer.of(1, 0xff, 0xff, 0xff)])),
       'too_large',

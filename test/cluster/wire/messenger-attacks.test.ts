@@ -5,7 +5,13 @@ import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { connect } from 'node:net';
 import { describe, it } from 'node:test';
-import { frame, HELLO, MESSAGE, PEER_PREFACE, REQUEST } from '../../../src/cluster/transport/frame.ts';
+import {
+  frame,
+  HELLO,
+  MESSAGE,
+  PEER_PREFACE,
+  REQUEST,
+} from '../../../src/cluster/transport/frame.ts';
 import { Envelope } from '../../../src/cluster/wire/envelope.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
-import type { PeersReport } from '../../../src/sharing/peers/peer-sharing.ts';
+import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import { startAdmin } from '../../admin/harness.ts';
 import { openPage, startBrowser, textOf } from '../../support/browser.ts';
@@ -13,7 +13,7 @@ import { startPeerFleet, TOKEN } from '../peers/peers-fleet.ts';
 const AT = Date.UTC(2026, 10, 23, 18);
 const PATIENCE = { within: 30_000 };
 
-function report(n: number): PeersReport {
+function report(n: number): PeersStatus {
   const states = ['alive', 'suspect', 'dead', 'gone'] as const;
   return {
     self: { address: '10.1.2.3:7946', incarnation: AT },

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PeerError, UnsentRequestError } from '../../../src/core/errors.ts';
+import type { SavedCounter } from '../../../src/sharing/counters-file.ts';
 import { isHigher } from '../../../src/sharing/leaders/candidates/ranking.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { SavedCounter } from '../../../src/sharing/counters-file.ts';
 import { counterPages } from '../../../src/sharing/leaders/wire/pages.ts';
 import type { Leader } from './leader-fleet.ts';
 import { checkIn, LeaderFleet, LIMIT, POLICY } from './leader-fleet.ts';

@@ -233,7 +233,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     effect: 'an instance that is cut off from its peers allows the whole limit',
     file: 'src/sharing/leaders/host-leaders.ts',
     original: 'Math.max(peers.fleetSize, candidates?.addresses.length ?? 0)',
-    replacement: 'peers.instances',
+    replacement: 'peers.liveInstances',
   },
   {
     name: 'missing-counters-ignored',

@@ -10,7 +10,7 @@ import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
 import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
-import type { PeersReport } from '../../../src/sharing/peers/peer-sharing.ts';
+import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
 import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOf } from './history.ts';
@@ -80,7 +80,7 @@ export interface PlayedHistory {
   /** The last process of each instance, with what it had in memory at the end. */
   readonly instances: readonly Instance[];
   /** The peers and leaders that each running instance saw at the end. */
-  readonly reports: readonly PeersReport[];
+  readonly reports: readonly PeersStatus[];
   /** Each configuration with the time of its activation. */
   readonly configs: readonly { readonly from: number; readonly config: Config }[];
   readonly problems: ReadonlySet<string>;

@@ -6,8 +6,8 @@
 import type { Member, Membership } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
 import { hash, mix } from '../../../core/hash.ts';
-import type { Candidates } from './candidates.ts';
 import { PARTITIONS } from '../wire/messages.ts';
+import type { Candidates } from './candidates.ts';
 
 /** The peers to which claims can go. */
 export interface Audience {

@@ -192,7 +192,12 @@ const wantedPartition = object<WantedPartition>({
 });
 
 const claimAnswer = variants<ClaimAnswer>({
-  given: object<GivenAnswer>({ result: oneOf('given'), term: optional(term), createdAt: count, page }),
+  given: object<GivenAnswer>({
+    result: oneOf('given'),
+    term: optional(term),
+    createdAt: count,
+    page,
+  }),
   free: object<FreeAnswer>({
     result: oneOf('free'),
     term: optional(term),
