@@ -46,6 +46,7 @@ async function run(
 
 const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
   'a test throws': [`it('a', () => { throw new Error('wrong'); });`, /Error: wrong/],
+  'a file throws': [`throw new Error('cannot load');`, /Error: cannot load/],
   'a test never ends': [
     `it('a', () => new Promise(() => setInterval(() => {}, 100)));`,
     /timed out/,
@@ -86,6 +87,19 @@ describe('npm test', { concurrency: 2 }, () => {
       assert.match(output, /ℹ tests \d/);
     });
   }
+
+  it('prints failures with their stacks and a summary, but no tests that pass', async () => {
+    const { status, output } = await run(`
+      describe('a suite', () => {
+        it('a good test', () => {});
+        it('a bad test', () => { throw new Error('wrong'); });
+      });
+    `);
+    assert.equal(status, 1, output);
+    assert.match(output, /✖ a bad test.*\n +Error: wrong\n +at .*example\.test\.ts:\d+/);
+    assert.match(output, /pass 1\n.*fail 1\n/);
+    assert.doesNotMatch(output, /a good test/);
+  });
 
   it('skips only the tests that need a missing server, and says how to install it', async () => {
     const { status, output } = await run(NEEDS_REDIS);
