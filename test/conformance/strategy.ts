@@ -55,14 +55,16 @@ export interface Harness {
 }
 
 export interface Contract {
-  /** False for strategies without `concurrency`, which must throw. */
-  readonly concurrency: boolean;
+  /** False for strategies without `concurrency`, which must throw. Default true. */
+  readonly concurrency?: boolean;
+  /** Whether the harness has an `other` instance. Default false. */
+  readonly twoInstances?: boolean;
 }
 
 export function strategyConformance(
   name: string,
   make: () => Promise<Harness>,
-  { concurrency }: Contract = { concurrency: true },
+  { concurrency = true, twoInstances = false }: Contract = {},
 ): void {
   describe(`${name} conforms to the contract of a sharing strategy`, () => {
     let harness: Harness;
@@ -70,6 +72,7 @@ export function strategyConformance(
     before(async () => {
       harness = await make();
       strategy = harness.strategy;
+      assert.equal(harness.other !== undefined, twoInstances, 'the contract fits the harness');
       await strategy.start();
     });
     after(async () => {
@@ -193,23 +196,25 @@ export function strategyConformance(
         await eventuallyAllowed(strategy, guess);
       });
 
-      it(`${label}: all instances deny while one holds the rest, until its refund`, async (t) => {
-        const { other } = harness;
-        if (other === undefined) return t.skip('the harness has only one instance');
+      if (twoInstances) {
+        it(`${label}: all instances deny while one holds the rest, until its refund`, async () => {
+          const { other } = harness;
+          assert.ok(other);
 
-        const c = check(policy, { cost: 2 });
-        const guess = { ...c, cost: 4, needs: 1 };
-        assert.equal((await other.reserve([c])).allowed, true);
-        const [taken] = (await send(guess)).decisions;
-        assert.ok(taken?.allowed);
-        assert.equal((await other.reserve([guess])).allowed, false);
-        assert.equal((await send(guess)).allowed, false);
+          const c = check(policy, { cost: 2 });
+          const guess = { ...c, cost: 4, needs: 1 };
+          assert.equal((await other.reserve([c])).allowed, true);
+          const [taken] = (await send(guess)).decisions;
+          assert.ok(taken?.allowed);
+          assert.equal((await other.reserve([guess])).allowed, false);
+          assert.equal((await send(guess)).allowed, false);
 
-        strategy.settle(guess, taken, 1);
-        await eventuallyAllowed(other, { ...guess, cost: 1 });
-        await eventuallyAllowed(strategy, guess);
-        assert.equal((await other.reserve([guess])).allowed, false);
-      });
+          strategy.settle(guess, taken, 1);
+          await eventuallyAllowed(other, { ...guess, cost: 1 });
+          await eventuallyAllowed(strategy, guess);
+          assert.equal((await other.reserve([guess])).allowed, false);
+        });
+      }
 
       it(`${label}: a cost above the limit is allowed if the check needs less`, async () => {
         const c = check(policy, { cost: 9, needs: 5 });

@@ -11,17 +11,21 @@ import { eventually } from '../../support/eventually.ts';
 import type { LeaderInstance } from './instances.ts';
 import { areSettled, startLeader, startLeaders } from './instances.ts';
 
-strategyConformance('random-leaders with three instances', async () => {
-  const all = await startLeaders(3);
-  const [first, second] = all;
-  assert.ok(first && second);
-  return {
-    strategy: first.sharing.strategy,
-    other: second.sharing.strategy,
-    settlesLater: true,
-    close: async () => void (await Promise.all(all.map((each) => each.crash()))),
-  };
-});
+strategyConformance(
+  'random-leaders with three instances',
+  async () => {
+    const all = await startLeaders(3);
+    const [first, second] = all;
+    assert.ok(first && second);
+    return {
+      strategy: first.sharing.strategy,
+      other: second.sharing.strategy,
+      settlesLater: true,
+      close: async () => void (await Promise.all(all.map((each) => each.crash()))),
+    };
+  },
+  { twoInstances: true },
+);
 
 const TEN_A_DAY: Policy = {
   algorithm: 'sliding-window',

@@ -19,23 +19,27 @@ function instanceOn({ port }: Redis, options: GatewayOptions = {}): Promise<Test
   return gatewayOn({ host: '127.0.0.1', port, database: 0 }, { timeoutMs: 2_000, ...options });
 }
 
-strategyConformance('redis', async () => {
-  const redis = await startRedis();
-  const { strategy, connection } = await instanceOn(redis);
-  const other = await instanceOn(redis);
-  await other.strategy.start();
-  return {
-    strategy,
-    other: other.strategy,
-    settlesLater: true,
-    close: async () => {
-      await other.strategy.close();
-      other.connection.close();
-      connection.close();
-      await redis.stop();
-    },
-  };
-});
+strategyConformance(
+  'redis',
+  async () => {
+    const redis = await startRedis();
+    const { strategy, connection } = await instanceOn(redis);
+    const other = await instanceOn(redis);
+    await other.strategy.start();
+    return {
+      strategy,
+      other: other.strategy,
+      settlesLater: true,
+      close: async () => {
+        await other.strategy.close();
+        other.connection.close();
+        connection.close();
+        await redis.stop();
+      },
+    };
+  },
+  { twoInstances: true },
+);
 
 describe('the redis strategy', { concurrency: false }, () => {
   let redis: Redis;
