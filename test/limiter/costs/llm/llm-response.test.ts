@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { LlmResponse } from '../../../src/limiter/costs/llm/llm-response.ts';
-import type { Tokens } from '../../../src/limiter/costs/llm/tokens.ts';
+import { LlmResponse } from '../../../../src/limiter/costs/llm/llm-response.ts';
+import type { Tokens } from '../../../../src/limiter/costs/llm/tokens.ts';
 
 const json = JSON.stringify;
 const events = (...all: object[]): string => all.map((one) => `data: ${json(one)}\n\n`).join('');

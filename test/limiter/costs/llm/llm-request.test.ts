@@ -4,8 +4,8 @@ import {
   LLM_REQUEST_PATHS,
   LlmRequest,
   usesTokens,
-} from '../../../src/limiter/costs/llm/llm-request.ts';
-import { facts, jsonBody } from '../setup.ts';
+} from '../../../../src/limiter/costs/llm/llm-request.ts';
+import { facts, jsonBody } from '../../setup.ts';
 
 const STREAM = ['Content-Type', 'text/event-stream'];
 
