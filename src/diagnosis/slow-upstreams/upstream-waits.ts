@@ -41,7 +41,11 @@ export interface OpenWaits {
 export function addWaits(a: WaitCounts, b: WaitCounts): WaitCounts {
   if (b === NO_WAITS) return a;
   if (a === NO_WAITS) return b;
-  return a.map((count, i) => count + (b[i] ?? 0));
+
+  // Every second, this runs many times for each route, and `map` is several times slower.
+  const sums = [...a];
+  for (let i = 0; i < sums.length; i++) sums[i] = (a[i] ?? 0) + (b[i] ?? 0);
+  return sums;
 }
 
 /** Returns the number of requests that have certainly waited for longer than `seconds`. */
