@@ -183,8 +183,16 @@ export class RedisData {
     [a, b, c]: readonly [string, string, string],
   ): LuaValue {
     const remove = (matches: (member: string, score: number) => boolean): number => {
-      const left = new Map([...set].filter(([member, score]) => !matches(member, score)));
-      if (left.size < set.size) this.#write(key, left, expiresAt);
+      // Most calls remove nothing, and need no copy of the set.
+      let left: Map<string, number> | undefined;
+      for (const [member, score] of set) {
+        if (!matches(member, score)) continue;
+        left ??= new Map(set);
+        left.delete(member);
+      }
+      if (left === undefined) return 0;
+
+      this.#write(key, left, expiresAt);
       return set.size - left.size;
     };
     switch (name) {
