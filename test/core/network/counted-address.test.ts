@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import ipaddr from 'ipaddr.js';
-import { countedAddress } from '../../src/core/network/counted-address.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { countedAddress } from '../../../src/core/network/counted-address.ts';
+import { randomRuns } from '../../support/random-runs.ts';
 
 describe('the counted address', () => {
   it('is the complete IPv4 address', () => {
