@@ -6,7 +6,7 @@ import type { Evaluation, EvaluationContext, RouteContext } from './evaluation.t
 import { evaluate } from './evaluation.ts';
 import type { Limit } from './limit.ts';
 import { routeContextOf } from './route-needs.ts';
-import type { Waiter } from './waiting/waiter.ts';
+import type { Waiter } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** How a call of an application waits. */

@@ -53,8 +53,8 @@ import {
   routeContextOf,
 } from './route-needs.ts';
 import { following } from './waiting/follow.ts';
-import { RequestWaiter } from './waiting/request-waiter.ts';
-import type { Admission, Attempt } from './waiting/waiter.ts';
+import { RequestWaiter } from './waiting/route-wait-options.ts';
+import type { Admission, Attempt } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */

@@ -1,12 +1,12 @@
 /** The queues of all counters of one limit in this process. */
 import type { Clock } from '../../core/clock.ts';
 import { needsOf } from '../../sharing/strategy.ts';
-import type { Claim } from './order.ts';
-import { Order } from './order.ts';
+import type { Claim } from './flow-scheduler.ts';
+import { Order } from './flow-scheduler.ts';
 import type { Polls } from './polls.ts';
 import type { QueueDeps } from './queue.ts';
 import { Queue } from './queue.ts';
-import type { VisitTicket } from './visit.ts';
+import type { VisitTicket } from './waiting-request.ts';
 
 /** The most requests that wait for one limit in a process. */
 const MAX_WAITING = 2_500;

@@ -1,7 +1,7 @@
 /** Decides when the requests that wait for one counter ask the store. */
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { Holdup } from './holdup.ts';
-import type { Order } from './order.ts';
+import type { Holdup } from './queue-denial.ts';
+import type { Order } from './flow-scheduler.ts';
 import type { Poller, Polls } from './polls.ts';
 import type { Ticket } from './ticket.ts';
 

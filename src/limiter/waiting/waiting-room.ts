@@ -20,10 +20,10 @@ import { denies } from '../applied-limit.ts';
 import type { Demand, Demands } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
 import { expectsDenial } from '../expected-denial.ts';
-import type { Ask } from './ask.ts';
-import { furtherRequestsAfter, startAsk } from './ask.ts';
-import type { Holdup } from './holdup.ts';
-import { holdupOf, holdupOfPause } from './holdup.ts';
+import type { Ask } from './started-evaluation.ts';
+import { furtherRequestsAfter, startAsk } from './started-evaluation.ts';
+import type { Holdup } from './queue-denial.ts';
+import { holdupOf, holdupOfPause } from './queue-denial.ts';
 import type { LimitQueuesDeps } from './limit-queues.ts';
 import { LimitQueues } from './limit-queues.ts';
 import { Pacing } from './pacing.ts';
@@ -31,9 +31,9 @@ import { Pauses } from './pauses.ts';
 import { Polls } from './polls.ts';
 import type { Queue } from './queue.ts';
 import { QueueReporter } from './queue-reporter.ts';
-import type { VisitTicket } from './visit.ts';
-import { Visit } from './visit.ts';
-import type { Admission, WaitEnd, Waiter } from './waiter.ts';
+import type { VisitTicket } from './waiting-request.ts';
+import { Visit } from './waiting-request.ts';
+import type { Admission, WaitEnd, Waiter } from './wait-options.ts';
 
 /** The retry time for a request that leaves a queue whose counter has promised no time. */
 const UNKNOWN_RETRY_MS = 1_000;

@@ -4,7 +4,7 @@ import type { Demand } from '../demands/demands.ts';
 import { Demands, smallestCapacity } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Ticket } from './ticket.ts';
-import type { Admission, Attempt, Waiter } from './waiter.ts';
+import type { Admission, Attempt, Waiter } from './wait-options.ts';
 
 /** The ticket of a request for one of the limits for which it may wait. */
 export interface VisitTicket extends Ticket {

@@ -6,7 +6,7 @@ import type { RequestDemands } from '../demands/request-demands.ts';
 import type { Subject } from '../demands/subject.ts';
 import type { Limit } from '../limit.ts';
 import type { Waiting } from '../request-decision.ts';
-import type { Attempt, Waiter } from './waiter.ts';
+import type { Attempt, Waiter } from './wait-options.ts';
 
 /** The limits of a route, as far as a waiting request needs them. */
 export interface WaitableRoute<Route> {

@@ -3,18 +3,18 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { LimitConfig } from '../../src/config/config.ts';
-import { sleep } from '../../src/core/clock.ts';
-import { silentLogger } from '../../src/core/logger.ts';
-import type { Telemetry } from '../../src/core/telemetry.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { ANONYMOUS } from '../../src/customers/callers.ts';
-import { createLimiter } from '../../src/limiter/limiter.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
-import type { Strategy } from '../../src/sharing/strategy.ts';
-import { concurrency, facts, field, limit } from './setup.ts';
+import type { LimitConfig } from '../../../src/config/config.ts';
+import { sleep } from '../../../src/core/clock.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import type { Telemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { createLimiter } from '../../../src/limiter/limiter.ts';
+import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import type { Strategy } from '../../../src/sharing/strategy.ts';
+import { concurrency, facts, field, limit } from '../setup.ts';
 
 /** A store that several processes share. With a latency, it decides halfway through a check. */
 class Store {

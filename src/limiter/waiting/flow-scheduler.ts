@@ -2,7 +2,7 @@
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Priority } from '../../core/types.ts';
 import { Heap } from './heap.ts';
-import { byEviction, byService, Lane } from './lane.ts';
+import { byEviction, byService, Lane } from './flow.ts';
 import type { Ticket } from './ticket.ts';
 import { stepsBelow } from './ticket.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Heap } from '../../../src/limiter/waiting/heap.ts';
-import type { Claim } from '../../../src/limiter/waiting/order.ts';
-import { Order } from '../../../src/limiter/waiting/order.ts';
+import type { Claim } from '../../../src/limiter/waiting/flow-scheduler.ts';
+import { Order } from '../../../src/limiter/waiting/flow-scheduler.ts';
 import type { Ticket } from '../../../src/limiter/waiting/ticket.ts';
 
 const RATE = { hasPermits: false };

@@ -2,9 +2,9 @@
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
-import { AskTimes } from './ask-times.ts';
-import type { Claim } from './order.ts';
-import type { Visit, VisitTicket } from './visit.ts';
+import { AskTimes } from './evaluation-times.ts';
+import type { Claim } from './flow-scheduler.ts';
+import type { Visit, VisitTicket } from './waiting-request.ts';
 
 /** An evaluation that has begun. */
 export interface Ask {
