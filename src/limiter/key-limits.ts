@@ -6,11 +6,12 @@ import type { Evaluation, EvaluationContext, RouteContext } from './evaluation.t
 import { evaluate } from './evaluation.ts';
 import type { Limit } from './limit.ts';
 import { routeContextOf } from './route-needs.ts';
-import type { Waiter } from './waiting/wait-options.ts';
+import type { WaitOptions } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** How a call of an application waits. */
-export interface CallWaiting extends Pick<Waiter, 'signal' | 'priority' | 'waitMs' | 'waitedMs'> {
+export interface CallWaiting
+  extends Pick<WaitOptions, 'signal' | 'priority' | 'waitMs' | 'waitedMs'> {
   /** For whom the call is made, for limits with `fair`. */
   readonly client?: string | undefined;
 }
@@ -70,11 +71,11 @@ export class KeyLimits {
   async #wait(
     keys: ReadonlyMap<string, string>,
     cost: KeyCost,
-    { client, ...waiter }: CallWaiting,
+    { client, ...options }: CallWaiting,
   ): Promise<Evaluation> {
     const context = this.#context;
     const { evaluation, demands, end } = await this.#room.enter({
-      ...waiter,
+      ...options,
       prepare: () => ({
         demands: demandsOfKeys(this.#limits, keys, cost, context.errors),
         context,

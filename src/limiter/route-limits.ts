@@ -53,8 +53,8 @@ import {
   routeContextOf,
 } from './route-needs.ts';
 import { following } from './waiting/follow.ts';
-import { RequestWaiter } from './waiting/route-wait-options.ts';
-import type { Admission, Attempt } from './waiting/wait-options.ts';
+import { RouteWaitOptions } from './waiting/route-wait-options.ts';
+import type { PreparedDemands, WaitResult } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** What all routes of one configuration share. */
@@ -242,24 +242,24 @@ export class RouteLimits implements LimitSet {
 
   /** The waiting room creates the denial of a paused key, also for requests that never wait. */
   #denyPaused(demands: Demands, trace?: DecisionTrace): Evaluation | Promise<Evaluation> {
-    const attempt = { demands, context: this.#routeContext };
-    const admission = this.#deps.room.enter({ prepare: () => attempt, waitMs: 0, trace });
-    if (admission instanceof Promise) return admission.then(({ evaluation }) => evaluation);
-    return admission.evaluation;
+    const prepared = { demands, context: this.#routeContext };
+    const result = this.#deps.room.enter({ prepare: () => prepared, waitMs: 0, trace });
+    if (result instanceof Promise) return result.then(({ evaluation }) => evaluation);
+    return result.evaluation;
   }
 
   #wait(subject: Subject, waiting: Waiting, trace: DecisionTrace | undefined): Decided {
-    const waiter = new RequestWaiter<RouteLimits>(this, subject, waiting, trace);
+    const options = new RouteWaitOptions<RouteLimits>(this, subject, waiting, trace);
     // After a reload, the limits that have admitted the request also respond to it.
-    const respond = (admission: Admission<RequestDemands>): RequestDecision =>
-      waiter.route.#respondAfterWait(admission, subject.request, trace);
+    const respond = (result: WaitResult<RequestDemands>): RequestDecision =>
+      options.route.#respondAfterWait(result, subject.request, trace);
 
-    const admission = this.#deps.room.enter(waiter);
-    return admission instanceof Promise ? admission.then(respond) : respond(admission);
+    const result = this.#deps.room.enter(options);
+    return result instanceof Promise ? result.then(respond) : respond(result);
   }
 
   /** Finds the demands on a request that may wait. Never throws. */
-  attempt(subject: Subject): Attempt<RequestDemands> {
+  prepare(subject: Subject): PreparedDemands<RequestDemands> {
     const demands = demandsOf(this.#limits, subject, 'complete', this.#demandContext);
     return { demands, context: this.#routeContext };
   }
@@ -271,7 +271,7 @@ export class RouteLimits implements LimitSet {
   }
 
   #respondAfterWait(
-    { evaluation, demands, waitedMs, end }: Admission<RequestDemands>,
+    { evaluation, demands, waitedMs, end }: WaitResult<RequestDemands>,
     request: LimitedRequest,
     trace: DecisionTrace | undefined,
   ): RequestDecision {

@@ -2,10 +2,10 @@
 import type { DecisionTrace, Telemetry } from '../../core/telemetry.ts';
 
 /**
- * Holds back what an evaluation reports about its duration. A request may ask hundreds of times,
- * but only its last evaluation belongs in the latency of decisions and in its trace.
+ * Holds back what an evaluation reports about its duration. A request may be evaluated hundreds of
+ * times, but only its last evaluation belongs in the latency of decisions and in its trace.
  */
-export class AskTimes {
+export class EvaluationTimes {
   readonly #decisionTimes: Parameters<Telemetry['decisionTime']>[] = [];
   readonly #roundTrips: Parameters<DecisionTrace['roundTrip']>[] = [];
 

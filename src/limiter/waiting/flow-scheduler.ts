@@ -1,296 +1,264 @@
-/** Decides which of the requests that wait for a limit asks next, and what it must leave free. */
+/** Decides which queued request of a limit is evaluated next, and what it must leave free. */
+import assert from 'node:assert/strict';
 import { BoundedCache } from '../../core/bounded-cache.ts';
-import type { Priority } from '../../core/types.ts';
+import { detached } from '../../core/text/detached.ts';
+import type { FlowEntry, FlowKind } from './flow.ts';
+import { byEviction, byService, Flow, stepsBelow } from './flow.ts';
 import { Heap } from './heap.ts';
-import { byEviction, byService, Lane } from './flow.ts';
-import type { Ticket } from './ticket.ts';
-import { stepsBelow } from './ticket.ts';
 
-/** While this many strangers wait for a counter, none of them becomes known. */
-const CROWD = 8;
-/** The cache keeps them in two generations of 50,000. */
+/** While this many strangers are queued for a counter, none of them becomes known. */
+const FLOOD_OF_STRANGERS = 8;
 const MAX_KNOWN_CLIENTS = 100_000;
 /** Each step below the highest priority leaves this part of the permits free. */
 const SPARE_PER_PRIORITY = 1 / 8;
-/** A backlog asks for a rate this much later, so that light clients of other instances go first. */
+/** A backlog polls a rate this much later, so that light clients of other instances go first. */
 const BACKLOG_DELAY_MS = 50;
 
-/** A request that is asking the store, or holds a permit. It counts against its client. */
-export interface Claim {
-  /**
-   * Returns the permits that must stay free if the request gets one. It is 0 for a rate.
-   *
-   * @param max all permits of the counter, of which the result always leaves one to the request
-   * @param highest the highest priority that a request for the limit can have, at any instance
-   */
-  spare(max: number, highest: Priority): number;
-  /** Records that the store has allowed the request. It uses up the turn of its client. */
-  admit(): void;
-  /** Ends the claim after a denial, or when the request holds no permit. Can be called again. */
-  release(): void;
+type EntryState = 'queued' | 'inFlight';
+
+/** What outlasts the flows of a client, or of all strangers. New flows start with it. */
+interface ClientHistory {
+  virtualTime: number;
 }
 
-/** What is remembered about a client, or about all strangers, between its requests. */
-interface ClientMemory {
-  turn: number;
-}
-
-/** The state of one counter. It exists while a request waits or has a claim. */
-interface Counter<T extends Ticket> {
-  readonly lanes: Map<string, Lane<T>>;
-  /** The lanes in which requests wait. */
-  readonly waiting: Heap<Lane<T>>;
-  /** The requests that wait in the lanes of strangers, by their client. */
-  readonly waitingStrangers: Map<string, Set<Place<T>>>;
-  /** The claims that count against the lanes of strangers, by their client. */
-  readonly claimingStrangers: Map<string, Set<Place<T>>>;
-}
-
-/** Where a waiting request or a claim is counted. */
-interface Place<T extends Ticket> {
-  readonly ticket: T;
-  readonly kind: 'waiting' | 'claim';
-  /** It changes when a stranger becomes known, and is undefined after the place is given up. */
-  lane: Lane<T> | undefined;
+/** The flows of one counter. They exist while they have a request, queued or in flight. */
+interface CounterFlows<Entry extends FlowEntry> {
+  readonly byName: Map<string, Flow<Entry>>;
+  /** The flows that have queued requests, in the order of service. */
+  readonly queued: Heap<Flow<Entry>>;
+  /** The entries in the flows of strangers, by their client, who takes them along when known. */
+  readonly strangers: Record<EntryState, Map<string, Set<Entry>>>;
 }
 
 /**
- * The order of the requests that wait for one limit in this process, for each of its counters.
+ * Fair queuing for all counters of one limit in this process. An entry passes through it like this:
  *
- * The highest priority goes first, then the client with the fewest permits, and then clients take
- * turns. Without `fair`, requests of one priority are served in the order of their arrival.
+ *     enqueue ──▶ queued ── dispatch ──▶ in flight ── admit, if allowed ──▶ release
+ *                   └─▶ remove
+ *
+ * The highest priority goes first, then the flow with the fewest permits, and then the flow with
+ * the lowest virtual time, so that flows take turns. Without `fair`, each priority has one flow,
+ * which is served in the order of arrival.
  *
  * Instances do not share their queues. Instead, a request leaves as many permits free as its
  * client holds (A. Choudhury and E. Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
  * Switches, 1998), and light clients find these permits at any instance.
  *
- * New addresses cost an attacker little, so all unknown clients count as one. A client becomes
- * known when it is admitted while few strangers wait. A flood from known clients is not stopped.
+ * New addresses cost an attacker little, so all strangers share a flow. A client becomes known
+ * when it is admitted while few strangers are queued. A flood from known clients is not stopped.
  *
- * Each operation takes O(log n) steps for n waiting requests, and a request changes its lane at
- * most once. Beyond waiting requests and claims, only {@link MAX_KNOWN_CLIENTS} take memory.
+ * Each operation takes O(log n) steps for n queued requests, and a request changes its flow at
+ * most once. Apart from requests, only {@link MAX_KNOWN_CLIENTS} take memory.
  */
-export class Order<T extends Ticket> {
-  readonly #counters = new Map<string, Counter<T>>();
-  readonly #places = new Map<T, Place<T>>();
-  /** The lanes of all counters in which requests wait. */
-  readonly #evictable = new Heap<Lane<T>>(byEviction);
-  readonly #known = new BoundedCache<string, ClientMemory>(MAX_KNOWN_CLIENTS);
-  readonly #strangers: ClientMemory = { turn: 0 };
-  /** The clock by which turns are given. It advances by the cost of each admitted request. */
-  #served = 0;
-  #latestTurn = 0;
+export class FlowScheduler<Entry extends FlowEntry> {
+  readonly #counters = new Map<string, CounterFlows<Entry>>();
+  /** The flow of each entry, by its state. */
+  readonly #flowOf = {
+    queued: new Map<Entry, Flow<Entry>>(),
+    // An application may never release a permit, which must not keep its request in memory.
+    inFlight: new WeakMap<Entry, Flow<Entry>>(),
+  };
+  /** The flows of all counters that have queued requests. */
+  readonly #evictable = new Heap<Flow<Entry>>(byEviction);
+  readonly #knownClients = new BoundedCache<string, ClientHistory>(MAX_KNOWN_CLIENTS);
+  readonly #strangers: ClientHistory = { virtualTime: 0 };
+  /** Virtual time measures service: it advances by the permit or the cost of each admission. */
+  #virtualNow = 0;
+  /** The highest virtual time that a flow has got. */
+  #latestVirtualTime = 0;
 
-  /** The number of requests that wait for any counter. */
+  /** The number of requests that are queued for any counter. */
   get size(): number {
-    return this.#places.size;
+    return this.#flowOf.queued.size;
   }
 
-  /** Whether no request waits or has a claim. */
+  /** Whether no request is queued or in flight. */
   get isIdle(): boolean {
     return this.#counters.size === 0;
   }
 
-  /** Lets a request wait. After a denial, it returns to the place that its arrival gives it. */
-  add(ticket: T): void {
-    if (this.#places.has(ticket)) return;
-
-    const place: Place<T> = { ticket, kind: 'waiting', lane: undefined };
-    this.#places.set(ticket, place);
-    this.#enter(place);
+  /** Queues a request. After a denial, it returns to the position that its arrival gives it. */
+  enqueue(entry: Entry): void {
+    if (!this.#flowOf.queued.has(entry)) this.#addToFlow(entry, 'queued');
   }
 
-  /** Ends the waiting of a request, if it waits. Its client keeps its turn. */
-  remove(ticket: T): void {
-    const place = this.#places.get(ticket);
-    if (place === undefined) return;
-
-    this.#places.delete(ticket);
-    this.#leave(place);
-  }
-
-  /** Returns the waiting request that should ask next for a counter. Changes nothing. */
-  next(counter: string): T | undefined {
-    return this.#counters.get(counter)?.waiting.first?.head;
-  }
-
-  /** Returns the request to deny if too many wait: from the longest lane of the lowest priority. */
-  victim(): T | undefined {
-    return this.#evictable.first?.tail;
-  }
-
-  /** Returns the milliseconds by which a waiting request should ask later than it could. */
-  delayMsOf(ticket: T): number {
-    const isLate = !ticket.hasPermits && this.#places.get(ticket)?.lane?.hasBacklog;
-    return isLate ? BACKLOG_DELAY_MS : 0;
-  }
-
-  /** Returns what {@link Claim.spare} would return if the request asked now. */
-  spareOf(ticket: T, max: number, highest: Priority): number {
-    const lane = this.#counters.get(ticket.counter)?.lanes.get(this.#laneNameOf(ticket));
-    return spareOf(ticket, lane === undefined ? 0 : lane.claims, max, highest);
+  /** Takes a request out of its queue, if it is queued. The virtual time of its flow stays. */
+  remove(entry: Entry): void {
+    this.#removeFromFlow(entry, 'queued');
   }
 
   /**
-   * Records that a request asks the store, whether it has waited or not. It no longer waits. The
-   * permit counts from now on, or each request of a burst would find that its client holds none.
+   * Records that the evaluation of a request begins, whether it was queued or not. Its permit
+   * counts from now on, or each request of a burst would find that its client holds none.
    */
-  claim(ticket: T): Claim {
-    const place: Place<T> = { ticket, kind: 'claim', lane: undefined };
-    const otherClaims = this.#enter(place).claims - 1;
-    this.remove(ticket);
-
-    return {
-      spare: (max, highest) => spareOf(ticket, otherClaims, max, highest),
-      admit: () => this.#admit(place),
-      release: () => this.#leave(place),
-    };
+  dispatch(entry: Entry): void {
+    assert(!this.#flowOf.inFlight.has(entry), 'a request has one evaluation at a time');
+    this.#addToFlow(entry, 'inFlight');
+    this.remove(entry);
   }
 
-  #admit(place: Place<T>): void {
-    const { ticket, lane } = place;
-    if (lane === undefined || ticket.client === undefined) return;
+  /** Records that a request in flight is allowed, which moves its flow behind the others. */
+  admit(entry: Entry): void {
+    const flow = this.#flowOf.inFlight.get(entry);
+    assert(flow !== undefined, 'only a request in flight can be admitted');
+    if (entry.client === undefined) return;
 
-    const counter = this.#counterOf(ticket);
-    const turn = this.#nextTurn(ticket, counter);
-    lane.turn = turn;
-    this.#reorder(counter, lane);
+    const flows = this.#flowsOf(entry);
+    const virtualTime = this.#advanceVirtualTime(entry, flows);
+    flow.virtualTime = virtualTime;
+    this.#reorder(flows, flow);
 
-    const memory = this.#known.get(ticket.client);
-    if (memory !== undefined) memory.turn = turn;
-    if (!isOfStrangers(lane)) return;
+    const history = this.#knownClients.get(entry.client);
+    if (history !== undefined) history.virtualTime = virtualTime;
+    if (flow.kind !== 'strangers') return;
 
-    this.#strangers.turn = turn;
-    if (counter.waitingStrangers.size < CROWD) this.#welcome(ticket.client, counter, turn);
+    this.#strangers.virtualTime = virtualTime;
+    const isFlooded = flows.strangers.queued.size >= FLOOD_OF_STRANGERS;
+    if (!isFlooded) this.#makeKnown(entry.client, flows, virtualTime);
   }
 
-  /** A large request for a rate lets each other client use as many units before its next turn. */
-  #nextTurn({ hasPermits, cost }: T, counter: Counter<T>): number {
-    // When no request waits, no client is owed anything, so old setbacks end.
-    if (this.size === 0) this.#served = this.#latestTurn;
-
-    this.#served += hasPermits ? 1 : cost;
-    const setback = hasPermits ? 0 : cost * counter.waiting.size;
-    const turn = this.#served + setback;
-    this.#latestTurn = Math.max(this.#latestTurn, turn);
-    return turn;
+  /** Records that a request was denied, or holds no permit anymore. Can be called again. */
+  release(entry: Entry): void {
+    this.#removeFromFlow(entry, 'inFlight');
   }
 
-  /** Makes a stranger known, and moves its requests and claims to lanes of its own. */
-  #welcome(client: string, counter: Counter<T>, turn: number): void {
-    this.#known.set(detached(client), { turn });
+  /** Returns the queued request that should be evaluated next for a counter. */
+  headOf(counter: string): Entry | undefined {
+    return this.#counters.get(counter)?.queued.first?.head;
+  }
 
-    const waiting = counter.waitingStrangers.get(client) ?? [];
-    const claims = counter.claimingStrangers.get(client) ?? [];
-    for (const place of [...waiting, ...claims]) {
-      this.#leave(place);
-      this.#enter(place);
+  /** Returns the request to deny if too many wait: from the longest flow of the lowest priority. */
+  victim(): Entry | undefined {
+    return this.#evictable.first?.tail;
+  }
+
+  /** Returns the milliseconds by which a queued request should poll later than it could. */
+  delayMsOf(entry: Entry): number {
+    const isLate = !entry.hasPermits && this.#flowOf.queued.get(entry)?.hasBacklog;
+    return isLate ? BACKLOG_DELAY_MS : 0;
+  }
+
+  /**
+   * Returns the permits that must stay free if a request is dispatched now and gets a permit. They
+   * are never all permits of the counter, and 0 for a rate.
+   */
+  spareOf(entry: Entry): number {
+    const { hasPermits, capacity, counter, client, priority, highestPriority } = entry;
+    if (!hasPermits) return 0;
+
+    const flow = this.#counters.get(counter)?.byName.get(flowNameOf(entry, this.#kindOf(entry)));
+    const forOtherClients = client === undefined || flow === undefined ? 0 : flow.inFlight;
+    const steps = Math.max(0, stepsBelow(priority, highestPriority));
+    const forHigherPriorities = steps * Math.ceil(capacity * SPARE_PER_PRIORITY);
+    return Math.max(0, Math.min(capacity - 1, forOtherClients + forHigherPriorities));
+  }
+
+  /**
+   * Counts an admission, and returns the new virtual time of its flow. After a large request for a
+   * rate, that time lies so far ahead that each other flow can use as many units first.
+   */
+  #advanceVirtualTime({ hasPermits, cost }: Entry, flows: CounterFlows<Entry>): number {
+    // When no request is queued, no flow is owed anything, so no flow stays ahead.
+    if (this.size === 0) this.#virtualNow = this.#latestVirtualTime;
+
+    this.#virtualNow += hasPermits ? 1 : cost;
+    const owedToOthers = hasPermits ? 0 : cost * flows.queued.size;
+    const virtualTime = this.#virtualNow + owedToOthers;
+    this.#latestVirtualTime = Math.max(this.#latestVirtualTime, virtualTime);
+    return virtualTime;
+  }
+
+  /** Remembers a stranger, and moves its requests to flows of its own. */
+  #makeKnown(client: string, flows: CounterFlows<Entry>, virtualTime: number): void {
+    this.#knownClients.set(detached(client), { virtualTime });
+
+    for (const state of ['queued', 'inFlight'] as const) {
+      const entries = [...(flows.strangers[state].get(client) ?? [])];
+      for (const entry of entries) {
+        this.#removeFromFlow(entry, state);
+        this.#addToFlow(entry, state);
+      }
     }
   }
 
-  #enter(place: Place<T>): Lane<T> {
-    const { ticket, kind } = place;
-    const counter = this.#counterOf(ticket);
-    const lane = this.#laneOf(ticket, counter);
+  #addToFlow(entry: Entry, state: EntryState): void {
+    const flows = this.#flowsOf(entry);
+    const flow = this.#flowFor(entry, flows);
 
-    place.lane = lane;
-    if (kind === 'waiting') lane.add(ticket);
-    else lane.claims += 1;
-    this.#reorder(counter, lane);
+    this.#flowOf[state].set(entry, flow);
+    if (state === 'queued') flow.add(entry);
+    else flow.inFlight += 1;
+    this.#reorder(flows, flow);
 
-    if (ticket.client !== undefined && isOfStrangers(lane)) {
-      const strangers = strangersOf(counter, place);
-      const places = strangers.get(ticket.client) ?? new Set();
-      strangers.set(ticket.client, places.add(place));
+    if (entry.client !== undefined && flow.kind === 'strangers') {
+      const entries = flows.strangers[state].get(entry.client) ?? new Set();
+      flows.strangers[state].set(entry.client, entries.add(entry));
     }
-    return lane;
   }
 
-  #leave(place: Place<T>): void {
-    const { ticket, kind, lane } = place;
-    if (lane === undefined) return;
+  #removeFromFlow(entry: Entry, state: EntryState): void {
+    const flow = this.#flowOf[state].get(entry);
+    if (flow === undefined) return;
 
-    const counter = this.#counterOf(ticket);
-    place.lane = undefined;
-    if (kind === 'waiting') lane.delete(ticket);
-    else lane.claims -= 1;
-    this.#reorder(counter, lane);
+    const flows = this.#flowsOf(entry);
+    this.#flowOf[state].delete(entry);
+    if (state === 'queued') flow.delete(entry);
+    else flow.inFlight -= 1;
+    this.#reorder(flows, flow);
 
-    if (ticket.client !== undefined && isOfStrangers(lane)) {
-      const strangers = strangersOf(counter, place);
-      const places = strangers.get(ticket.client);
-      places?.delete(place);
-      if (places?.size === 0) strangers.delete(ticket.client);
+    if (entry.client !== undefined && flow.kind === 'strangers') {
+      const entries = flows.strangers[state].get(entry.client);
+      entries?.delete(entry);
+      if (entries?.size === 0) flows.strangers[state].delete(entry.client);
     }
 
-    if (lane.size === 0 && lane.claims === 0) counter.lanes.delete(lane.name);
-    if (counter.lanes.size === 0) this.#counters.delete(ticket.counter);
+    if (flow.length === 0 && flow.inFlight === 0) flows.byName.delete(flow.name);
+    if (flows.byName.size === 0) this.#counters.delete(entry.counter);
   }
 
-  /** Must follow each change of a lane. */
-  #reorder(counter: Counter<T>, lane: Lane<T>): void {
-    if (lane.size > 0) {
-      counter.waiting.put(lane);
-      this.#evictable.put(lane);
+  /** Must follow each change of a flow. */
+  #reorder(flows: CounterFlows<Entry>, flow: Flow<Entry>): void {
+    if (flow.length > 0) {
+      flows.queued.put(flow);
+      this.#evictable.put(flow);
     } else {
-      counter.waiting.delete(lane);
-      this.#evictable.delete(lane);
+      flows.queued.delete(flow);
+      this.#evictable.delete(flow);
     }
   }
 
-  #counterOf(ticket: T): Counter<T> {
-    const existing = this.#counters.get(ticket.counter);
+  #flowsOf({ counter }: Entry): CounterFlows<Entry> {
+    const existing = this.#counters.get(counter);
     if (existing !== undefined) return existing;
 
-    const counter: Counter<T> = {
-      lanes: new Map(),
-      waiting: new Heap<Lane<T>>(byService),
-      waitingStrangers: new Map(),
-      claimingStrangers: new Map(),
+    const flows: CounterFlows<Entry> = {
+      byName: new Map(),
+      queued: new Heap<Flow<Entry>>(byService),
+      strangers: { queued: new Map(), inFlight: new Map() },
     };
-    this.#counters.set(ticket.counter, counter);
-    return counter;
+    this.#counters.set(counter, flows);
+    return flows;
   }
 
-  #laneOf(ticket: T, counter: Counter<T>): Lane<T> {
-    const name = this.#laneNameOf(ticket);
-    const existing = counter.lanes.get(name);
+  /** Returns the flow in which an entry belongs now, and creates it if necessary. */
+  #flowFor(entry: Entry, flows: CounterFlows<Entry>): Flow<Entry> {
+    const kind = this.#kindOf(entry);
+    const name = flowNameOf(entry, kind);
+    const existing = flows.byName.get(name);
     if (existing !== undefined) return existing;
 
-    const memory = ticket.client === undefined ? undefined : this.#known.get(ticket.client);
-    const lane = new Lane<T>(name, ticket, (memory ?? this.#strangers).turn);
-    counter.lanes.set(name, lane);
-    return lane;
+    const history = entry.client === undefined ? undefined : this.#knownClients.get(entry.client);
+    const flow = new Flow<Entry>(name, kind, entry, (history ?? this.#strangers).virtualTime);
+    flows.byName.set(name, flow);
+    return flow;
   }
 
-  /** The lane of strangers has the name of its priority, and no other lane has. */
-  #laneNameOf({ priority, client }: T): string {
-    if (client === undefined) return `${priority}, everybody`;
-    return this.#known.get(client) === undefined ? priority : `${priority}: ${client}`;
+  #kindOf({ client }: Entry): FlowKind {
+    if (client === undefined) return 'everybody';
+    return this.#knownClients.get(client) === undefined ? 'strangers' : 'client';
   }
 }
 
-function isOfStrangers<T extends Ticket>(lane: Lane<T>): boolean {
-  return lane.name === lane.priority;
-}
-
-function strangersOf<T extends Ticket>(
-  counter: Counter<T>,
-  { kind }: Place<T>,
-): Map<string, Set<Place<T>>> {
-  return kind === 'waiting' ? counter.waitingStrangers : counter.claimingStrangers;
-}
-
-function spareOf(ticket: Ticket, held: number, max: number, highest: Priority): number {
-  if (!ticket.hasPermits) return 0;
-
-  const forOtherClients = ticket.client === undefined ? 0 : held;
-  const steps = Math.max(0, stepsBelow(ticket.priority, highest));
-  const forHigherPriorities = steps * Math.ceil(max * SPARE_PER_PRIORITY);
-  return Math.max(0, Math.min(max - 1, forOtherClients + forHigherPriorities));
-}
-
-/** Copies an ID, which may be a slice that would keep a whole request header in memory. */
-function detached(id: string): string {
-  return Buffer.from(id).toString();
+function flowNameOf({ priority, client }: FlowEntry, kind: FlowKind): string {
+  return kind === 'client' ? `${priority} client ${client}` : `${priority} ${kind}`;
 }

@@ -1,27 +1,21 @@
 /** The queues of all counters of one limit in this process. */
-import type { Clock } from '../../core/clock.ts';
-import { needsOf } from '../../sharing/strategy.ts';
-import type { Claim } from './flow-scheduler.ts';
-import { Order } from './flow-scheduler.ts';
-import type { Polls } from './polls.ts';
+import { FlowScheduler } from './flow-scheduler.ts';
 import type { QueueDeps } from './queue.ts';
 import { Queue } from './queue.ts';
-import type { VisitTicket } from './waiting-request.ts';
+import type { QueueEntry } from './waiting-request.ts';
 
 /** The most requests that wait for one limit in a process. */
 const MAX_WAITING = 2_500;
 
 /** What the queues of all limits share. */
-export interface LimitQueuesDeps extends Pick<QueueDeps<VisitTicket>, 'ask'> {
-  readonly clock: Clock;
-  readonly polls: Polls;
-}
+export type LimitQueuesDeps = Pick<QueueDeps, 'clock' | 'polls' | 'evaluate'>;
 
-/** Has the order and the queues of a limit. A queue exists only while a request needs it. */
+/** Has the scheduler and the queues of a limit. A queue exists only while a request needs it. */
 export class LimitQueues {
+  /** Has the requests of all queues. Whoever adds or removes a request must update its queue. */
+  readonly scheduler = new FlowScheduler<QueueEntry>();
   readonly #deps: LimitQueuesDeps;
-  readonly #order = new Order<VisitTicket>();
-  readonly #queues = new Map<string, Queue<VisitTicket>>();
+  readonly #queues = new Map<string, Queue>();
   /** The units that admitted requests of a metered limit have reserved, by their counter. */
   readonly #reserved = new Map<string, number>();
 
@@ -29,82 +23,65 @@ export class LimitQueues {
     this.#deps = deps;
   }
 
-  /** Whether no request waits, asks or holds permits or reserved units. */
+  /** Whether no request is queued, is being evaluated, or holds permits or reserved units. */
   get isIdle(): boolean {
-    return this.#order.isIdle && this.#queues.size === 0 && this.#reserved.size === 0;
+    return this.scheduler.isIdle && this.#queues.size === 0 && this.#reserved.size === 0;
   }
 
-  /** Returns the queue of a ticket's counter, if there is one. */
-  find({ counter }: VisitTicket): Queue<VisitTicket> | undefined {
+  /** Returns the queue of an entry's counter, if there is one. */
+  find({ counter }: QueueEntry): Queue | undefined {
     return this.#queues.get(counter);
   }
 
-  /** Lets a request wait, and returns its queue, which the caller must update. */
-  add(ticket: VisitTicket): Queue<VisitTicket> {
-    this.#order.add(ticket);
-    return this.find(ticket) ?? this.#open(ticket.counter);
-  }
-
-  /** Ends the waiting of a request. The caller must update its queue. */
-  remove(ticket: VisitTicket): void {
-    this.#order.remove(ticket);
-  }
-
-  /** Counts a request that asks the store against its client. The request no longer waits. */
-  claim(ticket: VisitTicket): Claim {
-    return this.#order.claim(ticket);
+  /** Queues a request, and returns its queue, which the caller must update. */
+  enqueue(entry: QueueEntry): Queue {
+    this.scheduler.enqueue(entry);
+    return this.find(entry) ?? this.#open(entry.counter);
   }
 
   /**
    * Records that a request is admitted, and returns the function to call once when it has ended.
-   * Its reservation counts from now on: its meter only starts after the next head has asked.
+   * Its reservation counts from now on: its meter only starts after the next head is evaluated.
    */
-  admit(ticket: VisitTicket, claim: Claim): () => void {
-    const { hasPermits, demand, cost } = ticket;
+  admit(entry: QueueEntry): () => void {
+    const { hasPermits, demand, cost } = entry;
     const reserved = demand.billedBy === 'meter' ? cost : 0;
-    claim.admit();
-    if (!hasPermits) claim.release();
-    this.#addReserved(ticket, reserved);
+    this.scheduler.admit(entry);
+    if (!hasPermits) this.scheduler.release(entry);
+    this.#addReserved(entry, reserved);
 
     return () => {
-      claim.release();
-      this.#addReserved(ticket, -reserved);
-      if (hasPermits || reserved > 0) this.find(ticket)?.released();
+      this.scheduler.release(entry);
+      this.#addReserved(entry, -reserved);
+      if (hasPermits || reserved > 0) this.find(entry)?.released();
     };
   }
 
   /** Returns the units of a counter that requests of this process may soon refund. */
-  reservedOf({ counter }: VisitTicket): number {
+  reservedOf({ counter }: QueueEntry): number {
     return this.#reserved.get(counter) ?? 0;
   }
 
-  #addReserved(ticket: VisitTicket, units: number): void {
-    const total = this.reservedOf(ticket) + units;
-    if (total > 0) this.#reserved.set(ticket.counter, total);
-    else this.#reserved.delete(ticket.counter);
-  }
-
   /** Returns the request to deny, if too many wait. */
-  surplus(): VisitTicket | undefined {
-    return this.#order.size > MAX_WAITING ? this.#order.victim() : undefined;
+  surplus(): QueueEntry | undefined {
+    return this.scheduler.size > MAX_WAITING ? this.scheduler.victim() : undefined;
   }
 
-  #open(counter: string): Queue<VisitTicket> {
-    const queue: Queue<VisitTicket> = new Queue(counter, {
+  #addReserved(entry: QueueEntry, units: number): void {
+    const total = this.reservedOf(entry) + units;
+    if (total > 0) this.#reserved.set(entry.counter, total);
+    else this.#reserved.delete(entry.counter);
+  }
+
+  #open(counter: string): Queue {
+    const queue: Queue = new Queue(counter, {
       ...this.#deps,
-      order: this.#order,
-      needsOf: (ticket) => this.#needsOf(ticket),
+      scheduler: this.scheduler,
       onEmpty: () => {
         if (this.#queues.get(counter) === queue) this.#queues.delete(counter);
       },
     });
     this.#queues.set(counter, queue);
     return queue;
-  }
-
-  #needsOf(ticket: VisitTicket): number {
-    const { demand, capacity, hasPermits } = ticket;
-    if (!hasPermits) return needsOf(demand);
-    return 1 + this.#order.spareOf(ticket, capacity, demand.limit.highestPriority);
   }
 }

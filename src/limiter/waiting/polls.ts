@@ -1,12 +1,13 @@
-/** Bounds how often the queues of a process ask in vain. */
+/** Bounds how often the queues of a process evaluate a request in vain. */
 import type { Clock, Timer } from '../../core/clock.ts';
 
 /** The polls that may start at once. */
 const BURST = 10;
-/** Together with the burst, no second has more than 200 polls. */
-const POLLS_PER_MS = (200 - BURST) / 1_000;
+/** The most polls in any second, including a burst. */
+const MAX_POLLS_PER_SECOND = 200;
+const POLLS_PER_MS = (MAX_POLLS_PER_SECOND - BURST) / 1_000;
 
-/** A queue that wants to ask again. */
+/** A queue that wants to evaluate its head again. */
 export interface Poller {
   /** The same object for all queues of one limit. */
   readonly group: object;

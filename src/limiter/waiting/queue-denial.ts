@@ -4,7 +4,7 @@ import { needsOf } from '../../sharing/strategy.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 
-/** The time until permits are asked for again, because other instances release them unnoticed. */
+/** The time until permits are checked again, because other instances release them unnoticed. */
 const PERMIT_POLL_MS = 50;
 /** The longest time between two checks, because refunds come earlier than a retry time. */
 const MAX_POLL_MS = 1_000;
@@ -18,32 +18,32 @@ const GATHER_SHARE = 1 / 4;
  */
 const MAX_RESERVED_WINDOW_MS = 3_600_000;
 
-/** Why a limit does not let a request pass yet. All times are monotonic milliseconds. */
-export interface Holdup {
+/** What a queue learns when a request is denied. All times are monotonic milliseconds. */
+export interface QueueDenial {
   /** The units or permits that the request needed. A request that needs fewer may pass earlier. */
   readonly needs: number;
   /** The request cannot pass before this time. It is the time of the denial if that is unknown. */
   readonly retryAt: number;
-  /** When to ask again. */
-  readonly askAt: number;
-  /** When to ask again if other processes compete for the same units. */
-  readonly askAtIfContended: number;
+  /** When to evaluate again. */
+  readonly pollAt: number;
+  /** When to evaluate again if other processes compete for the same units. */
+  readonly pollAtIfContended: number;
   /** Whether the store is unavailable, so that `onFailure: deny` has decided. */
   readonly isUnavailable: boolean;
 }
 
-/** Returns the holdup of a key that is paused for `ms` more milliseconds. */
-export function holdupOfPause(ms: number, now: number): Holdup {
-  const askAt = now + pollMsOf(ms);
-  return { needs: 0, retryAt: now + ms, askAt, askAtIfContended: askAt, isUnavailable: false };
+/** Returns the denial for a key that is paused for `ms` more milliseconds. */
+export function queueDenialOfPause(ms: number, now: number): QueueDenial {
+  const pollAt = now + pollMsOf(ms);
+  return { needs: 0, retryAt: now + ms, pollAt, pollAtIfContended: pollAt, isUnavailable: false };
 }
 
 /**
- * Returns the holdup of a limit that has denied a request. Its slowest rate counts.
+ * Returns the denial by a limit that has denied a request. Its slowest rate counts.
  *
  * @param reserved the units that admitted requests have reserved, and may soon refund
  */
-export function holdupOf(applied: AppliedLimit, reserved: number, now: number): Holdup {
+export function queueDenialOf(applied: AppliedLimit, reserved: number, now: number): QueueDenial {
   const { demand, rates, result } = applied;
   let needs = 0;
   let certainMs = 0;
@@ -54,7 +54,7 @@ export function holdupOf(applied: AppliedLimit, reserved: number, now: number): 
     if (decision === undefined || decision.allowed) continue;
 
     needs = needsOf(rate);
-    // The retry time of permits is the end of a lease, and most requests end much earlier.
+    // The retry time of permits is when a permit expires, and most requests end much earlier.
     if (policy.algorithm === 'concurrency' && result !== 'unavailable') {
       pollMs = PERMIT_POLL_MS;
       continue;
@@ -72,8 +72,8 @@ export function holdupOf(applied: AppliedLimit, reserved: number, now: number): 
   return {
     needs,
     retryAt: now + certainMs,
-    askAt: now + pollMs,
-    askAtIfContended: now + Math.max(pollMs, gatherMs),
+    pollAt: now + pollMs,
+    pollAtIfContended: now + Math.max(pollMs, gatherMs),
     isUnavailable: result === 'unavailable',
   };
 }

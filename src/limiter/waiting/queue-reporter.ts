@@ -4,7 +4,7 @@ import type { Telemetry, WaitOutcome } from '../../core/telemetry.ts';
 
 /**
  * Counts a request from the time when it joins a queue until its wait ends. That includes the
- * times when it asks the store, so that the length does not flicker, or drop while a store hangs.
+ * times when it is evaluated, so that the length does not flicker, or drop while a store hangs.
  */
 export class QueueReporter {
   readonly #telemetry: Telemetry;

@@ -1,75 +1,74 @@
-/** Decides when the requests that wait for one counter ask the store. */
+/** Decides when the requests that wait for one counter are evaluated. */
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { Holdup } from './queue-denial.ts';
-import type { Order } from './flow-scheduler.ts';
+import { needsOf } from '../../sharing/strategy.ts';
+import type { FlowScheduler } from './flow-scheduler.ts';
 import type { Poller, Polls } from './polls.ts';
-import type { Ticket } from './ticket.ts';
+import type { QueueDenial } from './queue-denial.ts';
+import type { QueueEntry } from './waiting-request.ts';
 
-/** The most requests of a queue that ask at once, or within one turn of the event loop. */
+/** The most requests of a queue that are evaluated at once, or in one turn of the event loop. */
 const MAX_BATCH = 256;
 /** Units that are taken late also return late, so a batch must grow within few round trips. */
 const BATCH_GROWTH = 3;
 
 /** What a queue needs from the waiting room. */
-export interface QueueDeps<T extends Ticket> {
+export interface QueueDeps {
   readonly clock: Clock;
   readonly polls: Polls;
-  /** Has the waiting requests of all counters of the limit. */
-  readonly order: Order<T>;
-  /** Takes the head out of the order and lets it ask. {@link Queue.answered} must follow. */
-  ask(head: T, queue: Queue<T>): void;
-  /** Returns the units or permits that must be left for a request. */
-  needsOf(ticket: T): number;
-  /** Reports that no request waits or asks anymore. */
+  /** Has the queued requests of all counters of the limit. */
+  readonly scheduler: FlowScheduler<QueueEntry>;
+  /** Takes the head out of the queue and evaluates it. {@link Queue.evaluated} must follow. */
+  evaluate(head: QueueEntry, queue: Queue): void;
+  /** Reports that no request is queued or being evaluated anymore. */
   onEmpty(): void;
 }
 
 /**
- * The queue of one counter in this process. It is either awake, and lets its head ask, or sleeps
- * after a denial. A queue that sleeps always has a timer, or waits for its turn to poll.
+ * The queue of one counter in this process. It is either awake, and has its head evaluated, or
+ * sleeps after a denial. A queue that sleeps always has a timer, or waits for its turn to poll.
  *
- * Each success lets more requests ask at the same time, as long as enough is left. The batch thus
- * multiplies with each round trip, like the slow start of TCP, and processes that wake together do
- * not each ask for all that is left.
+ * Each success lets more requests be evaluated at the same time, as long as enough is left. The
+ * batch thus multiplies with each round trip, like the slow start of TCP, and processes that wake
+ * together do not each try to take all that is left.
  */
-export class Queue<T extends Ticket> implements Poller {
+export class Queue implements Poller {
   /** The last denial by the counter, if there was one. */
-  holdup: Holdup | undefined = undefined;
+  lastDenial: QueueDenial | undefined = undefined;
   /** The queue of another limit to which a head has moved since this queue last woke up. */
-  divertedTo: Queue<T> | undefined = undefined;
+  divertedTo: Queue | undefined = undefined;
   readonly #counter: string;
-  readonly #deps: QueueDeps<T>;
+  readonly #deps: QueueDeps;
   #isAsleep = false;
   #alarm: { readonly at: number; readonly timer: Timer } | undefined = undefined;
-  #asking = 0;
+  #evaluating = 0;
   #batch = 1;
-  /** Whether the loop that lets heads ask is running, or continues at the end of the turn. */
+  /** Whether the loop that evaluates heads is running, or continues at the end of the turn. */
   #isServing = false;
-  /** Whether the check in flight is the first after a poll. */
+  /** Whether the running evaluation is the first after a poll. */
   #isPolling = false;
-  /** Whether units or permits have returned since the last check began. */
+  /** Whether units or permits have returned since the last evaluation began. */
   #hasRelease = false;
   /** Whether another process has taken units for which this queue had waited. */
   #isContended = false;
 
-  constructor(counter: string, deps: QueueDeps<T>) {
+  constructor(counter: string, deps: QueueDeps) {
     this.#counter = counter;
     this.#deps = deps;
   }
 
-  /** The queues of a limit share their order, and so their turn to poll. */
+  /** The queues of a limit share their scheduler, and so their turn to poll. */
   get group(): object {
-    return this.#deps.order;
+    return this.#deps.scheduler;
   }
 
-  /** The request that asks next. */
-  get head(): T | undefined {
-    return this.#deps.order.next(this.#counter);
+  /** The request that is evaluated next. */
+  get head(): QueueEntry | undefined {
+    return this.#deps.scheduler.headOf(this.#counter);
   }
 
   /** Whether a new request has to join, because it would otherwise overtake a request. */
   get isBusy(): boolean {
-    return this.head !== undefined || this.#asking >= this.#batch;
+    return this.head !== undefined || this.#evaluating >= this.#batch;
   }
 
   get isAsleep(): boolean {
@@ -77,12 +76,12 @@ export class Queue<T extends Ticket> implements Poller {
   }
 
   /** Records that the counter has denied a request, whether that request had waited or not. */
-  denied(holdup: Holdup): void {
-    const last = this.holdup;
+  denied(denial: QueueDenial): void {
+    const last = this.lastDenial;
     const wasDue = last !== undefined && last.retryAt <= this.#deps.clock.monotonic();
     if (this.#isPolling && wasDue) this.#isContended = true;
 
-    this.holdup = holdup;
+    this.lastDenial = denial;
     this.#batch = 1;
     this.#isPolling = false;
     this.#isAsleep = !this.#hasRelease;
@@ -97,9 +96,9 @@ export class Queue<T extends Ticket> implements Poller {
     this.#deps.polls.succeeded();
   }
 
-  /** Records that the check of a head is over, and that the request has left or has returned. */
-  answered(): void {
-    this.#asking -= 1;
+  /** Records that the evaluation of a head is over: the request has left, or is queued again. */
+  evaluated(): void {
+    this.#evaluating -= 1;
     this.update();
   }
 
@@ -110,22 +109,22 @@ export class Queue<T extends Ticket> implements Poller {
     this.#serveLater();
   }
 
-  /** Lets the head ask now. */
+  /** Evaluates the head now. */
   poll(): void {
     this.#isPolling = true;
     this.#wake();
     this.update();
   }
 
-  /** Must follow each change of the waiting requests. */
+  /** Must follow each change of the queued requests. */
   update(): void {
     if (!this.#isAsleep) this.#serve();
 
-    const { head, holdup } = this;
+    const { head, lastDenial } = this;
     if (head === undefined) {
-      if (this.#asking === 0) this.#end();
-    } else if (this.#isAsleep && holdup !== undefined) {
-      this.#setAlarm(this.#timeToAsk(head, holdup));
+      if (this.#evaluating === 0) this.#end();
+    } else if (this.#isAsleep && lastDenial !== undefined) {
+      this.#setAlarm(this.#timeToPoll(head, lastDenial));
     }
   }
 
@@ -134,14 +133,14 @@ export class Queue<T extends Ticket> implements Poller {
 
     this.#isServing = true;
     let served = 0;
-    while (served < MAX_BATCH && !this.#isAsleep && this.#asking < this.#batch) {
+    while (served < MAX_BATCH && !this.#isAsleep && this.#evaluating < this.#batch) {
       const { head } = this;
       if (head === undefined) break;
 
       served += 1;
-      this.#asking += 1;
+      this.#evaluating += 1;
       this.#hasRelease = false;
-      this.#deps.ask(head, this);
+      this.#deps.evaluate(head, this);
     }
     this.#isServing = false;
 
@@ -158,15 +157,16 @@ export class Queue<T extends Ticket> implements Poller {
     });
   }
 
-  #timeToAsk(head: T, holdup: Holdup): number {
-    const { clock, order, needsOf } = this.#deps;
-    if (needsOf(head) < holdup.needs && !holdup.isUnavailable) return clock.monotonic();
+  #timeToPoll(head: QueueEntry, denial: QueueDenial): number {
+    const { clock, scheduler } = this.#deps;
+    const needs = head.hasPermits ? 1 + scheduler.spareOf(head) : needsOf(head.demand);
+    if (needs < denial.needs && !denial.isUnavailable) return clock.monotonic();
 
-    const askAt = this.#isContended ? holdup.askAtIfContended : holdup.askAt;
-    return askAt + order.delayMsOf(head);
+    const pollAt = this.#isContended ? denial.pollAtIfContended : denial.pollAt;
+    return pollAt + scheduler.delayMsOf(head);
   }
 
-  /** An alarm only moves forward, so that a stream of denials cannot keep the head from asking. */
+  /** An alarm only moves earlier, so that a stream of denials cannot put off the poll forever. */
   #setAlarm(at: number): void {
     if (this.#alarm !== undefined && this.#alarm.at <= at) return;
 

@@ -6,19 +6,21 @@ import type { RequestDemands } from '../demands/request-demands.ts';
 import type { Subject } from '../demands/subject.ts';
 import type { Limit } from '../limit.ts';
 import type { Waiting } from '../request-decision.ts';
-import type { Attempt, Waiter } from './wait-options.ts';
+import type { PreparedDemands, WaitOptions } from './wait-options.ts';
 
 /** The limits of a route, as far as a waiting request needs them. */
 export interface WaitableRoute<Route> {
   readonly priority: Priority | undefined;
   /** Finds the demands of the route's limits. Never throws. */
-  attempt(subject: Subject): Attempt<RequestDemands>;
+  prepare(subject: Subject): PreparedDemands<RequestDemands>;
   /** Returns the route that replaces this one after a reload, or this route. */
   successor(waiting: Waiting): Route;
 }
 
-/** A request that may wait, and follows its route through reloads. */
-export class RequestWaiter<Route extends WaitableRoute<Route>> implements Waiter<RequestDemands> {
+/** The options of a request that may wait. They follow its route through reloads. */
+export class RouteWaitOptions<Route extends WaitableRoute<Route>>
+  implements WaitOptions<RequestDemands>
+{
   /** The route whose demands were prepared last. */
   route: Route;
   readonly signal: AbortSignal | undefined;
@@ -41,10 +43,10 @@ export class RequestWaiter<Route extends WaitableRoute<Route>> implements Waiter
     return this.#waiting.priority ?? this.route.priority;
   }
 
-  prepare(): Attempt<RequestDemands> {
+  prepare(): PreparedDemands<RequestDemands> {
     if (this.#isPrepared) this.route = this.route.successor(this.#waiting);
     this.#isPrepared = true;
-    return this.route.attempt(this.#subject);
+    return this.route.prepare(this.#subject);
   }
 
   clientOf({ fair }: Limit): string | undefined {
@@ -53,7 +55,7 @@ export class RequestWaiter<Route extends WaitableRoute<Route>> implements Waiter
       const client = fair?.read(request, caller);
       return client === undefined ? undefined : fair?.idOf(client);
     } catch (error) {
-      // A client must not gain a turn of its own with a key that has two readings.
+      // A client must not gain a flow of its own with a key that has two readings.
       if (error instanceof AmbiguousField) return undefined;
       throw error;
     }

@@ -2,63 +2,50 @@
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
-import { AskTimes } from './evaluation-times.ts';
-import type { Claim } from './flow-scheduler.ts';
-import type { Visit, VisitTicket } from './waiting-request.ts';
+import { EvaluationTimes } from './evaluation-times.ts';
+import type { PreparedDemands } from './wait-options.ts';
 
-/** An evaluation that has begun. */
-export interface Ask {
+/** An evaluation that has begun, and may not have decided yet. */
+export interface StartedEvaluation {
   readonly evaluation: Evaluation;
-  readonly times: AskTimes;
+  readonly times: EvaluationTimes;
   /** Resolves when the evaluation has decided. It is undefined if there was no I/O. */
   readonly pending: Promise<unknown> | undefined;
-  /** Each claim must be released, when the request is denied or has ended. */
-  readonly claims: ReadonlyMap<VisitTicket, Claim>;
-  /** Whether a pause or its pacing has denied the request, so that no counter was asked. */
+  /** Whether a pause or its pacing has denied the request, so that no counter was checked. */
   readonly isPaused: boolean;
   /** The time on the monotonic clock. */
   readonly startedAt: number;
 }
 
-/** What an ask needs from the waiting room. */
-interface AskDeps {
-  readonly now: number;
-  claim(ticket: VisitTicket): Claim;
-  pausedMsOf(demand: Demand): number;
+/** What the waiting room demands of a request, in addition to its limits. */
+interface Restrictions {
+  /** The demands whose keys are paused, with the whole milliseconds that remain. */
+  readonly pausedMs: ReadonlyMap<Demand, number>;
+  /** The limits that must keep permits free for other requests, by name, with their number. */
+  readonly sparePermits: ReadonlyMap<string, number>;
 }
 
-/** Asks all limits of a request, unless one of its keys is paused. */
-export function startAsk(visit: Visit, { now, claim, pausedMsOf }: AskDeps): Ask {
-  const { demands, context } = visit.attempt;
-  const times = new AskTimes();
+/** Checks all limits of a request, unless one of its keys is paused. */
+export function startEvaluation(
+  { demands, context }: PreparedDemands,
+  { pausedMs, sparePermits }: Restrictions,
+  startedAt: number,
+): StartedEvaluation {
+  const times = new EvaluationTimes();
   const evaluation = new Evaluation(demands, context, times, times);
-  const claims = new Map(visit.tickets.map((ticket) => [ticket, claim(ticket)]));
-
-  const pauses = new Map<Demand, number>();
-  for (const demand of demands.list) {
-    const pausedMs = pausedMsOf(demand);
-    if (pausedMs > 0) pauses.set(demand, Math.ceil(pausedMs));
-  }
-  if (pauses.size > 0 && demands.refusal === undefined) {
-    evaluation.deny(pauses);
-    return { evaluation, times, pending: undefined, claims, isPaused: true, startedAt: now };
+  if (pausedMs.size > 0 && demands.refusal === undefined) {
+    evaluation.deny(pausedMs);
+    return { evaluation, times, pending: undefined, isPaused: true, startedAt };
   }
 
-  for (const [ticket, claimed] of claims) keepSpare(evaluation, ticket, claimed);
+  for (const rate of evaluation.rates) {
+    const spare = sparePermits.get(rate.limit);
+    if (spare !== undefined) rate.needs = 1 + spare;
+  }
+
   const result = evaluation.run();
   const pending = result instanceof Promise ? result : undefined;
-  return { evaluation, times, pending, claims, isPaused: false, startedAt: now };
-}
-
-/** Lets a request get a permit only if enough permits stay free for other clients. */
-function keepSpare({ rates }: Evaluation, ticket: VisitTicket, claim: Claim): void {
-  const { limit } = ticket.demand;
-  const spare = claim.spare(ticket.capacity, limit.highestPriority);
-  if (spare === 0) return;
-
-  for (const rate of rates) {
-    if (rate.limit === limit.name) rate.needs = 1 + spare;
-  }
+  return { evaluation, times, pending, isPaused: false, startedAt };
 }
 
 /** Returns for how many more requests like an allowed one its limits have enough left. */

@@ -6,18 +6,18 @@ import type { Evaluation, RouteContext } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
 
 /** The demands of a request under one configuration, and the context that evaluates them. */
-export interface Attempt<D extends Demands = Demands> {
+export interface PreparedDemands<D extends Demands = Demands> {
   readonly demands: D;
   readonly context: RouteContext;
 }
 
-/** A request or a call that is willing to wait. */
-export interface Waiter<D extends Demands = Demands> {
+/** Describes a request, or a call of the library, that is willing to wait. */
+export interface WaitOptions<D extends Demands = Demands> {
   /**
    * Finds the demands, and must not throw. It is called on entry. If the request may wait, it is
    * also called after each reload and calendar period, and must then find the demands again.
    */
-  prepare(): Attempt<D>;
+  prepare(): PreparedDemands<D>;
   /** Signals that the client has left. The request then leaves its queue without a charge. */
   readonly signal?: AbortSignal | undefined;
   /** The priority of the request's route. Without it, the plans of the demands decide. */
@@ -28,7 +28,7 @@ export interface Waiter<D extends Demands = Demands> {
   readonly waitMs?: number | undefined;
   /** The milliseconds that the request has already waited, if it enters for a second time. */
   readonly waitedMs?: number | undefined;
-  /** Gets only the round trips of the last evaluation: a request may ask hundreds of times. */
+  /** Gets only the round trips of the last evaluation, of which there may be hundreds. */
   readonly trace?: DecisionTrace | undefined;
   /** Is called at most once, when the request first joins a queue. */
   onQueued?(): void;
@@ -46,7 +46,7 @@ export interface Waiter<D extends Demands = Demands> {
 export type WaitEnd = 'decided' | 'timeout' | 'full' | 'aborted' | 'closed';
 
 /** The outcome of waiting. Nothing has been reported yet. */
-export interface Admission<D extends Demands = Demands> {
+export interface WaitResult<D extends Demands = Demands> {
   /** The final evaluation. It can only be allowed if the end is `decided`. */
   readonly evaluation: Evaluation;
   /** The demands of that evaluation. */

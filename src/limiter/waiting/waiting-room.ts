@@ -1,18 +1,40 @@
 /**
  * The phase of a decision in which requests wait for their limits. It surrounds the evaluation, and
- * knows nothing about HTTP:
+ * knows nothing about HTTP. A **request** (`waiting-request.ts`) is queued or being evaluated until
+ * it has its result:
  *
- *     enter ──▶ ask ──▶ allowed, or denied for good ──▶ admission
- *       │       ▲ │                                        ▲
- *       │  head │ │ denied by limits with `wait`           │ timeout, full,
- *       │       │ ▼                                        │ aborted, closed
- *       └─────▶ queue ─────────────────────────────────────┘
- *    others wait
+ *     enter ──▶ evaluating ──▶ allowed, or denied for good ──▶ result
+ *       │         ▲    │                                         ▲
+ *       │    head │    │ denied by a limit with `wait`           │ timeout, full,
+ *       │         │    ▼                                         │ aborted, closed
+ *       └───────▶ queued ────────────────────────────────────────┘
+ *     others are queued
  *
- * Nothing is charged while a request waits. Each check is an ordinary evaluation of all its limits,
- * so the bounds of all sharing strategies hold, and a client that leaves costs nothing. The order
- * is exact within a process, and not between processes.
+ * Each counter has a **queue**, which consists of **flows**, usually one for each client. A request
+ * has an **entry** for each counter for which it may wait:
+ *
+ *     limit ─┬─ queue of counter A ─┬─ flow of client 1    virtual time 7   [a] [b] [c]
+ *            │                      ├─ flow of client 2    virtual time 4   [d] ◀── head
+ *            │                      └─ flow of strangers   virtual time 9   [e] [f]
+ *            └─ queue of counter B ─── ...
+ *
+ * - Who is next: serving a flow advances its **virtual time**, and among equal flows the one with
+ *   the lowest time has the head of the queue (`flow.ts`, `flow-scheduler.ts`).
+ * - When: a queue evaluates heads until one is denied, and then sleeps (`queue.ts`). It wakes when
+ *   this process releases units, or polls at the time that the denial suggests (`queue-denial.ts`).
+ *   `polls.ts` bounds the polls of all queues together.
+ * - Pauses: the 429 of an upstream can stop all requests of a key (`follow.ts`, `pauses.ts`).
+ *   Afterwards, its requests are spaced out (`pacing.ts`).
+ *
+ * These invariants hold:
+ *
+ * 1. A request is in at most one queue, has at most one evaluation at a time, and gets one result.
+ * 2. Nothing is charged while a request is queued. Each evaluation is an ordinary one of all its
+ *    limits, so the bounds of all sharing strategies hold, and a client that leaves costs nothing.
+ * 3. If requests are queued for a counter, a new request joins them, unless waiting cannot help it.
+ *    The order is exact within a process, and not between processes.
  */
+import assert from 'node:assert/strict';
 import type { Clock } from '../../core/clock.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { needsOf } from '../../sharing/strategy.ts';
@@ -20,35 +42,32 @@ import { denies } from '../applied-limit.ts';
 import type { Demand, Demands } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
 import { expectsDenial } from '../expected-denial.ts';
-import type { Ask } from './started-evaluation.ts';
-import { furtherRequestsAfter, startAsk } from './started-evaluation.ts';
-import type { Holdup } from './queue-denial.ts';
-import { holdupOf, holdupOfPause } from './queue-denial.ts';
 import type { LimitQueuesDeps } from './limit-queues.ts';
 import { LimitQueues } from './limit-queues.ts';
 import { Pacing } from './pacing.ts';
 import { Pauses } from './pauses.ts';
 import { Polls } from './polls.ts';
 import type { Queue } from './queue.ts';
+import type { QueueDenial } from './queue-denial.ts';
+import { queueDenialOf, queueDenialOfPause } from './queue-denial.ts';
 import { QueueReporter } from './queue-reporter.ts';
-import type { VisitTicket } from './waiting-request.ts';
-import { Visit } from './waiting-request.ts';
-import type { Admission, WaitEnd, Waiter } from './wait-options.ts';
+import type { StartedEvaluation } from './started-evaluation.ts';
+import { furtherRequestsAfter, startEvaluation } from './started-evaluation.ts';
+import type { WaitEnd, WaitOptions, WaitResult } from './wait-options.ts';
+import type { QueueEntry } from './waiting-request.ts';
+import { WaitingRequest } from './waiting-request.ts';
 
 /** The retry time for a request that leaves a queue whose counter has promised no time. */
 const UNKNOWN_RETRY_MS = 1_000;
 
-/** The head of a queue while it asks. */
-interface Turn {
-  readonly ticket: VisitTicket;
-  readonly queue: Queue<VisitTicket>;
+/** A request that a queue has handed over for evaluation. The queue must learn the outcome. */
+interface Head {
+  readonly entry: QueueEntry;
+  readonly queue: Queue;
 }
 
-/** A limit with `wait` that has denied a request. */
-interface Obstacle {
-  readonly ticket: VisitTicket;
-  readonly holdup: Holdup;
-}
+/** A denial by a limit with `wait`, and the entry with which the request can wait for the limit. */
+type DeniedEntry = readonly [entry: QueueEntry, denial: QueueDenial];
 
 /** The queues and paused keys of one limiter. They survive reloads. */
 export class WaitingRoom {
@@ -60,8 +79,8 @@ export class WaitingRoom {
   readonly #queuesDeps: LimitQueuesDeps;
   /** By the name of the limit. */
   readonly #limits = new Map<string, LimitQueues>();
-  /** The requests that wait or ask, in the order of their arrival. */
-  readonly #visits = new Set<Visit>();
+  /** The requests that are queued or being evaluated, in the order of their arrival. */
+  readonly #requests = new Set<WaitingRequest>();
   #arrivals = 0;
   #isClosed = false;
 
@@ -74,13 +93,13 @@ export class WaitingRoom {
     this.#queuesDeps = {
       clock,
       polls: new Polls(clock),
-      ask: (ticket, queue) => this.#takeTurn({ ticket, queue }),
+      evaluate: (entry, queue) => this.#serve({ entry, queue }),
     };
   }
 
-  /** The number of requests that wait or ask. */
+  /** The number of requests that are queued or being evaluated. */
   get size(): number {
-    return this.#visits.size;
+    return this.#requests.size;
   }
 
   /** Whether a key of the demands is paused. Otherwise, only requests that may wait must enter. */
@@ -94,18 +113,18 @@ export class WaitingRoom {
   }
 
   /**
-   * Evaluates the demands of a waiter until they are allowed, or the wait ends. Returns a promise
+   * Evaluates the demands of a request until they are allowed, or the wait ends. Returns a promise
    * only if the request waits or a strategy needs I/O. Never rejects.
    */
-  enter<D extends Demands>(waiter: Waiter<D>): Admission<D> | Promise<Admission<D>> {
+  enter<D extends Demands>(options: WaitOptions<D>): WaitResult<D> | Promise<WaitResult<D>> {
     this.#arrivals += 1;
-    const visit = new Visit(waiter, this.#arrivals, this.#clock.monotonic());
-    this.#visits.add(visit);
+    const request = new WaitingRequest(options, this.#arrivals, this.#clock.monotonic());
+    this.#requests.add(request);
 
-    if (visit.isAborted) this.#turnAway(visit, 'aborted');
-    else if (this.#busyTicketOf(visit) === undefined || this.#isHopeless(visit)) this.#ask(visit);
-    else this.#joinUnlessDenied(visit);
-    return visit.result();
+    if (request.isAborted) this.#turnAway(request, 'aborted');
+    else if (this.#mustQueue(request)) this.#joinUnlessDenied(request);
+    else this.#evaluate(request);
+    return request.result();
   }
 
   /**
@@ -121,12 +140,12 @@ export class WaitingRoom {
 
   /** Lets the requests that wait find their demands again, at the end of this turn. */
   reloaded(): void {
-    if (this.#visits.size === 0) return;
+    if (this.#requests.size === 0) return;
 
-    for (const visit of this.#visits) visit.isOutdated = true;
+    for (const request of this.#requests) request.isOutdated = true;
     this.#clock.endOfTurn(() => {
-      for (const visit of [...this.#visits]) {
-        if (visit.isOutdated && visit.seat !== undefined) this.#renew(visit);
+      for (const request of [...this.#requests]) {
+        if (request.isOutdated && request.queuedEntry !== undefined) this.#renew(request);
       }
     });
   }
@@ -138,15 +157,15 @@ export class WaitingRoom {
     }
   }
 
-  /** Denies the requests that wait. Checks in flight decide, and later requests ask only once. */
+  /** Denies the requests that wait. Running evaluations decide, and later requests get only one. */
   close(): void {
     this.#isClosed = true;
-    for (const visit of [...this.#visits]) {
-      if (visit.seat !== undefined) this.#turnAway(visit, 'closed');
+    for (const request of [...this.#requests]) {
+      if (request.queuedEntry !== undefined) this.#turnAway(request, 'closed');
     }
   }
 
-  #queuesOf({ demand }: VisitTicket): LimitQueues {
+  #queuesOf({ demand }: QueueEntry): LimitQueues {
     const { name } = demand.limit;
     let queues = this.#limits.get(name);
     if (queues === undefined) {
@@ -156,23 +175,27 @@ export class WaitingRoom {
     return queues;
   }
 
-  #queueOf(ticket: VisitTicket): Queue<VisitTicket> | undefined {
-    return this.#queuesOf(ticket).find(ticket);
+  #queueOf(entry: QueueEntry): Queue | undefined {
+    return this.#queuesOf(entry).find(entry);
   }
 
-  /** Returns the first ticket of a request for a counter for which other requests wait. */
-  #busyTicketOf({ tickets }: Visit): VisitTicket | undefined {
-    return tickets.find((ticket) => this.#queueOf(ticket)?.isBusy);
+  #mustQueue(request: WaitingRequest): boolean {
+    return this.#busyEntryOf(request) !== undefined && !this.#isHopeless(request);
   }
 
-  /** Whether waiting cannot help a request, so that its check only finds the reason. */
-  #isHopeless(visit: Visit): boolean {
+  /** Returns the first entry of a request for a counter for which other requests wait. */
+  #busyEntryOf({ entries }: WaitingRequest): QueueEntry | undefined {
+    return entries.find((entry) => this.#queueOf(entry)?.isBusy);
+  }
+
+  /** Whether waiting cannot help a request, so that its evaluation only finds the reason. */
+  #isHopeless(request: WaitingRequest): boolean {
     if (this.#isClosed) return true;
-    if (visit.tickets.some(({ demand, capacity }) => needsOf(demand) > capacity)) return true;
+    if (request.entries.some(({ demand, capacity }) => needsOf(demand) > capacity)) return true;
 
     const now = this.#clock.monotonic();
-    return visit.attempt.demands.list.some((demand) => {
-      const deadline = visit.ticketFor(demand)?.deadline ?? now;
+    return request.prepared.demands.list.some((demand) => {
+      const deadline = request.entryFor(demand)?.deadline ?? now;
       const pausedMs = this.#pausedMsOf(demand);
       return pausedMs > 0 && now + pausedMs > deadline;
     });
@@ -184,250 +207,278 @@ export class WaitingRoom {
   }
 
   /** Returns the rest of a pause or, for a request that can wait, the time until its paced turn. */
-  #heldMsOf(visit: Visit, demand: Demand): number {
-    const canWait = !this.#isClosed && visit.ticketFor(demand) !== undefined;
+  #heldMsOf(request: WaitingRequest, demand: Demand): number {
+    const canWait = !this.#isClosed && request.entryFor(demand) !== undefined;
     return Math.max(this.#pausedMsOf(demand), canWait ? this.#pacing.remainingMs(demand) : 0);
   }
 
-  /** A request that a limit without `wait` is known to deny must not take a place in a queue. */
-  #joinUnlessDenied(visit: Visit): void {
+  /** A request that a limit without `wait` is known to deny must not take up room in a queue. */
+  #joinUnlessDenied(request: WaitingRequest): void {
     const proceed = (isDenied: boolean): void => {
-      const ticket = isDenied ? undefined : this.#busyTicketOf(visit);
-      if (visit.isAborted) this.#turnAway(visit, 'aborted');
-      else if (visit.isOutdated) this.#renew(visit);
-      else if (ticket === undefined || this.#isClosed) this.#ask(visit);
-      else this.#join(ticket);
+      const entry = isDenied ? undefined : this.#busyEntryOf(request);
+      if (request.isAborted) this.#turnAway(request, 'aborted');
+      else if (request.isOutdated) this.#renew(request);
+      else if (entry === undefined || this.#isClosed) this.#evaluate(request);
+      else this.#join(entry);
     };
 
-    const impatient = visit.impatientDemands();
+    const impatient = request.impatientDemands();
     if (impatient.isEmpty) proceed(false);
-    // If a counter cannot be read, the check at the head of the queue reports the failure.
+    // If a counter cannot be read, the evaluation at the head of the queue reports the failure.
     else void expectsDenial(impatient).then(proceed, () => proceed(false));
   }
 
   /** Puts a request into a queue, unless the counter is known to deny it for too long. */
-  #join(ticket: VisitTicket, denial?: Holdup): void {
-    const { visit, demand, deadline } = ticket;
-    const queues = this.#queuesOf(ticket);
-    const known = queues.find(ticket)?.holdup;
+  #join(entry: QueueEntry, denial?: QueueDenial): void {
+    const { request, demand, deadline } = entry;
+    const queues = this.#queuesOf(entry);
+    const known = queues.find(entry)?.lastDenial;
     const isKnown = denial === undefined && known !== undefined && needsOf(demand) >= known.needs;
     if (isKnown && known.retryAt > deadline) {
-      this.#turnAway(visit, 'timeout', ticket);
+      this.#turnAway(request, 'timeout', entry);
       return;
     }
 
-    const queue = queues.add(ticket);
+    assert(request.queuedEntry === undefined, 'a request is in at most one queue');
+    request.queuedEntry = entry;
+    const queue = queues.enqueue(entry);
     if (denial !== undefined) queue.denied(denial);
-    this.#seat(ticket);
+    this.#watch(entry);
 
     const surplus = queues.surplus();
-    if (surplus !== undefined) this.#turnAway(surplus.visit, 'full');
+    if (surplus !== undefined) this.#turnAway(surplus.request, 'full');
     queue.update();
   }
 
   /** Starts to watch the deadline and the signal of a request that is in a queue. */
-  #seat(ticket: VisitTicket): void {
-    const { visit, demand, deadline } = ticket;
-    visit.seat = ticket;
-    this.#reporter.joined(demand.limit.name, visit.waitedFor);
-    visit.waitedFor = demand.limit.name;
+  #watch(entry: QueueEntry): void {
+    const { request, demand, deadline } = entry;
+    this.#reporter.joined(demand.limit.name, request.waitedFor);
+    request.waitedFor = demand.limit.name;
 
-    if (visit.expiry?.at !== deadline) {
-      visit.expiry?.timer.cancel();
+    if (request.expiry?.at !== deadline) {
+      request.expiry?.timer.cancel();
       const ms = Math.max(0, Math.ceil(deadline - this.#clock.monotonic()));
-      visit.expiry = { at: deadline, timer: this.#clock.after(ms, () => this.#expire(visit)) };
+      request.expiry = { at: deadline, timer: this.#clock.after(ms, () => this.#expire(request)) };
     }
 
-    if (visit.onAbort !== undefined) return;
-    visit.onAbort = () => {
-      // A request that is asking leaves when its check returns, which may have to be refunded.
-      if (visit.seat !== undefined) this.#turnAway(visit, 'aborted');
+    if (request.onAbort !== undefined) return;
+    request.onAbort = () => {
+      // A request that is being evaluated leaves afterwards, because it may need a refund.
+      if (request.queuedEntry !== undefined) this.#turnAway(request, 'aborted');
     };
-    visit.waiter.signal?.addEventListener('abort', visit.onAbort);
-    visit.waiter.onQueued?.();
+    request.options.signal?.addEventListener('abort', request.onAbort);
+    request.options.onQueued?.();
   }
 
   /** Takes a request out of its queue, if it is in one. */
-  #unseat(visit: Visit): void {
-    const { seat } = visit;
-    if (seat === undefined) return;
+  #leaveQueue(request: WaitingRequest): void {
+    const entry = request.queuedEntry;
+    if (entry === undefined) return;
 
-    visit.seat = undefined;
-    this.#queuesOf(seat).remove(seat);
-    if (!this.#isClosed || this.#queueOf(seat)?.head === undefined) this.#queueOf(seat)?.update();
+    request.queuedEntry = undefined;
+    this.#queuesOf(entry).scheduler.remove(entry);
+    if (!this.#isClosed || this.#queueOf(entry)?.head === undefined) this.#queueOf(entry)?.update();
   }
 
-  #expire(visit: Visit): void {
-    visit.expiry = undefined;
-    const { seat } = visit;
-    if (seat === undefined) return;
+  #expire(request: WaitingRequest): void {
+    request.expiry = undefined;
+    const entry = request.queuedEntry;
+    if (entry === undefined) return;
 
     // The retry time may be the deadline itself, and timers of the same time run in any order.
-    const queue = this.#queueOf(seat);
-    const holdup = queue?.isAsleep && queue.head === seat ? queue.holdup : undefined;
-    if (holdup !== undefined && !seat.hasPermits && holdup.retryAt <= seat.deadline) queue?.poll();
+    const queue = this.#queueOf(entry);
+    const denial = queue?.isAsleep && queue.head === entry ? queue.lastDenial : undefined;
+    const isDue = denial !== undefined && !entry.hasPermits && denial.retryAt <= entry.deadline;
+    if (isDue) queue?.poll();
 
-    if (visit.seat === seat) this.#turnAway(visit, 'timeout');
+    if (request.queuedEntry === entry) this.#turnAway(request, 'timeout');
   }
 
   /** Finds the demands of a request again, and lets it wait for the same limit if it still can. */
-  #renew(visit: Visit): void {
-    this.#unseat(visit);
-    visit.renew();
+  #renew(request: WaitingRequest): void {
+    this.#leaveQueue(request);
+    request.renew();
     // An entry point gives up a request that it has to prepare again for the new limits.
-    if (visit.isAborted) {
-      this.#turnAway(visit, 'aborted');
+    if (request.isAborted) {
+      this.#turnAway(request, 'aborted');
       return;
     }
 
-    const same = visit.tickets.find(({ demand }) => demand.limit.name === visit.waitedFor);
-    const ticket = same ?? this.#busyTicketOf(visit);
-    if (ticket === undefined || this.#isHopeless(visit)) this.#ask(visit);
-    else this.#join(ticket);
+    const same = request.entries.find(({ demand }) => demand.limit.name === request.waitedFor);
+    const entry = same ?? this.#busyEntryOf(request);
+    if (entry === undefined || this.#isHopeless(request)) this.#evaluate(request);
+    else this.#join(entry);
   }
 
-  #takeTurn(turn: Turn): void {
-    const { ticket, queue } = turn;
-    const { visit } = ticket;
-    if (visit.needsRenewal(this.#clock.now())) {
-      this.#renew(visit);
-      queue.answered();
+  /** Evaluates the head of a queue, unless it has to move to another queue first. */
+  #serve(head: Head): void {
+    const { entry, queue } = head;
+    const { request } = entry;
+    if (request.needsRenewal(this.#clock.now())) {
+      this.#renew(request);
+      queue.evaluated();
       return;
     }
 
     // The limit that has just denied the last head would also deny this one.
     const { divertedTo } = queue;
-    const isDiverted = (other: VisitTicket): boolean => this.#queueOf(other) === divertedTo;
-    const diverted = divertedTo?.isAsleep ? visit.tickets.find(isDiverted) : undefined;
+    const isDiverted = (other: QueueEntry): boolean => this.#queueOf(other) === divertedTo;
+    const diverted = divertedTo?.isAsleep ? request.entries.find(isDiverted) : undefined;
     if (diverted === undefined) {
-      this.#ask(visit, turn);
+      this.#evaluate(request, head);
       return;
     }
 
-    this.#unseat(visit);
+    this.#leaveQueue(request);
     this.#join(diverted);
-    queue.answered();
+    queue.evaluated();
   }
 
   /** Evaluates all limits of a request, which either has not waited yet or is a head. */
-  #ask(visit: Visit, turn?: Turn): void {
-    visit.seat = undefined;
-    const ask = startAsk(visit, {
-      now: this.#clock.monotonic(),
-      claim: (ticket) => this.#queuesOf(ticket).claim(ticket),
-      pausedMsOf: (demand) => this.#heldMsOf(visit, demand),
-    });
-    const asked = ask.isPaused ? [] : visit.tickets;
-    const pacedTurns = asked.map(({ demand }) => this.#pacing.takeTurn(demand));
+  #evaluate(request: WaitingRequest, head?: Head): void {
+    const started = this.#dispatch(request);
+    const { evaluation, times, pending, isPaused } = started;
+    const checked = isPaused ? [] : request.entries;
+    const pacedTurns = checked.map(({ demand }) => this.#pacing.takeTurn(demand));
 
     const conclude = (): void => {
-      const isAdmitted = ask.evaluation.isAllowed && !visit.isAborted;
+      const isAdmitted = evaluation.isAllowed && !request.isAborted;
       if (!isAdmitted) for (const giveBack of pacedTurns) giveBack?.();
 
-      if (isAdmitted) this.#admit(visit, ask, turn);
-      else this.#holdBack(visit, ask, turn);
-      if (visit.hasEndedWith(ask.evaluation)) ask.times.report(this.#telemetry, visit.waiter.trace);
-      turn?.queue.answered();
+      if (isAdmitted) this.#admit(request, started, head);
+      else this.#holdBack(request, started, head);
+      if (request.hasEndedWith(evaluation)) times.report(this.#telemetry, request.options.trace);
+      head?.queue.evaluated();
     };
-    if (ask.pending === undefined) conclude();
-    else void ask.pending.then(conclude);
+    if (pending === undefined) conclude();
+    else void pending.then(conclude);
   }
 
-  #admit(visit: Visit, { evaluation, claims, startedAt }: Ask, turn: Turn | undefined): void {
-    const ends = Array.from(claims, ([ticket, claim]) =>
-      this.#queuesOf(ticket).admit(ticket, claim),
-    );
+  /** Counts a request as in flight in all of its flows, and starts its evaluation. */
+  #dispatch(request: WaitingRequest): StartedEvaluation {
+    const now = this.#clock.monotonic();
+    request.queuedEntry = undefined;
+
+    const sparePermits = new Map<string, number>();
+    for (const entry of request.entries) {
+      const { scheduler } = this.#queuesOf(entry);
+      const spare = scheduler.spareOf(entry);
+      if (spare > 0) sparePermits.set(entry.demand.limit.name, spare);
+      scheduler.dispatch(entry);
+    }
+
+    const pausedMs = new Map<Demand, number>();
+    for (const demand of request.prepared.demands.list) {
+      const heldMs = this.#heldMsOf(request, demand);
+      if (heldMs > 0) pausedMs.set(demand, Math.ceil(heldMs));
+    }
+    return startEvaluation(request.prepared, { pausedMs, sparePermits }, now);
+  }
+
+  #admit(request: WaitingRequest, started: StartedEvaluation, head: Head | undefined): void {
+    const { evaluation, startedAt } = started;
+    const ends = request.entries.map((entry) => this.#queuesOf(entry).admit(entry));
     evaluation.onEnd = () => {
       evaluation.onEnd = undefined;
       for (const end of ends) end();
     };
-    this.#finish(visit, evaluation, 'decided', startedAt);
-    turn?.queue.allowed(furtherRequestsAfter(evaluation));
+    this.#finish(request, evaluation, 'decided', startedAt);
+    head?.queue.allowed(furtherRequestsAfter(evaluation));
   }
 
-  /** Lets a request wait after its check, or ends its visit. */
-  #holdBack(visit: Visit, ask: Ask, turn: Turn | undefined): void {
-    const { evaluation, claims, startedAt } = ask;
-    for (const claim of claims.values()) claim.release();
+  /** Queues a request that was not admitted, or ends its wait. */
+  #holdBack(request: WaitingRequest, started: StartedEvaluation, head: Head | undefined): void {
+    const { evaluation, startedAt } = started;
+    for (const entry of request.entries) this.#queuesOf(entry).scheduler.release(entry);
 
-    if (visit.isAborted) {
+    if (request.isAborted) {
       evaluation.refund();
-      this.#turnAway(visit, 'aborted', turn?.ticket);
+      this.#turnAway(request, 'aborted', head?.entry);
       return;
     }
 
-    const mayWait = !this.#isClosed && visit.tickets.length > 0;
-    if (mayWait && visit.needsRenewal(this.#clock.now())) {
-      this.#renew(visit);
+    const mayWait = !this.#isClosed && request.entries.length > 0;
+    if (mayWait && request.needsRenewal(this.#clock.now())) {
+      this.#renew(request);
       return;
     }
 
     const now = this.#clock.monotonic();
-    const obstacles = this.#obstaclesOf(visit, ask, now);
-    const [slowest] = obstacles;
-    const isTooLate = ({ ticket, holdup }: Obstacle): boolean =>
-      holdup.retryAt > ticket.deadline || now >= ticket.deadline;
+    const denied = this.#deniedEntriesOf(request, started, now);
+    const [slowest] = denied;
+    const isTooLate = ([{ deadline }, { retryAt }]: DeniedEntry): boolean =>
+      retryAt > deadline || now >= deadline;
 
-    if (slowest === undefined) this.#finish(visit, evaluation, 'decided', startedAt);
-    else if (this.#isClosed) this.#finish(visit, evaluation, 'closed', startedAt);
-    else if (obstacles.some(isTooLate)) this.#finish(visit, evaluation, 'timeout', startedAt);
-    else this.#waitFor(obstacles.find(({ ticket }) => ticket === turn?.ticket) ?? slowest, turn);
+    if (slowest === undefined) this.#finish(request, evaluation, 'decided', startedAt);
+    else if (this.#isClosed) this.#finish(request, evaluation, 'closed', startedAt);
+    else if (denied.some(isTooLate)) this.#finish(request, evaluation, 'timeout', startedAt);
+    else this.#waitFor(denied.find(([entry]) => entry === head?.entry) ?? slowest, head);
   }
 
-  /** Moves a head to the queue of the limit that holds it up, so that it blocks no request. */
-  #waitFor({ ticket, holdup }: Obstacle, turn: Turn | undefined): void {
-    this.#join(ticket, holdup);
-    if (turn !== undefined && turn.ticket !== ticket) turn.queue.divertedTo = this.#queueOf(ticket);
+  /** Moves a head to the queue of the limit that has denied it, so that it blocks no request. */
+  #waitFor([entry, denial]: DeniedEntry, head: Head | undefined): void {
+    this.#join(entry, denial);
+    if (head !== undefined && head.entry !== entry) head.queue.divertedTo = this.#queueOf(entry);
   }
 
   /** Returns the limits that deny a request, slowest first, or none if waiting cannot help. */
-  #obstaclesOf(visit: Visit, { evaluation, isPaused }: Ask, now: number): Obstacle[] {
+  #deniedEntriesOf(
+    request: WaitingRequest,
+    started: StartedEvaluation,
+    now: number,
+  ): DeniedEntry[] {
+    const { evaluation, isPaused } = started;
     if (evaluation.verdict !== 'denied' || !evaluation.canRetry) return [];
 
-    const obstacles: Obstacle[] = [];
+    const denied: DeniedEntry[] = [];
     for (const applied of evaluation.limits) {
       const { demand } = applied;
       if (demand.limit.shadow || !denies(applied)) continue;
 
-      const ticket = visit.ticketFor(demand);
-      if (ticket === undefined) return [];
+      const entry = request.entryFor(demand);
+      if (entry === undefined) return [];
 
-      const holdup = isPaused
-        ? holdupOfPause(this.#heldMsOf(visit, demand), now)
-        : holdupOf(applied, this.#queuesOf(ticket).reservedOf(ticket), now);
-      obstacles.push({ ticket, holdup });
+      const denial = isPaused
+        ? queueDenialOfPause(this.#heldMsOf(request, demand), now)
+        : queueDenialOf(applied, this.#queuesOf(entry).reservedOf(entry), now);
+      denied.push([entry, denial]);
     }
-    return obstacles.sort((a, b) => b.holdup.retryAt - a.holdup.retryAt);
+    return denied.sort(([, a], [, b]) => b.retryAt - a.retryAt);
   }
 
-  /** Denies a request without a check, which would overtake the requests before it. */
-  #turnAway(visit: Visit, end: WaitEnd, ticket = visit.seat ?? visit.tickets[0]): void {
+  /** Denies a request without an evaluation, which would overtake the requests before it. */
+  #turnAway(
+    request: WaitingRequest,
+    end: WaitEnd,
+    entry = request.queuedEntry ?? request.entries[0],
+  ): void {
     const now = this.#clock.monotonic();
-    const { demands, context } = visit.attempt;
-    const holdup = ticket && this.#queueOf(ticket)?.holdup;
+    const { demands, context } = request.prepared;
+    const denial = entry && this.#queueOf(entry)?.lastDenial;
 
     const retryMs = new Map<Demand, number>();
-    if (ticket !== undefined) {
-      const promisedMs = holdup === undefined ? 0 : holdup.retryAt - now;
-      const knownMs = Math.max(promisedMs, this.#pausedMsOf(ticket.demand));
-      retryMs.set(ticket.demand, knownMs > 0 ? Math.ceil(knownMs) : UNKNOWN_RETRY_MS);
+    if (entry !== undefined) {
+      const promisedMs = denial === undefined ? 0 : denial.retryAt - now;
+      const knownMs = Math.max(promisedMs, this.#pausedMsOf(entry.demand));
+      retryMs.set(entry.demand, knownMs > 0 ? Math.ceil(knownMs) : UNKNOWN_RETRY_MS);
     }
 
-    const evaluation = new Evaluation(demands, context).deny(retryMs, holdup?.isUnavailable);
-    this.#unseat(visit);
-    this.#finish(visit, evaluation, end, now);
+    const evaluation = new Evaluation(demands, context).deny(retryMs, denial?.isUnavailable);
+    this.#leaveQueue(request);
+    this.#finish(request, evaluation, end, now);
   }
 
-  /** @param until when the wait has ended, on the monotonic clock */
-  #finish(visit: Visit, evaluation: Evaluation, end: WaitEnd, until: number): void {
-    const { waitedFor, since, waiter } = visit;
-    const waitedMs = waitedFor === undefined ? (waiter.waitedMs ?? 0) : until - since;
+  /** Gives a request its result. Its wait has lasted `until` a time on the monotonic clock. */
+  #finish(request: WaitingRequest, evaluation: Evaluation, end: WaitEnd, until: number): void {
+    const { waitedFor, since, options } = request;
+    const waitedMs = waitedFor === undefined ? (options.waitedMs ?? 0) : until - since;
     if (waitedFor !== undefined) {
       const decided = evaluation.isAllowed ? 'allowed' : 'denied';
       this.#reporter.left(waitedFor, end === 'decided' ? decided : end, waitedMs);
     }
 
-    this.#visits.delete(visit);
-    visit.finish({ evaluation, waitedMs, end });
+    this.#requests.delete(request);
+    request.finish({ evaluation, waitedMs, end });
   }
 }

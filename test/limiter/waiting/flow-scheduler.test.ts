@@ -1,23 +1,23 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Heap } from '../../../src/limiter/waiting/heap.ts';
-import type { Claim } from '../../../src/limiter/waiting/flow-scheduler.ts';
-import { Order } from '../../../src/limiter/waiting/flow-scheduler.ts';
-import type { Ticket } from '../../../src/limiter/waiting/ticket.ts';
+import type { FlowEntry } from '../../../src/limiter/waiting/flow.ts';
+import { FlowScheduler } from '../../../src/limiter/waiting/flow-scheduler.ts';
 
 const RATE = { hasPermits: false };
 
-/** An order with the steps that the waiting room takes. */
+/** A scheduler with the steps that the waiting room takes. */
 class Desk {
-  readonly order = new Order<Ticket>();
+  readonly scheduler = new FlowScheduler<FlowEntry>();
   #arrivals = 0;
 
-  ticket(client: string | undefined, fields: Partial<Ticket> = {}): Ticket {
+  entry(client: string | undefined, fields: Partial<FlowEntry> = {}): FlowEntry {
     const arrival = this.#arrivals++;
     return {
       counter: 'c',
       hasPermits: true,
+      capacity: 8,
       priority: 'normal',
+      highestPriority: 'normal',
       cost: 1,
       client,
       arrival,
@@ -25,28 +25,32 @@ class Desk {
     };
   }
 
-  join(client: string | undefined, count = 1, fields: Partial<Ticket> = {}): Ticket[] {
-    const tickets = Array.from({ length: count }, () => this.ticket(client, fields));
-    for (const ticket of tickets) this.order.add(ticket);
-    return tickets;
+  join(client: string | undefined, count = 1, fields: Partial<FlowEntry> = {}): FlowEntry[] {
+    const entries = Array.from({ length: count }, () => this.entry(client, fields));
+    for (const entry of entries) this.scheduler.enqueue(entry);
+    return entries;
   }
 
-  admit(ticket: Ticket): Claim {
-    const claim = this.order.claim(ticket);
-    claim.admit();
-    return claim;
+  dispatch(entry: FlowEntry): FlowEntry {
+    this.scheduler.dispatch(entry);
+    return entry;
+  }
+
+  admit(entry: FlowEntry): FlowEntry {
+    this.scheduler.admit(this.dispatch(entry));
+    return entry;
   }
 
   introduce(...clients: string[]): void {
-    for (const client of clients) this.admit(this.ticket(client)).release();
+    for (const client of clients) this.scheduler.release(this.admit(this.entry(client)));
   }
 
   /** Serves requests that end at once. */
-  serve(count: number): Ticket[] {
+  serve(count: number): FlowEntry[] {
     return Array.from({ length: count }, () => {
-      const head = this.order.next('c');
+      const head = this.scheduler.headOf('c');
       assert.ok(head);
-      this.admit(head).release();
+      this.scheduler.release(this.admit(head));
       return head;
     });
   }
@@ -61,16 +65,16 @@ class Desk {
 describe('the order of a queue', () => {
   it('follows arrival without fair, however long the queue is, and also after a denial', () => {
     const desk = new Desk();
-    const tickets = desk.join(undefined, 30);
-    const [first] = tickets;
+    const entries = desk.join(undefined, 30);
+    const [first] = entries;
     assert.ok(first);
 
-    const denied = desk.order.claim(first);
-    desk.order.add(first);
-    denied.release();
+    desk.dispatch(first);
+    desk.scheduler.release(first);
+    desk.scheduler.enqueue(first);
 
-    assert.deepEqual(desk.serve(30), tickets);
-    assert.ok(desk.order.isIdle);
+    assert.deepEqual(desk.serve(30), entries);
+    assert.ok(desk.scheduler.isIdle);
   });
 
   for (const client of [undefined, 'a']) {
@@ -86,7 +90,7 @@ describe('the order of a queue', () => {
   it('serves the client with the fewest permits, and then takes turns', () => {
     const desk = new Desk();
     desk.introduce('a', 'b', 'c');
-    desk.admit(desk.ticket('a'));
+    desk.admit(desk.entry('a'));
     desk.introduce('b', 'c');
     for (const client of ['a', 'b', 'c']) desk.join(client, 2);
 
@@ -101,29 +105,29 @@ describe('the order of a queue', () => {
     assert.deepEqual(served, [9, 8, ...arrivals.slice(0, 8)]);
   });
 
-  it('gives all strangers one turn, and does not get to know a crowd', () => {
+  it('gives all strangers one flow, and does not get to know a crowd', () => {
     const desk = new Desk();
     desk.introduce('a');
     for (let i = 0; i < 100; i++) desk.join(`s${i}`);
     desk.join('a', 3);
 
     assert.match(desk.serveClients(6), /s99 a s98 a s97/);
-    desk.admit(desk.ticket('s0'));
-    assert.equal(desk.order.spareOf(desk.ticket('s99'), 8, 'normal'), 1);
+    desk.admit(desk.entry('s0'));
+    assert.equal(desk.scheduler.spareOf(desk.entry('s99')), 1);
   });
 
   it('moves the requests and permits of a client that becomes known', () => {
     const desk = new Desk();
-    const first = desk.order.claim(desk.ticket('new'));
-    desk.order.claim(desk.ticket('new'));
+    const first = desk.dispatch(desk.entry('new'));
+    desk.dispatch(desk.entry('new'));
     desk.join('new', 100);
     const [other] = desk.join('other');
     assert.ok(other);
-    first.admit();
+    desk.scheduler.admit(first);
 
-    assert.equal(desk.order.next('c'), other);
-    assert.equal(desk.order.spareOf(other, 8, 'normal'), 0);
-    assert.equal(desk.order.spareOf(desk.ticket('new'), 8, 'normal'), 2);
+    assert.equal(desk.scheduler.headOf('c'), other);
+    assert.equal(desk.scheduler.spareOf(other), 0);
+    assert.equal(desk.scheduler.spareOf(desk.entry('new')), 2);
   });
 
   it('forgets clients that stay away, and keeps those that return', () => {
@@ -131,38 +135,52 @@ describe('the order of a queue', () => {
     desk.introduce('gone');
     for (let i = 0; i < 100_000; i++) desk.introduce(i % 10_000 === 0 ? 'regular' : `c${i}`);
     desk.introduce(...Array.from({ length: 20 }, (_, i) => `d${i}`));
-    assert.ok(desk.order.isIdle);
+    assert.ok(desk.scheduler.isIdle);
 
-    desk.order.claim(desk.ticket('stranger'));
-    assert.equal(desk.order.spareOf(desk.ticket('gone'), 8, 'normal'), 1);
-    assert.equal(desk.order.spareOf(desk.ticket('regular'), 8, 'normal'), 0);
+    desk.dispatch(desk.entry('stranger'));
+    assert.equal(desk.scheduler.spareOf(desk.entry('gone')), 1);
+    assert.equal(desk.scheduler.spareOf(desk.entry('regular')), 0);
+  });
+});
+
+describe('a request in flight', () => {
+  it('is dispatched only once, and cannot be admitted after its release', () => {
+    const desk = new Desk();
+    const entry = desk.dispatch(desk.entry('a'));
+    assert.throws(() => desk.dispatch(entry), /one evaluation at a time/);
+
+    desk.scheduler.release(entry);
+    assert.throws(() => desk.scheduler.admit(entry), /in flight/);
+    assert.ok(desk.scheduler.isIdle);
   });
 });
 
 describe('the permits that a request leaves free', () => {
-  it('are as many as its client holds or asks for, until they are released', () => {
+  it('are as many as its client has in flight, until they are released', () => {
     const desk = new Desk();
-    const claims = [0, 1, 2].map(() => desk.order.claim(desk.ticket('a')));
-    const spares = claims.map((claim) => claim.spare(8, 'normal'));
-    assert.deepEqual(spares, [0, 1, 2]);
+    const entries = [0, 1, 2].map(() => desk.entry('a'));
+    for (const [inFlight, entry] of entries.entries()) {
+      assert.equal(desk.scheduler.spareOf(entry), inFlight);
+      desk.dispatch(entry);
+    }
 
-    for (const claim of claims) claim.admit();
-    for (const claim of [...claims, ...claims]) claim.release();
-    assert.equal(desk.order.spareOf(desk.ticket('a'), 8, 'normal'), 0);
-    assert.ok(desk.order.isIdle);
+    for (const entry of entries) desk.scheduler.admit(entry);
+    for (const entry of [...entries, ...entries]) desk.scheduler.release(entry);
+    assert.equal(desk.scheduler.spareOf(desk.entry('a')), 0);
+    assert.ok(desk.scheduler.isIdle);
   });
 
   it('grow by an eighth for each step below the highest priority, but are never all', () => {
     const desk = new Desk();
-    desk.admit(desk.ticket(undefined, { priority: 'low' }));
-    const low = desk.ticket(undefined, { priority: 'low' });
+    desk.admit(desk.entry(undefined, { priority: 'low' }));
+    const low = desk.entry(undefined, { priority: 'low' });
 
-    assert.equal(desk.order.spareOf(low, 32, 'low'), 0);
-    assert.equal(desk.order.spareOf(low, 32, 'normal'), 4);
-    assert.equal(desk.order.spareOf(low, 32, 'high'), 8);
-    assert.equal(desk.order.spareOf(low, 2, 'high'), 1);
-    assert.equal(desk.order.spareOf(low, 1, 'high'), 0);
-    assert.equal(desk.order.spareOf({ ...low, ...RATE }, 32, 'high'), 0);
+    assert.equal(desk.scheduler.spareOf({ ...low, capacity: 32, highestPriority: 'low' }), 0);
+    assert.equal(desk.scheduler.spareOf({ ...low, capacity: 32, highestPriority: 'normal' }), 4);
+    assert.equal(desk.scheduler.spareOf({ ...low, capacity: 32, highestPriority: 'high' }), 8);
+    assert.equal(desk.scheduler.spareOf({ ...low, capacity: 2, highestPriority: 'high' }), 1);
+    assert.equal(desk.scheduler.spareOf({ ...low, capacity: 1, highestPriority: 'high' }), 0);
+    assert.equal(desk.scheduler.spareOf({ ...low, ...RATE, highestPriority: 'high' }), 0);
   });
 });
 
@@ -174,8 +192,8 @@ describe('the order for a rate', () => {
     const [light] = desk.join('light', 3, RATE);
     assert.ok(heavy && light);
 
-    assert.equal(desk.order.delayMsOf(heavy), 50);
-    assert.equal(desk.order.delayMsOf(light), 0);
+    assert.equal(desk.scheduler.delayMsOf(heavy), 50);
+    assert.equal(desk.scheduler.delayMsOf(light), 0);
     assert.equal(desk.serveClients(4), 'light light light heavy');
   });
 
@@ -190,7 +208,7 @@ describe('the order for a rate', () => {
 });
 
 describe('the request that a full limit loses', () => {
-  it('is of the lowest priority, and then of the longest queue of any counter', () => {
+  it('is of the lowest priority, and then of the longest flow of any counter', () => {
     const desk = new Desk();
     desk.introduce('a', 'b');
     desk.join('a', 3);
@@ -198,49 +216,17 @@ describe('the request that a full limit loses', () => {
     const [low] = desk.join('a', 1, { priority: 'low' });
     assert.ok(low);
 
-    assert.equal(desk.order.victim(), low);
-    desk.order.remove(low);
-    assert.equal(desk.order.victim(), longest.at(-1));
+    assert.equal(desk.scheduler.victim(), low);
+    desk.scheduler.remove(low);
+    assert.equal(desk.scheduler.victim(), longest.at(-1));
   });
 
-  it('is the oldest stranger in a flood, because strangers count as one queue', () => {
+  it('is the oldest stranger in a flood, because strangers count as one flow', () => {
     const desk = new Desk();
     desk.introduce('a');
     desk.join('a', 20);
     for (let i = 0; i < 21; i++) desk.join(`s${i}`);
 
-    assert.equal(desk.order.victim()?.client, 's0');
-  });
-});
-
-describe('a heap', () => {
-  it('keeps its order while items change and leave, in logarithmic steps', () => {
-    const count = 2_500;
-    let comparisons = 0;
-    const heap = new Heap<{ value: number }>((a, b) => {
-      comparisons += 1;
-      return a.value - b.value;
-    });
-    const items = Array.from({ length: count }, (_, i) => ({ value: (i * 7_919) % count }));
-    for (const item of items) heap.put(item);
-
-    for (const [i, item] of items.entries()) {
-      comparisons = 0;
-      item.value = (i * 104_729) % 1_000;
-      if (i % 3 === 0) heap.delete(item);
-      else heap.put(item);
-      assert.ok(comparisons <= 3 * Math.log2(count));
-    }
-
-    const drained: number[] = [];
-    for (let first = heap.first; first !== undefined; first = heap.first) {
-      drained.push(first.value);
-      heap.delete(first);
-    }
-    const kept = items.filter((_, i) => i % 3 !== 0).map(({ value }) => value);
-    assert.deepEqual(
-      drained,
-      kept.sort((a, b) => a - b),
-    );
+    assert.equal(desk.scheduler.victim()?.client, 's0');
   });
 });
