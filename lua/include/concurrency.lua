@@ -58,8 +58,8 @@ if code == 'c' then
 
     local retry_after = ttl_ms
     if needed <= limit then
-      -- A retry succeeds when enough permits have expired. After the limit was lowered, that may take
-      -- several TTLs.
+      -- A retry succeeds when enough permits have expired. After the limit was lowered, that may
+      -- be several permits.
       local rank = held + needed - 1 - limit
       local expires_at = redis.call('ZRANGE', key, rank, rank, 'WITHSCORES')[2]
       retry_after = expires_at - now

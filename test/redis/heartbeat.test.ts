@@ -115,8 +115,8 @@ describe('heartbeats in Redis', () => {
     const leaving = await join('leaving');
     const crashed = await join('crashed');
     assert.equal(crashed.live, 3);
-    const leaseEnd = Number(await redis.cli('ZSCORE', keys.instances, 'crashed'));
-    assert.ok(leaseEnd >= before + 5_000 && leaseEnd <= Date.now() + 5_000);
+    const expiresAt = Number(await redis.cli('ZSCORE', keys.instances, 'crashed'));
+    assert.ok(expiresAt >= before + 5_000 && expiresAt <= Date.now() + 5_000);
 
     await leaving.stop();
     clock.advance(1_000);

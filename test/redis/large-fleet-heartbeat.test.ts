@@ -32,7 +32,7 @@ function heartbeatOn(runner: ScriptRunner, clock: VirtualClock, marks = noMarks(
   });
 }
 
-/** One instance in a fleet whose size the test sets. It records the time and lease of each call. */
+/** One instance in a fleet whose size the test sets. It records the time and TTL of each call. */
 class Scene implements ScriptRunner {
   readonly clock = new VirtualClock();
   readonly calls: { readonly at: number; readonly ttlMs: number }[] = [];
@@ -77,7 +77,7 @@ describe('the heartbeats of a fleet', () => {
     }
   });
 
-  it('have a lease of five waits while the fleet grows and shrinks', async () => {
+  it('have a TTL of five waits while the fleet grows and shrinks', async () => {
     const scene = new Scene();
     await heartbeatOn(scene, scene.clock).start();
     for (const size of [LARGE, 3, 2_000, 3 * LARGE, 3]) {
@@ -104,7 +104,7 @@ describe('the heartbeats of a fleet', () => {
     assert.equal(heartbeat.live, LARGE);
   });
 
-  it('keep their registrations if a new instance has a short lease', async () => {
+  it('keep their registrations if a new instance has a short TTL', async () => {
     await using redis = await startRedis();
     const address = { host: '127.0.0.1', port: redis.port, database: 0 };
     await using gateway = await gatewayOn(address, { timeoutMs: 5_000 });

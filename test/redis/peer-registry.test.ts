@@ -63,7 +63,7 @@ describe('the registry in Redis', { timeout: 120_000 }, () => {
     assert.ok(addresses.includes('new:1') && !addresses.includes('peer-0:7946'));
 
     await others.beat('new:1', 1);
-    await eventually('the lease has expired', async () => (await listed()) === 400);
+    await eventually('the TTL has expired', async () => (await listed()) === 400);
     assert.ok(Number(await redis.cli('PTTL', keys.peers)) > LONG_TTL_MS, 'the others stay');
 
     await redis.cli('FLUSHALL');

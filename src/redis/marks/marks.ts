@@ -47,9 +47,9 @@ const RESETS_WITHOUT_MARK =
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Leaves a mark with the time on each node, and concludes a {@link MarkVerdict} from the mark that the
- * node still has. Each process has its own marks, because others would renew a shared mark and hide
- * a loss.
+ * Leaves a mark with the time on each node, and concludes a {@link MarkVerdict} from the mark that
+ * the node still has. Each process has its own marks, because others would renew a shared mark and
+ * hide a loss.
  *
  * The **main mark** of a node is renewed before the first write after a pause, and in each
  * heartbeat interval with writes. On the node of `{fleet}`, it is in that slot, and heartbeats

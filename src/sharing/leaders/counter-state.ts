@@ -14,7 +14,7 @@ import { ListReader } from './wire/list-reader.ts';
 import { policyFields, readPolicy, readState, stateFields } from './wire/policy-codec.ts';
 
 /**
- * The end of the lease of each permit, in Unix milliseconds. The ends ascend, because a renewed
+ * The end of the TTL of each permit, in Unix milliseconds. The ends ascend, because a renewed
  * permit moves to the end of the map.
  */
 export type PermitEnds = Map<string, number>;
@@ -74,8 +74,8 @@ export function decide(
     return { allowed: true, remaining, retryAfterMs: 0, resetMs, next: undefined };
   }
 
-  // After the limit was lowered, more than one lease has to end before a permit is free.
-  // A check that needs more than the limit gets a whole lease as its retry time.
+  // After the limit was lowered, more than one permit has to end before one is free.
+  // A check that needs more than the limit gets a whole TTL as its retry time.
   const freeAt = [...permits.values()].at(missing - 1) ?? now + resetMs;
   const remaining = Math.max(0, free);
   return { allowed: false, remaining, retryAfterMs: freeAt - now, resetMs, next: undefined };
@@ -92,7 +92,7 @@ export function unitsIn(
   return stored.state;
 }
 
-/** Removes the permits whose lease has ended, and returns the others. The map is not a copy. */
+/** Removes the permits whose TTL has ended, and returns the others. The map is not a copy. */
 export function permitsIn(
   stored: CounterSnapshot | undefined,
   { permitTtlMs }: ConcurrencyPolicy,
