@@ -2,7 +2,9 @@
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
-import type { CrowdSummary, FleetTop, Summary } from '../diagnosis/top-keys/top-summary.ts';
+import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
+import type { FleetTop } from '../diagnosis/top-keys/fleet-top.ts';
+import type { KeyCounts } from '../diagnosis/counting/key-counts.ts';
 import { heartbeatIntervalMs } from '../redis/fleet-timing.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
@@ -146,7 +148,7 @@ export class FleetView {
 }
 
 /** Returns a function that looks up the count of a key. Keys that are not listed count as 0. */
-export function countsIn({ keys }: Summary): (key: string) => number {
+export function countsIn({ keys }: KeyCounts): (key: string) => number {
   const counts = new Map(keys.map(({ key, count }) => [key, count]));
   return (key) => counts.get(key) ?? 0;
 }

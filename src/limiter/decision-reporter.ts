@@ -40,9 +40,8 @@ export class DecisionReporter {
     if (verdict !== 'allowed' && verdict !== 'denied') return;
 
     for (const applied of limits) {
-      const { limit, key, keyId } = applied.demand;
-      this.#top.observe(limit.name, keyId, throttles(applied) ? route : undefined);
-      if (limit.key.hasNames) this.#top.learnName(limit.name, keyId, key, limit.key);
+      const { limit } = applied.demand;
+      this.#rank(applied, route);
 
       const used = usedRatio(applied);
       if (used !== undefined) this.#telemetry.limitUsed(limit.name, used);
@@ -56,6 +55,16 @@ export class DecisionReporter {
       const decision = decisionLabelOf(applied);
       if (decision !== undefined) this.#count(limit, decision, trace);
     }
+  }
+
+  /** Counts the request in the top keys of the limit. */
+  #rank(applied: AppliedLimit, route: string | undefined): void {
+    const { limit, key, keyId } = applied.demand;
+    const top = this.#top.of(limit.name);
+    // A request that reaches the middleware of an application has an empty route.
+    if (throttles(applied)) top.countDenied(keyId, route === '' ? undefined : route);
+    else top.countAllowed(keyId);
+    if (limit.key.hasNames) top.learnName(keyId, key, limit.key);
   }
 
   #count({ name, sharing }: Limit, decision: LimitDecision, trace?: DecisionTrace): void {

@@ -377,7 +377,7 @@ export class Evaluation {
   /** Counts the final cost of a limit, for invoices and the list of the busiest keys. */
   countUsage({ demand, units: charge }: AppliedLimit, details = KNOWN_EXACTLY): void {
     const { limit, plan, keyId } = demand;
-    this.#context.top.used(limit.name, keyId, charge);
+    this.#context.top.countUnits(limit.name, keyId, charge);
     if (plan.total === undefined || charge <= 0) return;
 
     const { estimatedUnits } = details;
@@ -407,7 +407,7 @@ export class Evaluation {
   /** Counts milliseconds of the upstream in the list of the busiest keys of each limit. */
   countUpstreamTime(ms: number, now: number): void {
     for (const { demand } of this.limits) {
-      this.#context.top.spent(demand.limit.name, demand.keyId, ms, now);
+      this.#context.top.of(demand.limit.name).countUpstreamTime(demand.keyId, ms, now);
     }
   }
 

@@ -157,7 +157,7 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
       if (chosen.has(name)) continue;
 
       const limit = cost === undefined ? limitNamed(name) : withCost(limitNamed(name), cost);
-      if (limit.isMetered || limit.cost.request !== 1) deps.top.inUnits.add(name);
+      if (limit.isMetered || limit.cost.request !== 1) deps.top.rankByUnits(name);
       chosen.set(name, limit);
     }
     return [...chosen.values()];
@@ -177,7 +177,7 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
       return limit?.plans.recordId(limit.key.normalize(key));
     },
     top(name) {
-      return limits.has(name) || name === ALL_LIMITS ? deps.top.of(name) : undefined;
+      return limits.has(name) || name === ALL_LIMITS ? deps.top.summaryOf(name) : undefined;
     },
     takeLimitsWithNewTime: () => deps.top.takeLimitsWithNewTime(),
   };

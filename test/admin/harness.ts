@@ -18,7 +18,7 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { Records } from '../../src/customers/records/records.ts';
-import { mergeCrowds } from '../../src/diagnosis/top-keys/top-summary.ts';
+import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
 import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
 import { checkRoutes } from '../../src/forward-auth/check-routes.ts';
 import { checkService } from '../../src/forward-auth/check-service.ts';

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import { addUpTops } from '../../src/diagnosis/top-keys/fleet-top.ts';
 import { TopKeys } from '../../src/diagnosis/top-keys/top-keys.ts';
-import { addUpTops } from '../../src/diagnosis/top-keys/top-summary.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { requestEvent } from '../telemetry/events.ts';
 import type { AdminOptions, Running } from './harness.ts';
@@ -106,7 +106,10 @@ describe('a snapshot', () => {
   it('has the busiest keys of each limit that throttles, even if others are busier', async () => {
     const all = Array.from({ length: 300 }, (_, i) => ({ ...LIMIT, name: `l${i}` }));
     const top = new TopKeys(new VirtualClock());
-    await using instance = await watched({ limits: () => all, top: (limit) => top.of(limit) });
+    await using instance = await watched({
+      limits: () => all,
+      top: (limit) => top.summaryOf(limit),
+    });
     const { clock, metrics } = instance;
     metrics.declare({ routes: [], limits: all, upstreams: [] });
     for (const [i, { name }] of all.entries())
@@ -134,10 +137,10 @@ describe('a snapshot', () => {
       clock,
       records,
       limits: () => [LIMIT],
-      top: (limit) => top.of(limit),
+      top: (limit) => top.summaryOf(limit),
     });
-    top.observe(LIMIT.name, '192.0.2.7', 'orders');
-    top.observe(LIMIT.name, '192.0.2.7', undefined);
+    top.of(LIMIT.name).countDenied('192.0.2.7', 'orders');
+    top.of(LIMIT.name).countAllowed('192.0.2.7');
     const { limits } = await instance.snapshot();
     const shown = { key: '192.0.2.7', label: 'Acme', error: 0 };
     assert.deepEqual(limits[0]?.top?.requested, [{ ...shown, count: 2 }]);
@@ -175,12 +178,14 @@ describe('the fleet in a snapshot', () => {
     const asked: string[] = [];
     const collect = async (limit: string) => {
       asked.push(limit);
-      const found = [own, other].map((top, i) => [`${i}`, { host: '', ...top.of(limit) }] as const);
+      const found = [own, other].map(
+        (top, i) => [`${i}`, { host: '', ...top.summaryOf(limit) }] as const,
+      );
       return addUpTops(new Map(found), missing);
     };
     const instance = await watched({
       limits: () => limits,
-      top: (limit) => own.of(limit),
+      top: (limit) => own.summaryOf(limit),
       fleetTop: { collect },
     });
     return { ...instance, other, asked };
@@ -188,8 +193,8 @@ describe('the fleet in a snapshot', () => {
 
   it('includes a limit that throttles only on another instance, among many', async () => {
     await using instance = await besideAnother(300);
-    for (let i = 0; i < 40; i++) instance.other.observe(`l${i % 20}`, 'busy', undefined);
-    instance.other.observe('l299', 'greedy', 'orders');
+    for (let i = 0; i < 40; i++) instance.other.of(`l${i % 20}`).countAllowed('busy');
+    instance.other.of('l299').countDenied('greedy', 'orders');
 
     const { limits, fleet } = await instance.snapshot();
     assert.equal(limits.find(({ name }) => name === 'l299')?.top?.denied[0]?.key, 'greedy');
@@ -199,7 +204,7 @@ describe('the fleet in a snapshot', () => {
 
   it('names missing instances, and limits that only another instance has', async () => {
     await using instance = await besideAnother(1, ['frozen']);
-    instance.other.observe('new', 'greedy', 'orders');
+    instance.other.of('new').countDenied('greedy', 'orders');
     const { fleet } = await instance.snapshot();
     assert.deepEqual(fleet, { instances: 2, missing: 1, otherThrottlingLimits: ['new'] });
   });

@@ -23,6 +23,18 @@ describe('the busiest keys of a limit', () => {
     assert.deepEqual(top?.denied.keys, [{ key: 'alice', count: 2, error: 0, denials }]);
   });
 
+  it('include the denials of an application, which have no route', async () => {
+    const { compiled, set, clock } = bench([limit({ key: [[PATH]] })]);
+    const calls = compiled.forKeys(['per-client']);
+    const keys = new Map([['per-client', 'alice']]);
+    for (let i = 0; i < 4; i++) await calls.decide(keys, { units: 1, isEstimate: false });
+    await set.decide(facts({ path: 'alice', route: '' }));
+
+    const denials = { since: clock.now(), routes: [] };
+    const denied = compiled.top('per-client')?.denied.keys;
+    assert.deepEqual(denied, [{ key: 'alice', count: 2, error: 0, denials }]);
+  });
+
   it('cover the last one to two minutes', async () => {
     const { compiled, set, clock } = bench([limit({ key: [[PATH]] })]);
     await set.decide(ALICE);

@@ -4,7 +4,8 @@ import { Type } from 'typebox';
 import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/crowd-messages.ts';
 import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import type { CrowdSummary, Summary } from '../../diagnosis/top-keys/top-summary.ts';
+import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
+import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
@@ -44,7 +45,7 @@ export function crowdReport(crowd: CrowdSummary, count: number): Static<typeof C
  * Lists names with the requests that were certainly theirs. A name whose count is mostly error is
  * left out: among thousands of equally busy names, it is in the summary by chance.
  */
-function busiest({ keys }: Summary): Static<typeof Group>[] {
+function busiest({ keys }: KeyCounts): Static<typeof Group>[] {
   return keys
     .filter(({ count, error }) => count - error > error)
     .map(({ key, count, error }) => ({ name: key, requests: count - error }))

@@ -3,7 +3,9 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../../customers/callers.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import type { FleetTop, Summary, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
+import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
+import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
@@ -122,7 +124,7 @@ export function topReport(
   const { config, records } = deps;
   const settings = config().limits.get(limit);
   const reader = settings && KeyReader.ofLimit(settings);
-  const report = ({ keys }: Summary): Static<typeof DeniedKey>[] =>
+  const report = ({ keys }: KeyCounts): Static<typeof DeniedKey>[] =>
     keys.slice(0, count).map(({ denials, name, ...rest }) => ({
       ...rest,
       ...definedFields({ name: shownName(name, reader) }),

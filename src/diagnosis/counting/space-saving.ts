@@ -1,7 +1,7 @@
 /** Counts the most frequent keys of a stream in bounded memory. */
 import { hash } from '../../core/hash.ts';
-import type { Denials, Summary } from '../top-keys/top-summary.ts';
-import { mostFirst } from '../top-keys/top-summary.ts';
+import type { Denials, KeyCounts } from './key-counts.ts';
+import { mostFirst } from './key-counts.ts';
 
 /** More cells for the keys outside the heap mean fewer collisions, and so fewer replacements. */
 const CELLS_PER_KEY = 8;
@@ -92,7 +92,7 @@ export class SpaceSaving {
   }
 
   /** Returns the included keys, the most frequent first. */
-  summary(): Summary {
+  summary(): KeyCounts {
     const [least] = this.#heap;
     const isFull = least !== undefined && this.#heap.length >= this.#capacity;
     const keys = this.#heap

@@ -1,6 +1,6 @@
 /** The recent numbers of distinct client addresses, and whether they have suddenly multiplied. */
 import { medianOf } from '../../core/quantiles.ts';
-import { CROWD_SECONDS } from '../top-keys/top-summary.ts';
+import { CROWD_SECONDS } from './crowd-summary.ts';
 
 /** A surge begins at this multiple of the usual number of addresses. */
 const SURGE_FACTOR = 5;

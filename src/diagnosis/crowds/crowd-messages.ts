@@ -1,6 +1,7 @@
 /** The form in which a process sends the summary of its clients to other processes. */
 import { Buffer } from 'node:buffer';
-import type { CrowdSummary, KeyCount, Summary } from '../top-keys/top-summary.ts';
+import type { CrowdSummary } from './crowd-summary.ts';
+import type { KeyCount, KeyCounts } from '../counting/key-counts.ts';
 import type { Sketch } from './distinct-count.ts';
 import { MAX_RANK, REGISTERS } from './distinct-count.ts';
 
@@ -39,7 +40,7 @@ export function readCrowd(sent: unknown): CrowdSummary | undefined {
   return { addresses, requests, networks, userAgents };
 }
 
-function shortened({ keys, floor }: Summary): Summary {
+function shortened({ keys, floor }: KeyCounts): KeyCounts {
   const firstLeftOut = keys[MAX_CROWD_NAMES];
   if (firstLeftOut === undefined) return { keys, floor };
   return { keys: keys.slice(0, MAX_CROWD_NAMES), floor: Math.max(floor, firstLeftOut.count) };
@@ -53,7 +54,7 @@ function readSketch(sent: unknown): Sketch | undefined {
   return isValid ? sketch : undefined;
 }
 
-function readNames(sent: unknown): Summary | undefined {
+function readNames(sent: unknown): KeyCounts | undefined {
   if (!isObject(sent)) return undefined;
 
   const { keys, floor } = sent;

@@ -1,8 +1,10 @@
 /** Counts how much time each upstream spends on each of its clients. */
 import type { Random } from '../../core/random.ts';
 import { TimeRanking } from '../counting/time-ranking.ts';
-import { CAPACITY, PERIOD_MS } from '../top-keys/top-keys.ts';
+import { RecentPeriods } from '../counting/recent-periods.ts';
 
+/** The number of clients that are counted for each upstream and limit. */
+const COUNTED_CLIENTS = 256;
 /** The number of clients that are reported for each upstream and limit. */
 const REPORTED_CLIENTS = 8;
 
@@ -47,10 +49,8 @@ interface Counts {
  */
 export class UpstreamClients {
   readonly #random: Random;
-  #current = new Map<string, Counts>();
-  #previous = new Map<string, Counts>();
-  /** The start of the current period on the monotonic clock. */
-  #startedAt = Number.NEGATIVE_INFINITY;
+  /** Each period has the counts by the name of the upstream. */
+  readonly #periods = new RecentPeriods(() => new Map<string, Counts>());
 
   constructor(random: Random) {
     this.#random = random;
@@ -62,18 +62,18 @@ export class UpstreamClients {
    * @param requests 1 for the first time of a request, and 0 for further time
    */
   add({ upstream, limit, key }: UpstreamClient, ms: number, requests: number, now: number): void {
-    this.#advanceTo(now);
-    let counts = this.#current.get(upstream);
+    const byUpstream = this.#periods.current(now);
+    let counts = byUpstream.get(upstream);
     if (counts === undefined) {
       counts = { ms: 0, requests: 0, byLimit: new Map() };
-      this.#current.set(upstream, counts);
+      byUpstream.set(upstream, counts);
     }
     counts.ms += ms;
     counts.requests += requests;
 
     let clients = counts.byLimit.get(limit);
     if (clients === undefined) {
-      clients = new TimeRanking(CAPACITY, this.#random);
+      clients = new TimeRanking(COUNTED_CLIENTS, this.#random);
       counts.byLimit.set(limit, clients);
     }
     clients.add(key, ms, requests);
@@ -81,19 +81,8 @@ export class UpstreamClients {
 
   /** Returns the load of each upstream that has worked recently. */
   loads(now: number): UpstreamLoad[] {
-    this.#advanceTo(now);
-    const all = [...this.#previous, ...this.#current];
+    const all = this.#periods.all(now).flatMap((byUpstream) => [...byUpstream]);
     return mergeLoads(all.map(([upstream, counts]) => loadOf(upstream, counts)));
-  }
-
-  #advanceTo(now: number): void {
-    const elapsed = now - this.#startedAt;
-    if (elapsed < PERIOD_MS) return;
-
-    const isNext = elapsed < 2 * PERIOD_MS;
-    this.#previous = isNext ? this.#current : new Map();
-    this.#current = new Map();
-    this.#startedAt = isNext ? this.#startedAt + PERIOD_MS : now;
   }
 }
 

@@ -57,7 +57,7 @@ const MEMORY_SECONDS = 3_600;
 const REMEMBERED_ANSWERS = 1_000;
 
 /** The waits that have ended in some period, and the requests that were waiting at its end. */
-export interface Period {
+export interface PeriodWaits {
   readonly answered: WaitCounts;
   readonly failed: WaitCounts;
   readonly unanswered: WaitCounts;
@@ -66,7 +66,7 @@ export interface Period {
 }
 
 /** A period without requests. */
-export const IDLE: Period = {
+export const IDLE: PeriodWaits = {
   answered: NO_WAITS,
   failed: NO_WAITS,
   unanswered: NO_WAITS,
@@ -111,7 +111,7 @@ export class RouteLatency {
   /** The time before the recent seconds, without incidents. */
   #usual = IDLE;
   /** One period for each second, the oldest first. */
-  #recent: Period[] = [];
+  #recent: PeriodWaits[] = [];
   #incident: Incident | undefined;
   /** An upper bound for the seconds since an answered request was sent. */
   #lastAnsweredAge = Number.POSITIVE_INFINITY;
@@ -126,7 +126,7 @@ export class RouteLatency {
   }
 
   /** Adds the second that has ended at `now` (Unix milliseconds), and judges the route again. */
-  addSecond(second: Period, now: number): void {
+  addSecond(second: PeriodWaits, now: number): void {
     this.#recent.push(this.#withOvertakenOfAllWorkers(second));
     this.#calmSeconds = hasLate(second, LATE_MARGIN_SECONDS) ? 0 : this.#calmSeconds + 1;
 
@@ -139,7 +139,7 @@ export class RouteLatency {
   }
 
   /** A worker knows only its own answers. The ages show what other workers have overtaken. */
-  #withOvertakenOfAllWorkers(second: Period): Period {
+  #withOvertakenOfAllWorkers(second: PeriodWaits): PeriodWaits {
     const quickest = WAIT_BOUNDS[second.answered.findIndex((count) => count > 0)];
     this.#lastAnsweredAge = 1 + Math.min(this.#lastAnsweredAge, quickest ?? Infinity);
     if (second.unanswered === NO_WAITS) return second;
@@ -200,7 +200,7 @@ export class RouteLatency {
 }
 
 /** Joins two consecutive periods. */
-function join(earlier: Period, later: Period): Period {
+function join(earlier: PeriodWaits, later: PeriodWaits): PeriodWaits {
   return {
     answered: addWaits(earlier.answered, later.answered),
     failed: addWaits(earlier.failed, later.failed),
@@ -210,7 +210,7 @@ function join(earlier: Period, later: Period): Period {
 }
 
 /** Reduces the weight of the usual waits by the part that one second takes. */
-function faded(usual: Period): Period {
+function faded(usual: PeriodWaits): PeriodWaits {
   if (countOf(usual.answered) <= REMEMBERED_ANSWERS) return usual;
   const fade = (count: number): number => count * (1 - 1 / MEMORY_SECONDS);
   return { ...usual, answered: usual.answered.map(fade), failed: usual.failed.map(fade) };
@@ -221,7 +221,7 @@ function median(counts: WaitCounts): number {
 }
 
 /** Returns what is normal, or undefined if the period has too few answers. */
-function baselineOf({ answered, failed, overtaken }: Period): Baseline | undefined {
+function baselineOf({ answered, failed, overtaken }: PeriodWaits): Baseline | undefined {
   const answers = countOf(answered);
   if (answers < MIN_USUAL_ANSWERS) return undefined;
 
@@ -237,21 +237,21 @@ function baselineOf({ answered, failed, overtaken }: Period): Baseline | undefin
   };
 }
 
-function allWaits({ answered, failed, unanswered }: Period): WaitCounts {
+function allWaits({ answered, failed, unanswered }: PeriodWaits): WaitCounts {
   return addWaits(addWaits(answered, failed), unanswered);
 }
 
-function hasLate(period: Period, lateSeconds: number): boolean {
+function hasLate(period: PeriodWaits, lateSeconds: number): boolean {
   return period !== IDLE && countAbove(allWaits(period), lateSeconds) > 0;
 }
 
-function lateMedian(window: Period, { lateSeconds }: Baseline): number {
+function lateMedian(window: PeriodWaits, { lateSeconds }: Baseline): number {
   const lastPunctual = bucketOf(lateSeconds);
   return median(allWaits(window).map((count, bucket) => (bucket > lastPunctual ? count : 0)));
 }
 
 /** Counts the requests of a window. Quick failures and young requests do not prove speed. */
-function tallyOf(window: Period, overtakenBefore: number, { lateSeconds }: Baseline): Tally {
+function tallyOf(window: PeriodWaits, overtakenBefore: number, { lateSeconds }: Baseline): Tally {
   return {
     late: Math.max(0, countAbove(allWaits(window), lateSeconds) - overtakenBefore),
     punctual: countOf(window.answered) - countAbove(window.answered, lateSeconds),
@@ -259,7 +259,7 @@ function tallyOf(window: Period, overtakenBefore: number, { lateSeconds }: Basel
 }
 
 function isMuchSlower(
-  seconds: readonly Period[],
+  seconds: readonly PeriodWaits[],
   overtakenBefore: number,
   baseline: Baseline,
   lateShare: number,

@@ -1,6 +1,6 @@
 /** Finds the upstreams that are much slower than usual, for the dashboard and for alerts. */
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { Period } from './route-latency.ts';
+import type { PeriodWaits } from './route-latency.ts';
 import { IDLE, RouteLatency } from './route-latency.ts';
 import type { EndedWaits, OpenWaits } from './upstream-waits.ts';
 import { addWaits, countOf } from './upstream-waits.ts';
@@ -35,7 +35,7 @@ export interface SlowUpstream {
 interface WatchedRoute {
   readonly latency: RouteLatency;
   /** The second that is being collected. */
-  second: Period;
+  second: PeriodWaits;
   idleSeconds: number;
 }
 

@@ -1,8 +1,5 @@
 /** Remembers what the keys of one limit are called, because the lists of busiest keys have IDs. */
 
-/** This is twice the number of keys that all lists of a limit can have together. */
-const MAX_NAMES = 4_096;
-
 /** Derives names from keys, as one configuration of a limit allows it. */
 export interface KeyNamer {
   /** Returns printable ASCII of bounded length, or `undefined` if the key has no name. */
@@ -17,8 +14,12 @@ export interface KeyNamer {
 export class KnownNames {
   readonly #byId = new Map<string, { readonly name: string; readonly namer: KeyNamer }>();
   readonly #isListed: (keyId: string) => boolean;
+  readonly #maxNames: number;
 
-  constructor(isListed: (keyId: string) => boolean) {
+  /** `isListed` must hold for at most `maxListed` keys at a time. */
+  constructor(maxListed: number, isListed: (keyId: string) => boolean) {
+    // Forgetting the unlisted keys then frees at least half of the memory.
+    this.#maxNames = 2 * maxListed;
     this.#isListed = isListed;
   }
 
@@ -29,7 +30,7 @@ export class KnownNames {
     const name = namer.nameOf(key);
     if (name === undefined) return;
 
-    if (this.#byId.size >= MAX_NAMES) this.#forgetUnlisted();
+    if (this.#byId.size >= this.#maxNames) this.#forgetUnlisted();
     // The copy keeps no request in memory, as a slice of its header would.
     this.#byId.set(keyId, { name: Buffer.from(name, 'latin1').toString('latin1'), namer });
   }

@@ -1,7 +1,8 @@
 /** The text in which an instance sends its busiest keys to other instances. */
 import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
-import type { KeyCount, SentTop, Summary } from './top-summary.ts';
-import { MAX_ROUTES } from './top-summary.ts';
+import type { KeyCount, KeyCounts } from '../counting/key-counts.ts';
+import type { SentTop } from './fleet-top.ts';
+import { MAX_ROUTES } from '../counting/key-counts.ts';
 
 const FORMAT_VERSION = 1;
 /** Bounds of a message. Keys that are cut off raise the floor. */
@@ -60,7 +61,7 @@ type SentKey = readonly [
 ];
 
 function sentSummary(
-  { keys, floor }: Summary,
+  { keys, floor }: KeyCounts,
   maxNames: number,
 ): readonly [floor: number, keys: readonly SentKey[]] {
   const sent = keys
@@ -76,7 +77,7 @@ function sentSummary(
   return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
 }
 
-function readSummary(list: unknown): Summary | undefined {
+function readSummary(list: unknown): KeyCounts | undefined {
   const [floor, sent] = Array.isArray(list) ? (list as unknown[]) : [];
   if (!isCount(floor) || !Array.isArray(sent) || sent.length > MAX_KEYS) return undefined;
 

@@ -6,10 +6,11 @@ import { WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
-import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
+import { SingleFlight } from '../../core/single-flight.ts';
 import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
-import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
-import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
+import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
+import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
 
 /** The dependencies of {@link PeerTopKeys}. */
 export interface PeerTopKeysOptions {
@@ -39,7 +40,7 @@ const MAX_REQUESTS = 32;
 export class PeerTopKeys implements Receiver {
   readonly #options: PeerTopKeysOptions;
   readonly #errors: ErrorLog;
-  readonly #collections = new SharedRequests<FleetTop>();
+  readonly #collections = new SingleFlight<FleetTop>();
   /** Resumes the requests that wait because `MAX_REQUESTS` are in progress, oldest first. */
   readonly #waiting: (() => void)[] = [];
   #requestsInProgress = 0;

@@ -4,10 +4,11 @@ import { StoreError } from '../../core/errors.ts';
 import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions } from '../../redis/heartbeat.ts';
 import { loadScript } from '../../redis/lua-script.ts';
-import { SharedRequests } from '../../diagnosis/top-keys/top-keys.ts';
+import { SingleFlight } from '../../core/single-flight.ts';
 import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
-import type { FleetTop, SentTop, TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
-import { addUpTops } from '../../diagnosis/top-keys/top-summary.ts';
+import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
+import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
 
 /** The settings and dependencies of {@link RedisTopKeys}. */
 export interface RedisTopKeysOptions
@@ -57,7 +58,7 @@ export class RedisTopKeys {
     publish: loadScript('top_publish'),
     read: loadScript('top_read'),
   };
-  readonly #collections = new SharedRequests<FleetTop>();
+  readonly #collections = new SingleFlight<FleetTop>();
 
   constructor(options: RedisTopKeysOptions) {
     this.#options = options;

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { seededRandom } from '../../../src/core/random.ts';
 import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
-import type { Summary } from '../../../src/diagnosis/top-keys/top-summary.ts';
-import { mergeSummaries } from '../../../src/diagnosis/top-keys/top-summary.ts';
+import type { KeyCounts } from '../../../src/diagnosis/counting/key-counts.ts';
+import { mergeKeyCounts } from '../../../src/diagnosis/counting/key-counts.ts';
 
 const CAPACITY = 5;
 /** A few frequent keys and many rare ones: the typical input of a small summary. */
@@ -12,7 +12,7 @@ const stream = fc.array(fc.oneof(fc.integer({ min: 0, max: 3 }), fc.integer({ mi
   maxLength: 300,
 });
 
-function summaryOf(keys: readonly (number | string)[], capacity = CAPACITY): Summary {
+function summaryOf(keys: readonly (number | string)[], capacity = CAPACITY): KeyCounts {
   const counter = new SpaceSaving(capacity);
   for (const key of keys) counter.add(String(key));
   return counter.summary();
@@ -25,7 +25,7 @@ function countsOf(keys: readonly number[]): Map<string, number> {
 }
 
 /** Checks all guarantees of a summary against the true counts. */
-function assertBounds({ keys, floor }: Summary, counts: ReadonlyMap<string, number>): void {
+function assertBounds({ keys, floor }: KeyCounts, counts: ReadonlyMap<string, number>): void {
   for (const { key, count, error } of keys) {
     const truth = counts.get(key) ?? 0;
     assert.ok(
@@ -92,7 +92,7 @@ describe('a summary of the most frequent keys', () => {
     fc.assert(
       fc.property(fc.array(stream, { maxLength: 4 }), (streams) => {
         assertBounds(
-          mergeSummaries(streams.map((keys) => summaryOf(keys))),
+          mergeKeyCounts(streams.map((keys) => summaryOf(keys))),
           countsOf(streams.flat()),
         );
       }),

@@ -4,11 +4,12 @@ import { describe, it } from 'node:test';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { TimeRanking } from '../../../src/diagnosis/counting/time-ranking.ts';
-import { CAPACITY, TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
+import { KEYS_PER_LIST } from '../../../src/diagnosis/top-keys/limit-top-keys.ts';
+import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 
 /** Returns a ranking that has had so many requests of `ms` each that it starts to sample. */
 function busyRanking(ms: number): TimeRanking {
-  const ranking = new TimeRanking(CAPACITY, seededRandom(1));
+  const ranking = new TimeRanking(KEYS_PER_LIST, seededRandom(1));
   for (let i = 0; i < 10_000; i++) ranking.add('earlier', ms, 1);
   return ranking;
 }
@@ -55,12 +56,12 @@ describe('a ranking by upstream time', () => {
   it('leaves the time of a quiet limit and all numbers of requests exact', () => {
     const top = new TopKeys(new VirtualClock(), seededRandom(1));
     for (let i = 0; i < 20_001; i++) {
-      top.observe('busy', 'a', undefined);
-      top.spent('busy', 'a', 2, 0);
+      top.of('busy').countAllowed('a');
+      top.of('busy').countUpstreamTime('a', 2, 0);
     }
-    top.spent('quiet', 'b', 2, 0);
+    top.of('quiet').countUpstreamTime('b', 2, 0);
 
-    assert.equal(top.of('busy').requested.keys[0]?.count, 20_001);
-    assert.equal(top.of('quiet').upstreamMs?.keys[0]?.count, 2);
+    assert.equal(top.summaryOf('busy').requested.keys[0]?.count, 20_001);
+    assert.equal(top.summaryOf('quiet').upstreamMs?.keys[0]?.count, 2);
   });
 });

@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { CrowdCounter } from '../../../src/diagnosis/crowds/crowd-counter.ts';
 import { readCrowd, writeCrowd } from '../../../src/diagnosis/crowds/crowd-messages.ts';
-import { mergeCrowds } from '../../../src/diagnosis/top-keys/top-summary.ts';
+import { mergeCrowds } from '../../../src/diagnosis/crowds/crowd-summary.ts';
 
 function startCounter() {
   const clock = new VirtualClock();

@@ -11,16 +11,19 @@ it('keeps the names of listed keys in a flood of keys, and forgets other names',
   const clock = new VirtualClock();
   const top = new TopKeys(clock);
   const send = (name: string): void => {
-    top.observe('l', `id-${name}`, undefined);
-    top.learnName('l', `id-${name}`, name, NAMER);
+    top.of('l').countAllowed(`id-${name}`);
+    top.of('l').learnName(`id-${name}`, name, NAMER);
   };
 
   send('expensive');
-  top.spent('l', 'id-expensive', 8_000, clock.monotonic());
+  top.of('l').countUpstreamTime('id-expensive', 8_000, clock.monotonic());
   for (let i = 0; i < 20_000; i++) send(`flood-${i}`);
 
-  assert.equal(top.of('l').upstreamMs?.keys[0]?.name, 'expensive');
-  assert.equal(top.nameOf('l', 'id-flood-0'), undefined);
+  assert.equal(top.summaryOf('l').upstreamMs?.keys[0]?.name, 'expensive');
+
+  top.of('l').countUpstreamTime('id-flood-0', 9_000, clock.monotonic());
+  const forgotten = top.summaryOf('l').upstreamMs?.keys[0];
+  assert.deepEqual(forgotten, { key: 'id-flood-0', count: 9_000, error: 0 });
 });
 
 it('sends fewer names if all of them would not fit into a message to a peer', () => {

@@ -4,16 +4,16 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 
 describe('the keys that use the most units', () => {
-  const listOf = (top: TopKeys) => top.of('l').used.keys.map(({ key, count }) => [key, count]);
+  const listOf = (top: TopKeys) => top.summaryOf('l').used.keys.map(({ key, count }) => [key, count]);
 
   it('are only listed if requests do not cost one unit each', () => {
     const top = new TopKeys(new VirtualClock());
-    top.used('l', 'often', 1);
+    top.countUnits('l', 'often', 1);
     assert.deepEqual(listOf(top), []);
-    top.inUnits.add('l');
-    top.used('l', 'expensive', 10);
-    for (let i = 0; i < 3; i++) top.used('l', 'often', 1);
-    top.observe('l', 'denied', 'route');
+    top.rankByUnits('l');
+    top.countUnits('l', 'expensive', 10);
+    for (let i = 0; i < 3; i++) top.countUnits('l', 'often', 1);
+    top.of('l').countDenied('denied', 'route');
     assert.deepEqual(listOf(top), [
       ['expensive', 10],
       ['often', 3],
@@ -23,10 +23,10 @@ describe('the keys that use the most units', () => {
   it('include costs of one to two minutes', () => {
     const clock = new VirtualClock();
     const top = new TopKeys(clock);
-    top.inUnits.add('l');
-    top.used('l', 'k', 1);
+    top.rankByUnits('l');
+    top.countUnits('l', 'k', 1);
     clock.advance(60_000);
-    top.used('l', 'k', 1);
+    top.countUnits('l', 'k', 1);
     assert.deepEqual(listOf(top), [['k', 2]]);
     clock.advance(120_000);
     assert.deepEqual(listOf(top), []);
@@ -37,18 +37,18 @@ describe('a throttled key', () => {
   it('has the time and routes of its denials, until there were none for a minute or two', () => {
     const clock = new VirtualClock();
     const top = new TopKeys(clock);
-    const denials = () => top.of('l').denied.keys[0]?.denials;
+    const denials = () => top.summaryOf('l').denied.keys[0]?.denials;
     const since = clock.now();
-    for (const route of ['a', 'a', 'b', '', 'c', 'd']) top.observe('l', 'k', route);
+    for (const route of ['a', 'a', 'b', undefined, 'c', 'd']) top.of('l').countDenied('k', route);
     assert.deepEqual(denials(), { since, routes: ['a', 'b', 'c'] });
     for (let minute = 0; minute < 5; minute++) {
       clock.advance(60_000);
-      top.observe('l', 'k', 'd');
+      top.of('l').countDenied('k', 'd');
     }
     assert.deepEqual(denials(), { since, routes: ['d'] });
     clock.advance(120_000);
     assert.equal(denials(), undefined);
-    top.observe('l', 'k', 'a');
+    top.of('l').countDenied('k', 'a');
     assert.deepEqual(denials(), { since: clock.now(), routes: ['a'] });
   });
 });
