@@ -1,10 +1,10 @@
 /** Collects the busiest keys of all instances for the dashboard. */
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf, StoreError } from '../core/errors.ts';
-import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
+import type { KeyCounts } from '../diagnosis/counting/key-counts.ts';
 import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
 import type { FleetTop } from '../diagnosis/top-keys/fleet-top.ts';
-import type { KeyCounts } from '../diagnosis/counting/key-counts.ts';
+import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import { heartbeatIntervalMs } from '../redis/fleet-timing.ts';
 import type { AdminDeps } from './admin-deps.ts';
 

@@ -4,7 +4,7 @@ import type { Coverage } from './top-table.ts';
 import { describeCoverage } from './top-table.ts';
 
 /** The response to `GET /v1/crowd`. */
-export interface Crowd {
+export interface ShownCrowd {
   readonly addresses: number;
   readonly requests: number;
   readonly networks: readonly Group[];
@@ -24,7 +24,7 @@ const REQUESTS_WIDTH = 10;
 const SHARE_WIDTH = 7;
 
 /** Returns the number of addresses, and two tables with at most `rows` names each. */
-export function crowdLines(crowd: Crowd, rows: number): string[] {
+export function crowdLines(crowd: ShownCrowd, rows: number): string[] {
   const { addresses, requests, networks, userAgents, fleet } = crowd;
   const coverage = fleet === undefined ? '' : `; ${describeCoverage(fleet)}`;
   const count = addresses.toLocaleString('en-GB');

@@ -7,7 +7,7 @@ import { reasonOf, SluiceError } from '../core/errors.ts';
 import { printable } from '../core/text/printable.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
-import type { Crowd } from './crowd-table.ts';
+import type { ShownCrowd } from './crowd-table.ts';
 import { crowdLines, LINES_AROUND_GROUPS } from './crowd-table.ts';
 import { print, usageError } from './program.ts';
 import { ENTER_FULL_SCREEN, frameText, LEAVE_FULL_SCREEN, listenForQuit } from './terminal.ts';
@@ -114,7 +114,7 @@ async function fetchCrowd(url: string, { fleet, json }: TopFlags): Promise<View>
     fleet === true
       ? callAdmin(url, '/v1/crowd?fleet=true', { timeoutMs: FLEET_TIMEOUT_MS })
       : callAdmin(url, '/v1/crowd');
-  const crowd = (await response) as Crowd;
+  const crowd = (await response) as ShownCrowd;
   if (crowd.networks === undefined) throw new Error(`${url} is not the admin listener of Sluice`);
 
   return {

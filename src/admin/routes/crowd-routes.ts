@@ -1,11 +1,11 @@
 /** `GET /v1/crowd`: the number of client addresses, and the busiest networks and user agents. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/crowd-messages.ts';
+import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
-import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';

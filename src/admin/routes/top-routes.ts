@@ -2,9 +2,9 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../../customers/callers.ts';
-import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
+import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
+import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { problems } from '../../http/problems/openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';

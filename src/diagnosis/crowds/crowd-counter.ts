@@ -6,9 +6,9 @@ import { fieldValue } from '../../core/network/http.ts';
 import type { Random } from '../../core/random.ts';
 import { detached } from '../../core/text/detached.ts';
 import { SpaceSaving } from '../counting/space-saving.ts';
+import { MAX_CROWD_NAME_LENGTH } from './crowd-messages.ts';
 import type { CrowdSummary } from './crowd-summary.ts';
 import { CROWD_SECONDS, mergeCrowds } from './crowd-summary.ts';
-import { MAX_CROWD_NAME_LENGTH } from './crowd-messages.ts';
 import { addHash, emptySketch } from './distinct-count.ts';
 
 /** Requests leave the summary in steps of this length. */

@@ -1,7 +1,9 @@
 /** The form in which a process sends the summary of its clients to other processes. */
 import { Buffer } from 'node:buffer';
+import { WireError } from '../../core/errors.ts';
+import { array, count, lenient, object, optional, text, where } from '../../core/json-readers.ts';
+import type { KeyCounts } from '../counting/key-counts.ts';
 import type { CrowdSummary } from './crowd-summary.ts';
-import type { KeyCount, KeyCounts } from '../counting/key-counts.ts';
 import type { Sketch } from './distinct-count.ts';
 import { MAX_RANK, REGISTERS } from './distinct-count.ts';
 
@@ -30,14 +32,7 @@ export function writeCrowd({ addresses, requests, networks, userAgents }: CrowdS
 
 /** Reads what {@link writeCrowd} has returned in another process. Returns undefined if invalid. */
 export function readCrowd(sent: unknown): CrowdSummary | undefined {
-  if (!isObject(sent)) return undefined;
-
-  const { requests } = sent;
-  const addresses = readSketch(sent['addresses']);
-  const networks = readNames(sent['networks']);
-  const userAgents = readNames(sent['userAgents']);
-  if (!addresses || !networks || !userAgents || !isCount(requests)) return undefined;
-  return { addresses, requests, networks, userAgents };
+  return lenient(optional(readSummary))(sent);
 }
 
 function shortened({ keys, floor }: KeyCounts): KeyCounts {
@@ -46,35 +41,29 @@ function shortened({ keys, floor }: KeyCounts): KeyCounts {
   return { keys: keys.slice(0, MAX_CROWD_NAMES), floor: Math.max(floor, firstLeftOut.count) };
 }
 
-function readSketch(sent: unknown): Sketch | undefined {
-  if (typeof sent !== 'string') return undefined;
+const readName = where(
+  text,
+  (name) => name.length <= MAX_CROWD_NAME_LENGTH && NAME.test(name),
+  'has an invalid name',
+);
 
-  const sketch = new Uint8Array(Buffer.from(sent, 'base64'));
-  const isValid = sketch.length === REGISTERS && sketch.every((rank) => rank <= MAX_RANK);
-  return isValid ? sketch : undefined;
-}
+const readNameCount = where(
+  object({ key: readName, count, error: count }),
+  (name) => name.error <= name.count,
+  'has an error that exceeds its count',
+);
 
-function readNames(sent: unknown): KeyCounts | undefined {
-  if (!isObject(sent)) return undefined;
+const readNames = object({ keys: array(readNameCount, MAX_CROWD_NAMES), floor: count });
 
-  const { keys, floor } = sent;
-  if (!isCount(floor) || !Array.isArray(keys) || keys.length > MAX_CROWD_NAMES) return undefined;
-  if (!keys.every(isNameCount)) return undefined;
-  return { keys: keys.map(({ key, count, error }) => ({ key, count, error })), floor };
-}
+const readSummary = object<CrowdSummary>({
+  addresses: readSketch,
+  requests: count,
+  networks: readNames,
+  userAgents: readNames,
+});
 
-function isNameCount(sent: unknown): sent is KeyCount {
-  if (!isObject(sent)) return false;
-
-  const { key, count, error } = sent;
-  const isName = typeof key === 'string' && key.length <= MAX_CROWD_NAME_LENGTH && NAME.test(key);
-  return isName && isCount(count) && isCount(error) && error <= count;
-}
-
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null;
-}
-
-function isCount(value: unknown): value is number {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
+function readSketch(sent: unknown): Sketch {
+  const sketch = new Uint8Array(Buffer.from(text(sent), 'base64'));
+  if (sketch.length === REGISTERS && sketch.every((rank) => rank <= MAX_RANK)) return sketch;
+  throw new WireError('has an invalid sketch');
 }

@@ -1,7 +1,7 @@
 /** Finds the client that stands out among those that keep an upstream busy. */
 import { medianOf } from '../../core/quantiles.ts';
 import type { ClientLoad, UpstreamLoad } from './upstream-clients.ts';
-import { clientId } from './upstream-clients.ts';
+import { loadIdOf } from './upstream-clients.ts';
 
 /** How often {@link LeadingClients.remember} is called. */
 export const REMEMBER_MS = 10_000;
@@ -83,7 +83,7 @@ function hasGrown(client: ClientLoad, share: number, earlier: readonly UpstreamL
  */
 function tookLeadByExpense(client: ClientLoad, earlier: readonly UpstreamLoad[]): boolean {
   const lastBehind = earlier.findLastIndex(
-    ({ clients: [first] }) => first !== undefined && clientId(first) !== clientId(client),
+    ({ clients: [first] }) => first !== undefined && loadIdOf(first) !== loadIdOf(client),
   );
   if (lastBehind === -1) return false;
 
@@ -101,6 +101,6 @@ function hasExpensiveRequests(client: ClientLoad, all: UpstreamLoad): boolean {
 }
 
 function shareOf(client: ClientLoad, { clients, ms }: UpstreamLoad): number {
-  const found = clients.find((each) => clientId(each) === clientId(client));
+  const found = clients.find((each) => loadIdOf(each) === loadIdOf(client));
   return found === undefined ? 0 : found.ms / ms;
 }

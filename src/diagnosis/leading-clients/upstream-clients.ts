@@ -1,7 +1,7 @@
 /** Counts how much time each upstream spends on each of its clients. */
 import type { Random } from '../../core/random.ts';
-import { TimeRanking } from '../counting/time-ranking.ts';
 import { RecentPeriods } from '../counting/recent-periods.ts';
+import { TimeRanking } from '../counting/time-ranking.ts';
 
 /** The number of clients that are counted for each upstream and limit. */
 const COUNTED_CLIENTS = 256;
@@ -29,7 +29,7 @@ export interface ClientLoad extends Work {
 }
 
 /** Who has sent a request to which upstream. */
-export interface UpstreamClient extends Pick<ClientLoad, 'limit' | 'key'> {
+export interface WorkOrigin extends Pick<ClientLoad, 'limit' | 'key'> {
   readonly upstream: string;
 }
 
@@ -61,7 +61,7 @@ export class UpstreamClients {
    *
    * @param requests 1 for the first time of a request, and 0 for further time
    */
-  add({ upstream, limit, key }: UpstreamClient, ms: number, requests: number, now: number): void {
+  add({ upstream, limit, key }: WorkOrigin, ms: number, requests: number, now: number): void {
     const byUpstream = this.#periods.current(now);
     let counts = byUpstream.get(upstream);
     if (counts === undefined) {
@@ -101,8 +101,8 @@ export function mergeLoads(loads: readonly UpstreamLoad[]): UpstreamLoad[] {
   return Array.from(byUpstream, ([upstream, parts]) => {
     const clients = new Map<string, ClientLoad>();
     for (const client of parts.flatMap((part) => part.clients)) {
-      const known = clients.get(clientId(client));
-      clients.set(clientId(client), known ? { ...client, ...sumOf([known, client]) } : client);
+      const known = clients.get(loadIdOf(client));
+      clients.set(loadIdOf(client), known ? { ...client, ...sumOf([known, client]) } : client);
     }
     return {
       upstream,
@@ -113,7 +113,7 @@ export function mergeLoads(loads: readonly UpstreamLoad[]): UpstreamLoad[] {
 }
 
 /** Returns a text that is the same only for loads of the same client. */
-export function clientId({ limit, key }: ClientLoad): string {
+export function loadIdOf({ limit, key }: ClientLoad): string {
   return limit === undefined ? key : `${limit} ${key}`;
 }
 

@@ -1,5 +1,5 @@
 /** Measures the time that an upstream spends on one request, and counts it for the client. */
-import type { UpstreamClient, UpstreamClients } from './upstream-clients.ts';
+import type { UpstreamClients, WorkOrigin } from './upstream-clients.ts';
 
 /** The time of a running request is counted in parts of at least this many milliseconds. */
 const PART_MS = 400;
@@ -18,7 +18,7 @@ export interface Sender {
  * It counts while the request is running, so that a client is visible before its slow requests have
  * ended, and so that their time belongs to the periods in which it has passed.
  */
-export class UpstreamWork implements UpstreamClient {
+export class UpstreamWork implements WorkOrigin {
   readonly upstream: string;
   readonly limit: string | undefined;
   readonly key: string;

@@ -1,8 +1,19 @@
 /** The text in which an instance sends its busiest keys to other instances. */
-import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
+import {
+  amount,
+  anything,
+  array,
+  lenient,
+  optional,
+  parseJson,
+  text,
+  tuple,
+  where,
+} from '../../core/json-readers.ts';
 import type { KeyCount, KeyCounts } from '../counting/key-counts.ts';
-import type { SentTop } from './fleet-top.ts';
 import { MAX_ROUTES } from '../counting/key-counts.ts';
+import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
+import type { SentTop } from './fleet-top.ts';
 
 const FORMAT_VERSION = 1;
 /** Bounds of a message. Keys that are cut off raise the floor. */
@@ -29,26 +40,12 @@ export function writeTop(top: SentTop): string {
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
   const sentCrowd = crowd === undefined ? [] : [writeCrowd(crowd)];
   const encode = (maxNames: number): string => {
-    const sent = lists.map((list) => sentSummary(list, maxNames));
+    const sent = lists.map((list) => sentList(list, maxNames));
     return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent, ...sentCrowd]);
   };
 
-  const text = encode(MAX_KEYS);
-  return text.length <= MAX_LENGTH_WITH_ALL_NAMES ? text : encode(FEWER_NAMES);
-}
-
-/** Returns undefined if `text` is invalid or has another version. */
-export function readTop(text: string): SentTop | undefined {
-  const [version, host, seconds, ...lists] = parseArray(text);
-  if (version !== FORMAT_VERSION || !isHost(host) || !isCount(seconds)) return undefined;
-
-  const [requested, denied, used, upstreamMs] = lists.map(readSummary);
-  if (requested === undefined || denied === undefined || used === undefined) return undefined;
-
-  // The crowd is the last element, if the instance has sent it.
-  const crowd = readCrowd(lists.at(-1));
-  const optional = { ...(upstreamMs && { upstreamMs }), ...(crowd && { crowd }) };
-  return { host, seconds, requested, denied, used, ...optional };
+  const message = encode(MAX_KEYS);
+  return message.length <= MAX_LENGTH_WITH_ALL_NAMES ? message : encode(FEWER_NAMES);
 }
 
 type SentKey = readonly [
@@ -60,14 +57,14 @@ type SentKey = readonly [
   name?: string,
 ];
 
-function sentSummary(
+function sentList(
   { keys, floor }: KeyCounts,
   maxNames: number,
 ): readonly [floor: number, keys: readonly SentKey[]] {
   const sent = keys
     .slice(0, MAX_KEYS)
     .map(({ key, name, count, error, denials }, rank): SentKey => {
-      if (rank < maxNames && isName(name)) {
+      if (rank < maxNames && name !== undefined && isName(name)) {
         return [key, count, error, denials?.since ?? null, denials?.routes ?? [], name];
       }
       return denials === undefined
@@ -77,52 +74,81 @@ function sentSummary(
   return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
 }
 
-function readSummary(list: unknown): KeyCounts | undefined {
-  const [floor, sent] = Array.isArray(list) ? (list as unknown[]) : [];
-  if (!isCount(floor) || !Array.isArray(sent) || sent.length > MAX_KEYS) return undefined;
+/**
+ * Decodes what {@link writeTop} has returned. Returns undefined if the message is invalid or has
+ * another version. An invalid optional part is left out, and the rest is kept.
+ */
+export function readTop(message: string): SentTop | undefined {
+  const elements = lenient((sent) => readElements(parseJson(text(sent))))(message);
+  if (elements === undefined) return undefined;
 
-  const keys = sent.map(readKeyCount);
-  return keys.every((key) => key !== undefined) ? { keys, floor } : undefined;
+  const [, host, seconds, requested, denied, used, timesOrCrowd, crowdAfterTimes] = elements;
+  const upstreamMs = lenient(optional(readList))(timesOrCrowd);
+  const crowd = readCrowd(crowdAfterTimes ?? timesOrCrowd);
+  const present = { ...(upstreamMs && { upstreamMs }), ...(crowd && { crowd }) };
+  return { host, seconds, requested, denied, used, ...present };
 }
 
-function readKeyCount(sent: unknown): KeyCount | undefined {
-  if (!Array.isArray(sent)) return undefined;
+const readVersion = where(amount, (version) => version === FORMAT_VERSION, 'has another version');
+const readHost = where(text, isHost, 'has an invalid host');
+const readKey = where(text, isKey, 'has an invalid key');
+const readName = where(text, isName, 'has an invalid name');
 
-  const [key, count, error, since, routes = [], name]: readonly unknown[] = sent;
-  if (!isKey(key) || !isCount(count) || !isCount(error) || error > count) return undefined;
-  if (!Array.isArray(routes) || routes.length > MAX_ROUTES) return undefined;
-  if (!routes.every(isKey)) return undefined;
+const readElements = tuple(
+  readVersion,
+  readHost,
+  amount,
+  readList,
+  readList,
+  readList,
+  anything,
+  anything,
+);
 
+const readSentList = tuple(amount, array(readKeyCount, MAX_KEYS));
+
+const readSentKey = where(
+  tuple(
+    readKey,
+    amount,
+    amount,
+    lenient(readSince),
+    optional(array(readKey, MAX_ROUTES)),
+    lenient(optional(readName)),
+  ),
+  ([, count, error]) => error <= count,
+  'has an error that exceeds its count',
+);
+
+function readList(sent: unknown): KeyCounts {
+  const [floor, keys] = readSentList(sent);
+  return { keys, floor };
+}
+
+function readKeyCount(sent: unknown): KeyCount {
+  const [key, count, error, since, routes = [], name] = readSentKey(sent);
   return {
     key,
     count,
     error,
-    ...(isCount(since) && { denials: { since, routes } }),
-    ...(isName(name) && { name }),
+    ...(since !== undefined && { denials: { since, routes: [...routes] } }),
+    ...(name !== undefined && { name }),
   };
 }
 
-function isHost(value: unknown): value is string {
-  return typeof value === 'string' && value.length <= MAX_HOST_LENGTH && HOST.test(value);
+/** A key with a name but without denials has `null` in this position. */
+function readSince(sent: unknown): number | undefined {
+  return sent === null || sent === undefined ? undefined : amount(sent);
 }
 
-function isKey(value: unknown): value is string {
-  return typeof value === 'string' && value.length <= MAX_KEY_LENGTH && KEY.test(value);
+function isHost(host: string): boolean {
+  return host.length <= MAX_HOST_LENGTH && HOST.test(host);
 }
 
-function isName(value: unknown): value is string {
-  return typeof value === 'string' && value.length <= MAX_NAME_LENGTH && KEY.test(value);
+function isKey(key: string): boolean {
+  return key.length <= MAX_KEY_LENGTH && KEY.test(key);
 }
 
-function isCount(value: unknown): value is number {
-  return typeof value === 'number' && value >= 0 && value <= Number.MAX_SAFE_INTEGER;
-}
-
-function parseArray(text: string): readonly unknown[] {
-  try {
-    const value: unknown = JSON.parse(text);
-    return Array.isArray(value) ? value : [];
-  } catch {
-    return [];
-  }
+function isName(name: string): boolean {
+  return name.length <= MAX_NAME_LENGTH && KEY.test(name);
 }

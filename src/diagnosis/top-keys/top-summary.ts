@@ -45,4 +45,3 @@ export function mergeUpstreamTimes(
   });
   return { upstreamMs: { keys, floor: Math.ceil(merged.floor) } };
 }
-

@@ -5,12 +5,12 @@ import { withDeadline } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
 import { SingleFlight } from '../../core/single-flight.ts';
-import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import type { Telemetry } from '../../core/telemetry.ts';
 import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
-import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
+import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 
 /** The dependencies of {@link PeerTopKeys}. */
 export interface PeerTopKeysOptions {

@@ -1,14 +1,14 @@
 /** Adds up the busiest keys of the instances that share a Redis, for the admin API. */
 import { sleep } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
+import { SingleFlight } from '../../core/single-flight.ts';
+import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
+import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
+import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions } from '../../redis/heartbeat.ts';
 import { loadScript } from '../../redis/lua-script.ts';
-import { SingleFlight } from '../../core/single-flight.ts';
-import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
-import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
-import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
-import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
 
 /** The settings and dependencies of {@link RedisTopKeys}. */
 export interface RedisTopKeysOptions

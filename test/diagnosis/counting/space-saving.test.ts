@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { seededRandom } from '../../../src/core/random.ts';
-import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 import type { KeyCounts } from '../../../src/diagnosis/counting/key-counts.ts';
 import { mergeKeyCounts } from '../../../src/diagnosis/counting/key-counts.ts';
+import { SpaceSaving } from '../../../src/diagnosis/counting/space-saving.ts';
 
 const CAPACITY = 5;
 /** A few frequent keys and many rare ones: the typical input of a small summary. */

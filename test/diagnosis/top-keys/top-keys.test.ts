@@ -4,7 +4,8 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 
 describe('the keys that use the most units', () => {
-  const listOf = (top: TopKeys) => top.summaryOf('l').used.keys.map(({ key, count }) => [key, count]);
+  const listOf = (top: TopKeys) =>
+    top.summaryOf('l').used.keys.map(({ key, count }) => [key, count]);
 
   it('are only listed if requests do not cost one unit each', () => {
     const top = new TopKeys(new VirtualClock());

@@ -1,7 +1,7 @@
 /** Scrapers from thousands of addresses, on real instances and in a real browser. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Crowd } from '../../../src/cli/crowd-table.ts';
+import type { ShownCrowd } from '../../../src/cli/crowd-table.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import { startApp } from '../../support/app.ts';
 import { openPage, startBrowser, textOf } from '../../support/browser.ts';
@@ -84,8 +84,12 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
       [`${withWorkers.adminUrl}/v1/crowd?fleet=true`, 140, 60],
       [`${other.adminUrl}/v1/crowd?fleet=true`, 140, 60],
     ] as const) {
-      await eventually(url, async () => (await read<Crowd>(url)).requests === requests, PATIENT);
-      assert.ok(Math.abs((await read<Crowd>(url)).addresses - addresses) <= 3, url);
+      await eventually(
+        url,
+        async () => (await read<ShownCrowd>(url)).requests === requests,
+        PATIENT,
+      );
+      assert.ok(Math.abs((await read<ShownCrowd>(url)).addresses - addresses) <= 3, url);
     }
     const gauge = await metric(withWorkers.adminUrl, /^sluice_client_addresses /);
     assert.ok(Math.abs(gauge - 40) <= 3);
