@@ -7,7 +7,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { Type } from 'typebox';
 import { METHODS } from '../core/network/http.ts';
 import { RequestHead } from '../http/http-message.ts';
-import { problems } from '../http/problems/openapi-problems.ts';
+import { problems } from '../admin/openapi-problems.ts';
 import { PROBLEM_TYPE, ProblemError } from '../http/problems/problem-error.ts';
 import { nameAt, valueAt } from '../request/flat-fields.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';

@@ -6,7 +6,7 @@ import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/c
 import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';

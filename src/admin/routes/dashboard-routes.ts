@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { FleetView } from '../fleet-view.ts';

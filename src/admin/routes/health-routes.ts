@@ -1,7 +1,7 @@
 /** The routes for machines: health probes, Prometheus metrics, and the OpenAPI document. */
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { content } from '../schemas.ts';

@@ -6,7 +6,7 @@ import { formatPart } from '../../config/key-sources.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
 import { suggest } from '../../core/text/suggest.ts';
 import { formatRate } from '../../core/units.ts';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';

@@ -1,7 +1,7 @@
 /** `GET /v1/peers`: the other instances and the leaders, as this instance sees them. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 

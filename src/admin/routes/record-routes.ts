@@ -15,7 +15,7 @@ import type {
   RecordValue,
 } from '../../customers/records/record.ts';
 import { formatRecordId } from '../../customers/records/record-format.ts';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';

@@ -1,5 +1,5 @@
 import { Type } from 'typebox';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';

@@ -6,7 +6,7 @@ import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { readableName } from '../../request/keys/key-names.ts';

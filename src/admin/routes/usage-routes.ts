@@ -15,7 +15,7 @@ import { USAGE_LIFETIME_MS } from '../../customers/usage/redis-usage.ts';
 import type { KeyUsage } from '../../customers/usage/usage-counts.ts';
 import { NO_MODEL, NO_USAGE } from '../../customers/usage/usage-counts.ts';
 import type { UsageGrouping } from '../../customers/usage/usage-tables.ts';
-import { problems } from '../../http/problems/openapi-problems.ts';
+import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { totalName, usageUnitOf } from '../../limiter/usage-periods.ts';
 import type { AdminDeps } from '../admin-deps.ts';

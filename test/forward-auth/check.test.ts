@@ -5,7 +5,7 @@ import { fieldValue } from '../../src/core/network/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
-import { problemOf, startAdmin, startCheckService } from './harness.ts';
+import { problemOf, startAdmin, startCheckService } from '../admin/harness.ts';
 
 /**
  * A check from Traefik or Caddy: GET, the original request in X-Forwarded-*, and the client's own

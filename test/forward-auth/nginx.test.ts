@@ -13,7 +13,7 @@ import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { request } from '../support/http.ts';
 import { requireServer } from '../support/servers.ts';
-import { startAdmin, startCheckService } from './harness.ts';
+import { startAdmin, startCheckService } from '../admin/harness.ts';
 
 const DENIAL = JSON.stringify({
   type: 'about:blank',

@@ -1,5 +1,5 @@
 /** The error responses in the OpenAPI description of the routes on the admin listener. */
-import { PROBLEM_TYPE } from './problem-error.ts';
+import { PROBLEM_TYPE } from '../http/problems/problem-error.ts';
 
 const PROBLEMS = {
   400: 'The request is invalid.',
