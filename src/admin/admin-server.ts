@@ -48,7 +48,7 @@ declare module 'fastify' {
 
 const BODY_LIMIT = 64 * 1024;
 const MAX_PARAMETER = 4096;
-/** Proxies that use forward auth keep several connections open each. */
+/** Far more than dashboards, scrapers and scripts need, even if they share one proxy. */
 const MAX_CONNECTIONS = 4096;
 const MAX_CONNECTIONS_PER_CLIENT = 1024;
 /** The IPv6 addresses of a network of this size count as one client. */
@@ -157,7 +157,6 @@ async function describeWithOpenApi(app: AdminApp, version: string): Promise<void
               'scopes of which the token needs one. The scope all includes the others.',
           },
           page: { type: 'http', scheme: 'basic', description: 'Any user, the token as password.' },
-          proxyToken: { type: 'apiKey', in: 'header', name: 'X-Sluice-Token' },
         },
       },
     },
@@ -165,7 +164,7 @@ async function describeWithOpenApi(app: AdminApp, version: string): Promise<void
 }
 
 /** The security schemes of the OpenAPI document by which a route accepts a token. */
-const SCHEMES = { bearer: ['token'], page: ['token', 'page'], proxy: ['proxyToken'] };
+const SCHEMES = { bearer: ['token'], page: ['token', 'page'] };
 
 /**
  * Describes what the guard demands for a route, as alternatives: each scheme with each scope, and

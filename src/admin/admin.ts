@@ -2,7 +2,6 @@
 import { cannotListen } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import type { AdminApp } from './admin-server.ts';
 import { createServer } from './admin-server.ts';
 import { crowdRoutes } from './routes/crowd-routes.ts';
 import { pageRoutes, snapshotRoutes } from './routes/dashboard-routes.ts';
@@ -15,10 +14,7 @@ import { topRoutes } from './routes/top-routes.ts';
 import { upstreamRoutes } from './routes/upstream-routes.ts';
 import { usageRoutes } from './routes/usage-routes.ts';
 
-/**
- * The admin listener, for operators, Prometheus, Kubernetes and other proxies. It has a separate
- * port.
- */
+/** The admin listener, for operators, Prometheus and Kubernetes. It has a separate port. */
 export interface Admin {
   /**
    * Resolves with the address, in which port 0 is replaced by the chosen one.
@@ -29,14 +25,8 @@ export interface Admin {
   close(): Promise<void>;
 }
 
-/**
- * Creates the admin listener with all its routes. It does not listen yet.
- * @param services adds the routes of other services that share the listener, such as forward auth
- */
-export async function createAdmin(
-  deps: AdminDeps,
-  ...services: readonly ((app: AdminApp) => Promise<void>)[]
-): Promise<Admin> {
+/** Creates the admin listener with all its routes. It does not listen yet. */
+export async function createAdmin(deps: AdminDeps): Promise<Admin> {
   const app = await createServer(deps);
   pageRoutes(app);
   snapshotRoutes(app, deps);
@@ -52,7 +42,6 @@ export async function createAdmin(
   usageRoutes(app, deps);
   explainRoutes(app, deps);
   reloadRoutes(app, deps);
-  for (const register of services) await register(app);
   openApiRoutes(app);
   await app.ready();
   return {

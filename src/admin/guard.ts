@@ -2,7 +2,7 @@ import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fast
 import type { AdminScope } from '../core/admin-scopes.ts';
 import type { Logger } from '../core/logger.ts';
 import type { AccessRules } from '../http/access-rules.ts';
-import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
+import { checkAccess } from '../http/access-rules.ts';
 import type { Problem } from '../http/problems/problem-error.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import { checkNotForwarded } from './access.ts';
@@ -15,8 +15,6 @@ import { sendProblem } from './problems.ts';
 export type Access =
   /** No authentication. */
   | 'public'
-  /** `X-Sluice-Token`, because Authorization is a field of the original request. */
-  | 'proxy'
   /** Also `Authorization: Basic` with the token as password, for browsers. */
   | 'page';
 
@@ -57,9 +55,7 @@ export function guard(app: FastifyInstance, deps: AdminDeps): void {
     const { config } = request.routeOptions;
     const { access } = config;
     reply.header('cache-control', 'no-store');
-    // Proxies may forward the response to their client, so it contains only the headers of the
-    // limits.
-    if (access !== 'proxy') reply.headers(SECURITY_HEADERS);
+    reply.headers(SECURITY_HEADERS);
 
     const rules = deps.access();
     const found = authenticate(request, rules);
@@ -67,7 +63,7 @@ export function guard(app: FastifyInstance, deps: AdminDeps): void {
       if (found.status === 401) reply.header('www-authenticate', challenge(access));
       return sendProblem(reply, found);
     }
-    const crossSite = access === 'proxy' ? undefined : checkSite(request);
+    const crossSite = checkSite(request);
     if (crossSite !== undefined) return sendProblem(reply, crossSite);
 
     if (found === undefined) {
@@ -115,8 +111,6 @@ export function requireScope(
  */
 function authenticate(request: FastifyRequest, rules: AccessRules): string | Problem | undefined {
   const { access } = request.routeOptions.config;
-  const { host, [TOKEN_HEADER]: proxyToken } = request.headers;
-  if (access === 'proxy') return checkAccess(rules, host, proxyToken, 'X-Sluice-Token: TOKEN');
   if (access === 'public' && !rules.isOpen) return undefined;
 
   if (access !== 'public' && rules.isOpen) {
@@ -124,7 +118,7 @@ function authenticate(request: FastifyRequest, rules: AccessRules): string | Pro
     if (forwarded !== undefined) return forwarded;
   }
   const token = credentials(request, access === 'page');
-  return checkAccess(rules, host, token, 'Authorization: Bearer TOKEN');
+  return checkAccess(rules, request.headers.host, token, 'Authorization: Bearer TOKEN');
 }
 
 function challenge(access: Access | undefined): string {

@@ -12,7 +12,6 @@ const PROBLEMS = {
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
   422: 'The new configuration is invalid. The previous one stays active.',
-  429: 'A limit denies the request.',
   500: 'Internal error. See the log.',
   503: 'The store is unreachable, or the gateway is not ready.',
 } as const;

@@ -66,7 +66,7 @@ const adminSettings = section(
 
 const forwardAuthSettings = section(
   { unset: 'off', reload: 'restart' },
-  'Second listener for forward auth, which takes less CPU time than the admin listener.',
+  'Listener at which other proxies ask whether to allow a request (forward auth).',
   {
     listen: value(
       'address',

@@ -1,4 +1,4 @@
-/** Decides which proxies may use the separate listener for forward auth. */
+/** Decides which proxies may use the listener for forward auth. */
 import type { Config } from '../config/config.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { accessRules } from '../http/access-rules.ts';

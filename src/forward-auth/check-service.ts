@@ -17,8 +17,8 @@ import { statusFor } from './forward-auth.ts';
 import { originalRequest } from './original-request.ts';
 
 /**
- * Answers forward auth with the HTTP code of the proxy, which takes a fraction of the CPU time of
- * the admin listener. All paths are equal, because this is the only service at its address.
+ * Answers forward auth with the HTTP code of the proxy. All paths are equal, because this is the
+ * only service at its address.
  *
  * @param access returns the rules of the active configuration
  */

@@ -12,12 +12,8 @@ import type { Address, RedisConfig } from '../config/config.ts';
 import type { Timer } from '../core/clock.ts';
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
-import { ErrorLog } from '../core/logger.ts';
 import { LeadingClients, REMEMBER_MS } from '../diagnosis/leading-clients/leading-clients.ts';
 import { SlowUpstreams } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
-import { checkRoutes } from '../forward-auth/check-routes.ts';
-import type { Check } from '../forward-auth/forward-auth.ts';
-import { decideForProxy, denyingAfterErrors } from '../forward-auth/forward-auth.ts';
 import { removeUnusedSocket } from '../http/connections/listener.ts';
 import { createTicketKeys, TICKET_KEY_ROTATION_MS } from '../http/tls/ticket-keys.ts';
 import type { ConfigSource } from './config-source.ts';
@@ -151,50 +147,43 @@ export class App {
   #createAdmin(): ReturnType<typeof createAdmin> {
     const { config, version, clock, logs } = this.#options;
     const { instance, metrics, limiter, gateway, crowd } = this.#dataPlane;
-    return createAdmin(
-      {
-        access: () => adminRules(this.#dataPlane.config.admin),
-        logger: logs.logger,
-        clock,
-        version,
-        instance,
-        metrics,
-        metricsPath: config.rateLimitService?.metricsPath,
-        keys: {
-          peek: (limit, key) => limiter.limits.keys.peek(limit, key),
-          reset: (limit, key) => limiter.limits.keys.reset(limit, key),
-        },
-        records: limiter.records,
-        saveRecords: () => limiter.saveRecords(),
-        unsavedFiles: () => limiter.sharing.dataStatus.unsavedFiles,
-        recordId: (limit, key) => limiter.limits.recordId(limit, key),
-        config: () => this.#dataPlane.config,
-        readiness: () => this.#readiness(),
-        limits: () => summarizeLimits(this.#dataPlane.config),
-        explain: async (request) => {
-          // A token is verified once. After that, it is known without I/O.
-          await limiter.tokens?.read(request.headers['authorization'], request.clientIp ?? '');
-          return explainRequest(gateway.router, request);
-        },
-        top: (limit) => limiter.top(limit),
-        leadingClient: (upstream) => this.#leadingClients.of(upstream),
-        crowd: () => crowd.ofInstance(),
-        fleetTop: limiter.sharing.fleetTop,
-        usage: limiter.usage,
-        reload: () => this.reload(),
-        upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),
-        slowUpstream: (name) => this.#slowUpstreams.get(name),
-        peers: () => limiter.sharing.reportPeers(),
-        lastReload: () => this.#reloader.last,
-        untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
-        store: () => this.#store(),
+    return createAdmin({
+      access: () => adminRules(this.#dataPlane.config.admin),
+      logger: logs.logger,
+      clock,
+      version,
+      instance,
+      metrics,
+      metricsPath: config.rateLimitService?.metricsPath,
+      keys: {
+        peek: (limit, key) => limiter.limits.keys.peek(limit, key),
+        reset: (limit, key) => limiter.limits.keys.reset(limit, key),
       },
-      (admin) => {
-        const check: Check = (original) =>
-          decideForProxy(gateway.router, original, limiter.limits, crowd);
-        return checkRoutes(admin, denyingAfterErrors(check, new ErrorLog(clock, logs.logger)));
+      records: limiter.records,
+      saveRecords: () => limiter.saveRecords(),
+      unsavedFiles: () => limiter.sharing.dataStatus.unsavedFiles,
+      recordId: (limit, key) => limiter.limits.recordId(limit, key),
+      config: () => this.#dataPlane.config,
+      readiness: () => this.#readiness(),
+      limits: () => summarizeLimits(this.#dataPlane.config),
+      explain: async (request) => {
+        // A token is verified once. After that, it is known without I/O.
+        await limiter.tokens?.read(request.headers['authorization'], request.clientIp ?? '');
+        return explainRequest(gateway.router, request);
       },
-    );
+      top: (limit) => limiter.top(limit),
+      leadingClient: (upstream) => this.#leadingClients.of(upstream),
+      crowd: () => crowd.ofInstance(),
+      fleetTop: limiter.sharing.fleetTop,
+      usage: limiter.usage,
+      reload: () => this.reload(),
+      upstreams: () => this.#workers?.upstreams() ?? gateway.upstreams(),
+      slowUpstream: (name) => this.#slowUpstreams.get(name),
+      peers: () => limiter.sharing.reportPeers(),
+      lastReload: () => this.#reloader.last,
+      untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
+      store: () => this.#store(),
+    });
   }
 
   #readiness(): { readonly ready: boolean; readonly reasons: string[] } {

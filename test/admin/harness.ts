@@ -15,17 +15,9 @@ import type { Config } from '../../src/config/config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { seededRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
-import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
-import { checkRoutes } from '../../src/forward-auth/check-routes.ts';
-import { checkService } from '../../src/forward-auth/check-service.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
-import { Gateway } from '../../src/proxy/gateway.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';
 import { request } from '../support/http.ts';
 
@@ -86,14 +78,11 @@ function readConfig(file: object): Config {
 }
 
 export interface AdminOptions extends Partial<AdminDeps> {
-  /** Decides for forward auth. Default: allows everything. */
-  readonly check?: Parameters<typeof checkRoutes>[1];
   readonly token?: string | undefined;
   readonly tokens?: Readonly<Record<string, string>>;
 }
 
 export async function startAdmin({
-  check = async () => UNLIMITED,
   token,
   tokens = {},
   ...changes
@@ -144,7 +133,7 @@ export async function startAdmin({
     peers: () => undefined,
     ...changes,
   };
-  const admin = await createAdmin(deps, (app) => checkRoutes(app, check));
+  const admin = await createAdmin(deps);
   const { port } = await admin.listen({ host: '127.0.0.1', port: 0 });
   const any = token ?? Object.values(tokens)[0];
   const authorization: Record<string, string> =
@@ -164,41 +153,6 @@ export async function startAdmin({
   };
 }
 
-/** Forward auth at an address of its own. Calls are sent to it instead of the admin listener. */
-export async function startCheckService({
-  check = async () => UNLIMITED,
-  token,
-}: AdminOptions = {}): Promise<Pick<Running, 'port' | 'call'> & AsyncDisposable> {
-  const gateway = new Gateway({
-    clock: systemClock,
-    random: seededRandom(1),
-    telemetry: {
-      ...silentTelemetry,
-      requestFinished: () => assert.fail('a check is not a request of the proxy'),
-    },
-    logger: silentLogger,
-    server: SERVER,
-    snapshot: snapshotOf({}),
-    connectionBytes: 100_000_000,
-  });
-  await gateway.listen({ host: '127.0.0.1', port: 0 });
-  const rules = forwardAuthRules({
-    admin: { listen: LOOPBACK, token },
-    forwardAuth: undefined,
-  });
-  const service = checkService(check, () => rules, { clock: systemClock, logger: silentLogger });
-  const { port } = await gateway.serveAt(
-    { host: '127.0.0.1', port: 0 },
-    service,
-    'forwardAuth.listen',
-  );
-  return {
-    port,
-    call: (options) => request({ port, ...options }),
-    [Symbol.asyncDispose]: async () => void (await gateway.drain(0)),
-  };
-}
-
 const AJV = new Ajv2020({ strict: false, validateFormats: false, allErrors: true });
 /** By their schema. Compiling one takes longer than a request. */
 const VALIDATORS = new Map<string, ValidateFunction>();
@@ -214,9 +168,8 @@ function mustBeDocumented(document: OpenApi, method: string, target: string, rep
   const operation =
     template === undefined ? undefined : document.paths[template]?.[method.toLowerCase()];
   if (operation === undefined) {
-    const hidden = path === '/v1/check' || method === 'HEAD';
     assert.ok(
-      hidden || [400, 401, 403].includes(reply.status) || UNROUTED.has(reply.status),
+      method === 'HEAD' || [400, 401, 403].includes(reply.status) || UNROUTED.has(reply.status),
       `${method} ${target}: ${reply.status}`,
     );
     return;

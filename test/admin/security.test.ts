@@ -1,7 +1,6 @@
 /** Who may use the admin listener, with and without tokens, and what other sites cannot do. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { fieldValue } from '../../src/core/network/http.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
 const TOKEN = 'correct-horse-battery';
@@ -87,43 +86,22 @@ describe('with a token', () => {
     assert.equal((await running.call({ ...reset, headers: elsewhere })).status, 403);
     assert.equal((await running.call({ path: '/v1/reload', method: 'POST', headers })).status, 401);
   });
-
-  it('a proxy sends it in its own field, and the client’s Authorization is ignored', async () => {
-    const seen: unknown[] = [];
-    await using running = await startAdmin({
-      token: TOKEN,
-      check: async ({ fields }) => {
-        seen.push(fieldValue(fields, 'authorization'), fieldValue(fields, 'x-sluice-token'));
-        return {
-          response: undefined,
-          headers: [],
-          denied: [],
-          shadowDenied: [],
-          charges: undefined,
-        };
-      },
-    });
-    const check = (headers: Record<string, string>) =>
-      running.call({ path: '/v1/check', headers: { ...FORWARDED, ...headers } });
-    assert.equal((await check({ authorization: `Bearer ${TOKEN}` })).status, 401);
-    assert.equal((await check({ 'x-sluice-token': 'wrong' })).status, 401);
-    assert.equal(
-      (await check({ 'x-sluice-token': TOKEN, authorization: 'Bearer of-the-client' })).status,
-      200,
-    );
-    assert.deepEqual(seen, ['Bearer of-the-client', undefined]);
-  });
 });
 
 describe('with named tokens only', () => {
-  it('no route is open, including forward auth', async () => {
+  it('no route is open', async () => {
     await using running = await startAdmin({ tokens: { billing: TOKEN } });
     const headers = { ...FORWARDED, host: 'localhost' };
     assert.equal((await running.call({ path: '/v1/limits', headers })).status, 401);
-    assert.equal((await running.call({ path: '/v1/check', headers })).status, 401);
-    const sent = { ...headers, 'x-sluice-token': TOKEN };
-    assert.equal((await running.call({ path: '/v1/check', headers: sent })).status, 200);
   });
+});
+
+it('a proxy that asks for forward auth is denied, so that it cannot fail open', async () => {
+  const check = { path: '/v1/check', headers: { ...FORWARDED, 'x-sluice-token': TOKEN } };
+  await using open = await startAdmin();
+  assert.equal((await open.call(check)).status, 403);
+  await using guarded = await startAdmin({ token: TOKEN });
+  assert.equal((await guarded.call(check)).status, 401);
 });
 
 describe('without a token', () => {
@@ -148,9 +126,9 @@ describe('without a token', () => {
     }
   });
 
-  it('probes, metrics and forward auth accept forwarded requests', async () => {
+  it('probes and metrics accept forwarded requests', async () => {
     await using running = await startAdmin();
-    for (const path of ['/healthz', '/readyz', '/metrics', '/v1/check']) {
+    for (const path of ['/healthz', '/readyz', '/metrics']) {
       assert.equal(
         (await running.call({ path, headers: { ...FORWARDED, via: '1.1 a' } })).status,
         200,
@@ -162,8 +140,7 @@ describe('without a token', () => {
   it('Host must be an IP address or localhost, which prevents DNS rebinding', async () => {
     await using running = await startAdmin();
     const status = async (host: string, path = '/v1/limits') => {
-      const headers = path === '/v1/check' ? { ...FORWARDED, host } : { host };
-      return (await running.call({ path, headers })).status;
+      return (await running.call({ path, headers: { host } })).status;
     };
     for (const host of [
       'evil.example',
@@ -173,7 +150,6 @@ describe('without a token', () => {
     ]) {
       assert.equal(await status(host), 403, host);
       assert.equal(await status(host, '/'), 403, host);
-      assert.equal(await status(host, '/v1/check'), 403, host);
     }
     for (const host of [
       'localhost',

@@ -8,12 +8,13 @@ import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/network/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
+import { startAdmin } from '../admin/harness.ts';
 import { end, hasEnded, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { request } from '../support/http.ts';
 import { requireServer } from '../support/servers.ts';
-import { startAdmin, startCheckService } from '../admin/harness.ts';
+import { startCheckService } from './harness.ts';
 
 const DENIAL = JSON.stringify({
   type: 'about:blank',
@@ -98,10 +99,10 @@ async function startNginx(locations: string) {
 }
 
 /** The subrequest, with everything that a check needs. */
-const asking = (admin: number, query: string, extra = '') => `
+const asking = (sluice: number, query: string, extra = '') => `
   location = /_sluice {
     internal;
-    proxy_pass http://127.0.0.1:${admin}/v1/check${query};
+    proxy_pass http://127.0.0.1:${sluice}/v1/check${query};
     proxy_pass_request_body off;
     proxy_set_header Content-Length "";
     proxy_set_header X-Forwarded-Method $request_method;
@@ -113,7 +114,7 @@ const asking = (admin: number, query: string, extra = '') => `
   }`;
 
 /** The recommended configuration: a denial is a 403 for nginx, and a 429 for the client. */
-const RECOMMENDED = (admin: number, extra = '') => `
+const RECOMMENDED = (sluice: number, extra = '') => `
   location / {
     auth_request /_sluice;
     auth_request_set $ratelimit $upstream_http_ratelimit;
@@ -124,7 +125,7 @@ const RECOMMENDED = (admin: number, extra = '') => `
     error_page 403 = @denied;
     proxy_pass SITE;
   }
-  ${asking(admin, '?deniedStatus=403', extra)}
+  ${asking(sluice, '?deniedStatus=403', extra)}
   location @denied {
     add_header RateLimit $ratelimit always;
     add_header RateLimit-Policy $ratelimit_policy always;

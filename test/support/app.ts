@@ -14,6 +14,7 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { App } from '../../src/runtime/app.ts';
 import { loadFromFile } from '../../src/runtime/config-source.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
+import { freePort } from './free-port.ts';
 import type { Gateway } from './gateway-process.ts';
 
 /** Use `startGateway` instead if a test needs signals, a crash, flags or environment variables. */
@@ -92,4 +93,16 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
     await dispose();
     throw error;
   }
+}
+
+/** An instance that also answers the checks of other proxies. */
+export interface ForwardAuthApp extends RunningApp {
+  readonly forwardAuthPort: number;
+}
+
+/** Like {@link startApp}, but also listens for forward auth, on a free port. */
+export async function startAppWithForwardAuth(config: object): Promise<ForwardAuthApp> {
+  const forwardAuthPort = await freePort();
+  const forwardAuth = { listen: `127.0.0.1:${forwardAuthPort}` };
+  return { ...(await startApp({ ...config, forwardAuth })), forwardAuthPort };
 }

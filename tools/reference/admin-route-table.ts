@@ -20,7 +20,6 @@ export interface OpenApi {
 const SCHEME_NAMES: Readonly<Record<string, string>> = {
   token: 'Bearer',
   page: 'Basic',
-  proxyToken: code('X-Sluice-Token'),
 };
 
 /** Returns a table of all routes, sorted by path. */

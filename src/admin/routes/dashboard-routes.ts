@@ -4,11 +4,11 @@
  */
 import { readFileSync } from 'node:fs';
 import { Type } from 'typebox';
-import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { FleetView } from '../fleet-view.ts';
 import { History } from '../history.ts';
+import { problems } from '../openapi-problems.ts';
 import { asIs, content } from '../schemas.ts';
 import { snapshot } from '../snapshot.ts';
 import { Snapshot } from '../snapshot-schema.ts';

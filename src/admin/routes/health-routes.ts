@@ -1,9 +1,9 @@
 /** The routes for machines: health probes, Prometheus metrics, and the OpenAPI document. */
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
-import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
+import { problems } from '../openapi-problems.ts';
 import { content } from '../schemas.ts';
 
 /** Adds the probes `GET /healthz` for liveness and `GET /readyz` for readiness. */

@@ -1,11 +1,10 @@
 /** `GET /v1/peers`: the other instances and the leaders, as this instance sees them. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
-
 import { definedFields, timeText } from '../json-values.ts';
+import { problems } from '../openapi-problems.ts';
 
 const Address = Type.String({ description: 'host:port, as in its peers.advertise.' });
 const Incarnation = Type.String({

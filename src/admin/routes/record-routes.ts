@@ -15,12 +15,12 @@ import type {
   RecordValue,
 } from '../../customers/records/record.ts';
 import { formatRecordId } from '../../customers/records/record-format.ts';
-import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { whyBlockIsWide } from '../block-scope.ts';
 import { requireScope } from '../guard.ts';
+import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import { checkOverride, idOfClient } from '../record-checks.ts';
 import { Expires, Override } from '../schemas.ts';

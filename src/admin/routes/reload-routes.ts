@@ -1,10 +1,9 @@
 import { Type } from 'typebox';
-import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
-
 import { definedFields, timeText } from '../json-values.ts';
+import { problems } from '../openapi-problems.ts';
 
 /** Adds `POST /v1/reload`, which responds with 422 if the new configuration has errors. */
 export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {

@@ -102,9 +102,7 @@ function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
     warnings.add(places.valueAt(path), path, {
       code: 'route-to-admin',
       message: 'this route leads to the admin listener, which has no token',
-      hint:
-        'set admin.token; without it, forwarded requests get a 403, ' +
-        'except for probes, metrics and forward auth',
+      hint: 'set admin.token; without it, forwarded requests get a 403, except for probes and metrics',
     });
   }
 }

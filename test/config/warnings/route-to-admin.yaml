@@ -1,4 +1,4 @@
-# expect: 9:15: warning: this route leads to the admin listener, which has no token (set admin.token; without it, forwarded requests get a 403, except for probes, metrics and forward auth)
+# expect: 9:15: warning: this route leads to the admin listener, which has no token (set admin.token; without it, forwarded requests get a 403, except for probes and metrics)
 upstreams:
   status:
     servers: [http://localhost:9090]

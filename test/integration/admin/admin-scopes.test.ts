@@ -34,7 +34,6 @@ const CONFIG = {
 
 /** The scopes that are enough for an operation, in addition to `all`. */
 function scopesFor(method: string, path: string): readonly AdminScope[] {
-  if (path === '/v1/check') return [];
   if (['/healthz', '/readyz', '/metrics'].includes(path)) return ADMIN_SCOPES;
 
   const scopes: AdminScope[] = [];
@@ -47,7 +46,6 @@ function scopesFor(method: string, path: string): readonly AdminScope[] {
 function call(app: RunningApp, name: string, method: string, path: string) {
   const headers = {
     authorization: `Bearer ${tokenOf(name)}`,
-    'x-sluice-token': tokenOf(name),
     'content-type': 'application/json',
   };
   const hasBody = method === 'PUT' || method === 'POST';

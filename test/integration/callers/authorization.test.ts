@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../../src/library/index.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
+import type { ForwardAuthApp } from '../../support/app.ts';
+import { startAppWithForwardAuth } from '../../support/app.ts';
 import { request } from '../../support/http.ts';
 import { startIssuer } from '../../support/issuer.ts';
 
@@ -39,11 +39,15 @@ function withRoutes(limits: Record<string, object>) {
   return { limits, routes: [...routes, { respond: {} }] };
 }
 
-async function statusOf(app: RunningApp, path: string, headers: Fields): Promise<number> {
+async function statusOf(app: ForwardAuthApp, path: string, headers: Fields): Promise<number> {
   return (await request({ port: app.port, path, headers })).status;
 }
 
-async function forwardAuthStatusOf(app: RunningApp, path: string, fields: Fields): Promise<number> {
+async function forwardAuthStatusOf(
+  app: ForwardAuthApp,
+  path: string,
+  fields: Fields,
+): Promise<number> {
   const headers = {
     'X-Forwarded-Method': 'GET',
     'X-Forwarded-Host': 'a.example',
@@ -51,7 +55,7 @@ async function forwardAuthStatusOf(app: RunningApp, path: string, fields: Fields
     'X-Forwarded-For': '192.0.2.1',
     ...fields,
   };
-  return (await request({ port: app.adminPort, path: '/v1/check', headers })).status;
+  return (await request({ port: app.forwardAuthPort, path: '/v1/check', headers })).status;
 }
 
 describe('white space inside a credential', () => {
@@ -67,7 +71,11 @@ describe('white space inside a credential', () => {
       'shadow-user': { key: 'jwt:sub', rate: '100/1h', mode: 'shadow' },
     };
     const lists = { customers: 'header:authorization', exempt: ['header:x-api-key=mine'] };
-    await using app = await startApp({ jwt: issuer.jwt, ...lists, ...withRoutes(limits) });
+    await using app = await startAppWithForwardAuth({
+      jwt: issuer.jwt,
+      ...lists,
+      ...withRoutes(limits),
+    });
 
     for (const send of [statusOf, forwardAuthStatusOf]) {
       for (const authorization of [...EXTRA_WORDS, ...WITH_PARAMETERS]) {
@@ -92,7 +100,11 @@ describe('white space inside a credential', () => {
   it('is a 400 on all routes if a key or a user is blocked', async () => {
     await using issuer = await startIssuer();
     for (const blocked of ['header:x-api-key=stolen', 'jwt:sub=7']) {
-      await using app = await startApp({ jwt: issuer.jwt, block: [blocked], ...withRoutes({}) });
+      await using app = await startAppWithForwardAuth({
+        jwt: issuer.jwt,
+        block: [blocked],
+        ...withRoutes({}),
+      });
       for (const authorization of [...EXTRA_WORDS, ...WITH_PARAMETERS]) {
         const expected = EXTRA_WORDS.includes(authorization) ? 400 : 200;
         assert.equal(await statusOf(app, '/', { authorization }), expected, authorization);
@@ -101,7 +113,7 @@ describe('white space inside a credential', () => {
   });
 
   it('is accepted again after the last block is removed', async () => {
-    await using app = await startApp(withRoutes({}));
+    await using app = await startAppWithForwardAuth(withRoutes({}));
     const change = (method: string, key: string) => {
       const path = `/v1/blocked/header:x-api-key=${key}`;
       const content = method === 'PUT' ? { headers: JSON_TYPE, body: '{}' } : {};
@@ -137,7 +149,7 @@ describe('an API key', () => {
     ];
     const alone = { key: 'header:authorization', rate: '1/1h', overrides };
     const shared = { ...alone, key: 'header:x-api-key|header:authorization' };
-    await using app = await startApp(withRoutes({ alone, shared }));
+    await using app = await startAppWithForwardAuth(withRoutes({ alone, shared }));
 
     const expected = {
       'Bearer k': 200,
@@ -164,7 +176,7 @@ describe('an API key', () => {
     }
   });
 
-  async function assertBlocked(app: RunningApp, key: string): Promise<void> {
+  async function assertBlocked(app: ForwardAuthApp, key: string): Promise<void> {
     const schemes = ['', 'Bearer ', 'token ', 'Invented ', 'Basic ', 'Token token=', 'key='];
     const names = ['X-Api-Key', 'Api-Key', 'apikey', 'Access-Token'];
     const spellings: Fields[] = [
@@ -189,14 +201,14 @@ describe('an API key', () => {
 
   it('that is blocked in the file is blocked under every scheme and usual name', async () => {
     const block = ['header:x-api-key=sk-1', 'header:authorization=Token sk-2', 'query:api_key=a=b'];
-    await using app = await startApp({ block, ...withRoutes({}) });
+    await using app = await startAppWithForwardAuth({ block, ...withRoutes({}) });
     for (const key of ['sk-1', 'sk-2']) await assertBlocked(app, key);
     assert.equal(await statusOf(app, '/', { authorization: 'Token a=b x' }), 403);
   });
 
   for (const authorization of ['sk-1', 'Bearer sk-1', 'ApiKey sk-1', `Basic ${btoa('sk-1:')}`]) {
     it(`is blocked everywhere by its hash in the dashboard: ${authorization}`, async () => {
-      await using app = await startApp(
+      await using app = await startAppWithForwardAuth(
         withRoutes({ key: { key: 'header:authorization', rate: '9/1h' } }),
       );
       await statusOf(app, '/key', { authorization });
@@ -213,7 +225,11 @@ describe('an API key', () => {
 describe('an invalid token', () => {
   it('does not hide a blocked user behind characters that some libraries ignore', async () => {
     await using issuer = await startIssuer();
-    await using app = await startApp({ jwt: issuer.jwt, block: ['jwt:sub=42'], ...withRoutes({}) });
+    await using app = await startAppWithForwardAuth({
+      jwt: issuer.jwt,
+      block: ['jwt:sub=42'],
+      ...withRoutes({}),
+    });
     const jwt = await issuer.sign();
     assert.equal(await statusOf(app, '/', { authorization: `Token ${jwt}` }), 403);
     for (const suffix of ['!', ',x', '.x']) {
@@ -232,7 +248,7 @@ describe('an invalid token', () => {
       address: { key: 'ip', rate: '2/1h' },
     };
     const routes = [{ respond: {}, limits: Object.keys(limits) }];
-    await using app = await startApp({ jwt: issuer.jwt, limits, routes });
+    await using app = await startAppWithForwardAuth({ jwt: issuer.jwt, limits, routes });
     const headers = { ...JSON_TYPE, Authorization: `Bearer ${await issuer.sign({ exp: 1 })}` };
 
     const post = { port: app.port, method: 'POST', headers, body: '{"name":"ada"}' };
@@ -251,7 +267,7 @@ describe('an invalid token', () => {
       metered: { key: 'ip', rate: '1/1h', cost: { request: 1, response: 'bytes' } },
       parallel: { key: 'ip', algorithm: 'concurrency', max: 1 },
     };
-    await using app = await startApp({
+    await using app = await startAppWithForwardAuth({
       jwt: issuer.jwt,
       trustedProxies: ['127.0.0.1'],
       exempt: ['192.0.2.9'],

@@ -1,19 +1,19 @@
 /** How a running gateway recognizes a client, and applies the record of that client. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
+import type { ForwardAuthApp } from '../../support/app.ts';
+import { startAppWithForwardAuth } from '../../support/app.ts';
 import { request, startUpstream } from '../../support/http.ts';
 
 describe('a client', () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;
-  let app: RunningApp;
+  let app: ForwardAuthApp;
   before(async () => {
     upstream = await startUpstream(
       (incoming, response) =>
         void response.end(`${incoming.headers['x_api_key']} ${incoming.headers.cookie}`),
     );
-    app = await startApp({
+    app = await startAppWithForwardAuth({
       trustedProxies: ['127.0.0.1'],
       block: ['203.0.113.7', 'header:x-api-key=stolen'],
       upstreams: { api: { servers: [upstream.url] } },
@@ -73,7 +73,7 @@ describe('a client', () => {
       };
       return (
         await request({
-          port: app.adminPort,
+          port: app.forwardAuthPort,
           path: '/v1/check',
           headers: { ...described, ...headers },
         })

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
+import { startApp, startAppWithForwardAuth } from '../../support/app.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startIssuer } from '../../support/issuer.ts';
 
@@ -25,7 +25,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
     forwarded++;
     response.end();
   });
-  await using app = await startApp({
+  await using app = await startAppWithForwardAuth({
     customers: 'header:x-api-key',
     exempt: ['127.0.0.1'],
     upstreams: { api: { servers: [upstream.url] } },
@@ -34,7 +34,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
   const answers = async (headers: Fields): Promise<unknown[]> => {
     const original = { 'X-Original-Method': 'GET', 'X-Original-URL': 'http://a/' };
     const checked = await request({
-      port: app.adminPort,
+      port: app.forwardAuthPort,
       path: '/v1/check',
       headers: { ...headers, ...original, 'X-Forwarded-For': '203.0.113.7' },
     });

@@ -7,8 +7,8 @@ import { Router } from '../../../src/proxy/router.ts';
 import { JsonFields } from '../../../src/request/body/json-fields.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 import { RawClient } from '../../proxy/helpers.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
+import type { ForwardAuthApp } from '../../support/app.ts';
+import { startAppWithForwardAuth } from '../../support/app.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startIssuer } from '../../support/issuer.ts';
 
@@ -20,7 +20,7 @@ async function start(
   t: TestContext,
   limits: Record<string, object>,
   settings = {},
-): Promise<RunningApp> {
+): Promise<ForwardAuthApp> {
   const stack = new AsyncDisposableStack();
   t.after(() => stack.disposeAsync());
   const upstream = await startUpstream(async (message, response) => {
@@ -28,7 +28,7 @@ async function start(
     response.end('{"usage":{"prompt_tokens":1000,"completion_tokens":1000}}');
   });
   stack.use(upstream);
-  const app = await startApp({
+  const app = await startAppWithForwardAuth({
     log: { level: 'silent' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: Object.keys(limits) }],
@@ -38,7 +38,11 @@ async function start(
   return stack.use(app);
 }
 
-async function post({ port }: RunningApp, json: object | undefined, query = ''): Promise<number> {
+async function post(
+  { port }: ForwardAuthApp,
+  json: object | undefined,
+  query = '',
+): Promise<number> {
   const body = json === undefined ? '' : JSON.stringify(json);
   const headers = { 'Content-Type': 'application/json' };
   return (await request({ port, method: 'POST', path: PATH + query, headers, body })).status;
@@ -47,7 +51,7 @@ async function post({ port }: RunningApp, json: object | undefined, query = ''):
 /** Sends only the header of a request with a body. */
 async function announce(
   t: TestContext,
-  { port }: RunningApp,
+  { port }: ForwardAuthApp,
   bytes: number,
   fields = '',
 ): Promise<RawClient> {
@@ -177,7 +181,7 @@ test('forward auth responds to an unexpected error with deniedStatus', async (t)
     'X-Forwarded-For': '192.0.2.1',
   };
   const check = async (query: string): Promise<number> =>
-    (await request({ port: app.adminPort, path: `/v1/check${query}`, headers })).status;
+    (await request({ port: app.forwardAuthPort, path: `/v1/check${query}`, headers })).status;
 
   t.mock.method(KeyReader.prototype, 'read', bug);
   assert.deepEqual([await check('?deniedStatus=403'), await check('')], [403, 500]);

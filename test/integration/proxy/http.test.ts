@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
+import { logLines, startApp, startAppWithForwardAuth } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Upstream } from '../../support/http.ts';
@@ -143,10 +143,10 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
 
   it('count checks of other proxies (/v1/check) together with proxied requests', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(upstream, '2/1h'));
+    await using gateway = await startAppWithForwardAuth(config(upstream, '2/1h'));
     const check = (): ReturnType<typeof request> =>
       request({
-        port: gateway.adminPort,
+        port: gateway.forwardAuthPort,
         path: '/v1/check',
         headers: {
           'X-Forwarded-Method': 'GET',
