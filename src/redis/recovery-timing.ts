@@ -3,12 +3,12 @@ import type { Random } from '../core/random.ts';
 
 /** The longest pause between two attempts to connect, in a small fleet. */
 export const MAX_RECONNECT_MS = 1_000;
-/** The shortest time for restores. Each instance must be able to reconnect within it. */
-export const RESTORE_MS = MAX_RECONNECT_MS;
 /** The shortest time for charges, which follow the restores. */
 export const CHARGE_MS = 500;
-/** The duration of a recovery in a small fleet. */
-export const RECOVERY_MS = RESTORE_MS + CHARGE_MS;
+/** The duration of a recovery in a small fleet. All instances reconnect before the charges. */
+export const RECOVERY_MS = MAX_RECONNECT_MS + CHARGE_MS;
+/** The shortest time for restores. */
+export const RESTORE_MS = RECOVERY_MS - CHARGE_MS;
 /** The last part of any recovery, in which all instances are connected, is for charges. */
 export const CHARGE_FRACTION = CHARGE_MS / RECOVERY_MS;
 
