@@ -298,7 +298,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     this.call.isSent = true;
     if (stream.id === LAST_STREAM_ID) this.#connection.close();
     stream.header(
-      requestBlock(session, request, scheme),
+      requestBlock(stream, request, scheme),
       !streaming && (body === undefined || body.length === 0),
     );
     if (streaming) handler.onReady();
@@ -313,7 +313,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
     const stream = this.#stream;
     stream?.write(chunk, false);
     if (stream?.isCongested !== true) return true;
-    stream.session.wait(stream);
+    stream.awaitDrain();
     return false;
   }
 
@@ -475,7 +475,7 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
 }
 
 /** Encodes the header of a request with HPACK (RFC 7541). */
-function requestBlock({ encoder }: Http2Session, request: UpstreamRequest, scheme: string): string {
+function requestBlock({ encoder }: Http2Stream, request: UpstreamRequest, scheme: string): string {
   const { method, target, host, fields, length } = request;
   let block = encoder.start() + encoder.field(':method', method) + encoder.field(':scheme', scheme);
   block += encoder.field(':authority', host) + encoder.field(':path', target);

@@ -127,7 +127,7 @@ export class Http2Response implements ClientResponse {
 
   drained(callback: () => void): void {
     this.#onDrained = callback;
-    this.#stream.session.wait(this.#stream);
+    this.#stream.awaitDrain();
   }
 
   flushed(callback: () => void): void {
@@ -166,7 +166,7 @@ export class Http2Response implements ClientResponse {
     this.#head = undefined;
     const { status, contentLength, trailer } = head;
     let block = this.#encodeFinalHeader(status, head.fields, head.hasDate);
-    const { encoder } = this.#stream.session;
+    const { encoder } = this.#stream;
     if (contentLength !== undefined && status !== NO_CONTENT)
       block += encoder.field('content-length', String(contentLength));
     if (trailer !== undefined) block += encoder.field('trailer', trailer);
@@ -177,13 +177,11 @@ export class Http2Response implements ClientResponse {
   #encodeFinalHeader(status: number, fields: readonly string[], hasDate: boolean): string {
     this.started = true;
     const block = this.#encodeFields(status, fields);
-    return hasDate
-      ? block
-      : block + this.#stream.session.encoder.field('date', this.#context.httpDate());
+    return hasDate ? block : block + this.#stream.encoder.field('date', this.#context.httpDate());
   }
 
   #encodeFields(status: number, fields: readonly string[]): string {
-    const { encoder } = this.#stream.session;
+    const { encoder } = this.#stream;
     let block = encoder.start() + encoder.status(status);
     for (let i = 0; i < fields.length; i += 2)
       block += encoder.field(fields[i] ?? '', fields[i + 1] ?? '');

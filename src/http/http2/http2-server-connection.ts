@@ -231,7 +231,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   /** Responds to a request that is not served. */
   #refuse(stream: Http2Stream, error: HttpError, fields: readonly HeaderField[]): StreamHandler {
-    const { encoder } = this.#session;
+    const { encoder } = stream;
     const type = encoder.field('content-type', 'application/problem+json');
     const date = encoder.field('date', this.owner.httpDate());
     stream.header(encoder.start() + encoder.status(error.status) + type + date, false);

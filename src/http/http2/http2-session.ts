@@ -1,9 +1,8 @@
-/** The state of an HTTP/2 connection that its streams share, for clients and for servers. */
+/** Opens, reads and closes an HTTP/2 connection, for clients and for servers. */
 import assert from 'node:assert/strict';
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import type { Clock, Timer } from '../../core/clock.ts';
-import { SHARED_READ_BUFFER } from '../read-buffer.ts';
+import type { Timer } from '../../core/clock.ts';
 import type { Violation } from './control-frames.ts';
 import {
   checkGoaway,
@@ -13,12 +12,12 @@ import {
   checkSettings,
 } from './control-frames.ts';
 import { FloodGuard, RESET_COST, SMALL_FRAME_BYTES } from './flood-guard.ts';
+import { FrameWriter } from './frame-writer.ts';
 import type { FrameHandler } from './frames.ts';
 import {
   ACK,
   CONNECTION_ID,
   CONTINUATION,
-  DATA,
   DEFAULT_WINDOW,
   END_HEADERS,
   END_STREAM,
@@ -28,10 +27,7 @@ import {
   GOAWAY,
   goawayFrame,
   HEADERS,
-  headersFrames,
-  MAX_FRAME_BYTES,
   MAX_STREAM_ID,
-  MAX_WINDOW,
   PING,
   PING_BYTES,
   PREFACE,
@@ -40,7 +36,6 @@ import {
   RST_STREAM,
   RST_STREAM_BYTES,
   readUint31,
-  rstStreamFrame,
   SETTING,
   SETTING_BYTES,
   SETTING_ID_BYTES,
@@ -51,12 +46,12 @@ import {
   windowUpdateFrame,
 } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
-import { HpackDecoder, HpackEncoder } from './hpack.ts';
+import { HpackDecoder } from './hpack.ts';
 import type { HeaderBlock, StreamHandler } from './http2-stream.ts';
 import { Http2Stream, NO_FIELDS, STREAM_WINDOW } from './http2-stream.ts';
+import type { MultiplexerOwner } from './multiplexer.ts';
+import { CONNECTION_WINDOW, Multiplexer } from './multiplexer.ts';
 
-/** The bytes of bodies that the peer may send on all streams before they are consumed. */
-const CONNECTION_WINDOW = 1_048_576;
 /** The maximum number of concurrent streams. */
 export const MAX_STREAMS = 100;
 /**
@@ -64,18 +59,8 @@ export const MAX_STREAMS = 100;
  * do not always retry refused streams.
  */
 const MAX_SHARED_STREAMS = 10_000;
-/** The maximum bytes of output that are collected within a turn of the event loop. */
-const MAX_COLLECTED = 65_536;
-/**
- * How long the peer may still send a message that was answered early. Some clients lose the
- * response if a reset follows at once (curl 7), or cannot read it before they have sent everything
- * (httpx).
- */
-const LINGER_MS = 1_000;
 /** How long the announcement of the end may delay responses, if the client answers no PING. */
 const MAX_PING_WAIT_MS = 250;
-/** How many reset streams are remembered, because frames for them may still be on their way. */
-const MAX_RESET = 1_000;
 /**
  * Frames that a connection may send in one turn of the event loop, so that other connections get
  * theirs.
@@ -97,10 +82,6 @@ const MAX_BLOCK_FACTOR = 4;
  * other clients. Other proxies accept up to 128 KiB.
  */
 const MAX_SHARED_BLOCK = 262_144;
-/** A connection has room for further streams while more than this part of its window is left. */
-const MIN_FREE_WINDOW = 1 / 16;
-/** On a shared connection, a stream fills at most this many times the window that it leaves. */
-const MAX_WINDOW_RATIO = 3;
 /** Some peers send two small WINDOW_UPDATE frames for each frame that they receive. */
 const SMALL_UPDATE_COST = 0.5;
 /** This many bytes of settings cost as much of the allowance as one further frame. */
@@ -115,12 +96,9 @@ interface PartialBlock {
 }
 
 /** The client or server connection that uses a session. */
-export interface SessionOwner {
-  readonly clock: Clock;
+export interface SessionOwner extends MultiplexerOwner {
   /** Limit for the fields of a message, as RFC 9113 counts them (6.5.2). */
   readonly maxHeaderBytes: number;
-  /** Whether many clients share the connection. The resets of one of them must not close it. */
-  readonly isShared: boolean;
   /** Returns the handler of a stream that the peer has opened. Only servers have this method. */
   opened?(stream: Http2Stream, message: HeaderBlock): StreamHandler;
   /** All frames that have arrived were delivered. */
@@ -137,46 +115,22 @@ export interface SessionOwner {
 }
 
 /**
- * One side of an HTTP/2 connection (RFC 9113): frames, header compression and flow control. It
- * knows neither requests nor responses.
+ * One side of an HTTP/2 connection (RFC 9113). It checks the frames of the peer, and passes them on
+ * to the streams, which answer through the `Multiplexer`. It knows neither requests nor responses.
  *
- * Sluice has its own implementation because `node:http2` costs 35 to 69 µs per request. All frames
- * of one turn of the event loop leave in one write, as Latin-1 text: that is the fastest way
- * through the streams of Node.js, and encoded headers are cached strings.
+ * Sluice has its own implementation because `node:http2` costs 35 to 69 µs per request.
  */
 export class Http2Session implements FrameHandler {
   readonly #socket: Socket;
   readonly #owner: SessionOwner;
   readonly #reader = new FrameReader(this);
-  readonly encoder = new HpackEncoder();
+  readonly #writer: FrameWriter;
   readonly #decoder = new HpackDecoder();
-  readonly #streams = new Map<number, Http2Stream>();
+  readonly #mux: Multiplexer<Http2Stream>;
   /** The last stream that was opened. */
   #lastStream = 0;
-  /** Streams that this side has reset, oldest first. */
-  readonly #reset = new Set<number>();
-  /** Frames to send at the end of this turn. */
-  #output = '';
-  #isScheduled = false;
   /** Runs while the output waits for the answer to a PING. */
   #pingTimer: Timer | undefined = undefined;
-  /** The bytes that may be sent on the connection now. */
-  #sendWindow = DEFAULT_WINDOW;
-  /** The highest value that `#sendWindow` has had. */
-  #wholeWindow = DEFAULT_WINDOW;
-  /** The bytes that may be sent on a new stream. */
-  #initialWindow = DEFAULT_WINDOW;
-  /** The bytes that the peer may send now. */
-  #receiveWindow = CONNECTION_WINDOW;
-  /** The bytes that were consumed since the last WINDOW_UPDATE frame for the connection. */
-  #consumed = 0;
-  /** Streams that have something to send, and a window for it. Each sends one frame in turn. */
-  readonly #waiting = new Set<Http2Stream>();
-  /**
-   * Streams whose peer still sends a message that was answered, and until when it may do so. Oldest
-   * first.
-   */
-  readonly #lingering = new Map<Http2Stream, number>();
   #block: PartialBlock | undefined = undefined;
   #hasSettings = false;
   readonly #floods: FloodGuard;
@@ -187,8 +141,6 @@ export class Http2Session implements FrameHandler {
   maxStreams = MAX_STREAMS;
   /** The number of complete frames and header blocks that have arrived. */
   received = 0;
-  /** The session has sent its last frame, and ignores further input. */
-  isClosing = false;
 
   /** @param role the server accepts streams, the client opens them */
   constructor(socket: Socket, owner: SessionOwner, role: 'server' | 'client') {
@@ -197,6 +149,8 @@ export class Http2Session implements FrameHandler {
     this.#floods = new FloodGuard(owner.clock, () =>
       this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing'),
     );
+    this.#writer = new FrameWriter(socket, owner.clock, () => this.#turnEnded());
+    this.#mux = new Multiplexer(this.#writer, this.#floods, owner);
 
     const settings = settingsFrame([
       role === 'client' ? [SETTING.enablePush, 0] : [SETTING.maxConcurrentStreams, MAX_STREAMS],
@@ -205,17 +159,17 @@ export class Http2Session implements FrameHandler {
     ]);
     const preface = role === 'client' ? PREFACE : '';
     const window = windowUpdateFrame(CONNECTION_ID, CONNECTION_WINDOW - DEFAULT_WINDOW);
-    this.#send(preface + settings + window);
+    this.#writer.send(preface + settings + window);
   }
 
   /** Opens a stream, whose first frame has to be a header. */
   open(handler: StreamHandler): Http2Stream {
     // The streams of clients have odd IDs.
     this.#lastStream = this.#lastStream === 0 ? 1 : this.#lastStream + 2;
-    const stream = new Http2Stream(this, this.#lastStream, this.#initialWindow, false);
+    const stream = new Http2Stream(this.#mux, this.#lastStream, this.#mux.initialWindow, false);
     stream.handler = handler;
     stream.awaitsHeader = true;
-    this.#streams.set(stream.id, stream);
+    this.#mux.streams.set(stream.id, stream);
     return stream;
   }
 
@@ -227,6 +181,11 @@ export class Http2Session implements FrameHandler {
   /** Whether the peer has to send the rest of a frame or header block. */
   get isIncomplete(): boolean {
     return (this.buffered > 0 || this.#block !== undefined) && !this.#isPaused;
+  }
+
+  /** Whether much of the window is left for further streams. */
+  get hasRoom(): boolean {
+    return this.#mux.hasRoom;
   }
 
   /** Processes input from the socket. */
@@ -249,6 +208,16 @@ export class Http2Session implements FrameHandler {
     }
   }
 
+  /** Lets each waiting stream send a frame in turn. */
+  #pump(): void {
+    for (const stream of this.#mux.waiting) {
+      if (this.#mux.isBlocked) return;
+      if (stream.isBlocked) continue;
+      this.#mux.waiting.delete(stream);
+      if (stream.sendNext()) this.#mux.waiting.add(stream);
+    }
+  }
+
   /** Counts the work of this turn, measured in frames, and pauses if it is enough. */
   #worked(frames: number): void {
     this.#work += frames;
@@ -260,11 +229,20 @@ export class Http2Session implements FrameHandler {
     this.#isPaused = true;
     this.#reader.pause();
     this.#socket.pause();
-    this.#schedule();
+    this.#writer.schedule();
+  }
+
+  #turnEnded(): void {
+    this.#work = 0;
+    try {
+      this.#resume();
+    } catch (error) {
+      this.#owner.crashed(error);
+    }
   }
 
   #resume(): void {
-    if (!this.#isPaused || this.isClosing) return;
+    if (!this.#isPaused || this.#writer.isClosed) return;
     // A server may have to send its responses before it reads further requests.
     if (this.#owner.opened !== undefined && this.#socket.writableLength > MAX_UNREAD) return;
 
@@ -276,7 +254,7 @@ export class Http2Session implements FrameHandler {
 
   /** Resets streams that were answered a while ago. */
   endLingering(): void {
-    for (const [stream, end] of this.#lingering) {
+    for (const [stream, end] of this.#mux.lingering) {
       if (this.#owner.clock.monotonic() < end) break;
       stream.reset(ERROR.none);
     }
@@ -291,12 +269,12 @@ export class Http2Session implements FrameHandler {
    * After the round trip, they have sent those with which they react to earlier responses.
    */
   announceEnd(): void {
-    this.#send(frameHeader(PING_BYTES, PING, 0, CONNECTION_ID) + '\0'.repeat(PING_BYTES));
-    this.#flush();
+    this.#writer.send(frameHeader(PING_BYTES, PING, 0, CONNECTION_ID) + '\0'.repeat(PING_BYTES));
+    this.#writer.flush();
 
     this.#socket.cork();
     this.#pingTimer = this.#owner.clock.after(MAX_PING_WAIT_MS, () => this.#releaseOutput());
-    this.#send(goawayFrame(MAX_STREAM_ID, ERROR.none));
+    this.#writer.send(goawayFrame(MAX_STREAM_ID, ERROR.none));
   }
 
   /** Sends the output that {@link announceEnd} holds back, if there is any. */
@@ -309,195 +287,17 @@ export class Http2Session implements FrameHandler {
 
   /** Aborts all streams, and sends all output. The connection can then be closed. */
   close(error: number, reason = ''): void {
-    if (this.isClosing) return;
-    this.#output += goawayFrame(this.#lastStream, error, reason);
-    this.#flush();
-
-    this.isClosing = true;
+    if (this.#writer.isClosed) return;
+    this.#writer.close(goawayFrame(this.#lastStream, error, reason));
     this.#reader.stop();
-    for (const stream of this.#streams.values()) stream.wasReset(error);
-  }
-
-  // Output
-
-  #send(frames: string): void {
-    if (this.isClosing) return;
-    this.#output += frames;
-    if (this.#output.length >= MAX_COLLECTED) this.#flush();
-    else this.#schedule();
-  }
-
-  #schedule(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#owner.clock.endOfTurn(this.#flushScheduled);
-  }
-
-  readonly #flushScheduled = (): void => {
-    this.#isScheduled = false;
-    this.#work = 0;
-    this.#flush();
-    try {
-      this.#resume();
-    } catch (error) {
-      this.#owner.crashed(error);
-    }
-  };
-
-  #flush(): void {
-    const output = this.#output;
-    if (output === '') return;
-    this.#output = '';
-    if (!this.#socket.destroyed) this.#socket.write(output, 'latin1');
-  }
-
-  /** Whether the socket has more output than it should buffer. */
-  get isCongested(): boolean {
-    return this.#socket.writableNeedDrain;
-  }
-
-  /**
-   * Sends a header or trailers of a stream.
-   * @param block the fields as encoded by {@link encoder}
-   */
-  sendHeader(stream: Http2Stream, block: string, isLast: boolean): void {
-    this.#send(headersFrames(stream.id, block, isLast));
-  }
-
-  /** Aborts a stream. Frames that the peer has already sent on it will be ignored. */
-  sendReset(id: number, error: number): void {
-    if (this.#reset.size >= MAX_RESET) {
-      const [oldest] = this.#reset;
-      if (oldest !== undefined) this.#reset.delete(oldest);
-    }
-    this.#reset.add(id);
-    this.#send(rstStreamFrame(id, error));
-  }
-
-  /** Whether much of the window is left for further streams. */
-  get hasRoom(): boolean {
-    return this.#sendWindow > this.#wholeWindow * MIN_FREE_WINDOW;
-  }
-
-  /**
-   * Returns how many bytes a stream can send now; 0 or less if it has to wait. On a shared
-   * connection, a stream leaves a part of the connection's window to the other streams, because
-   * servers such as Go's reopen that window only for what they have read.
-   * @param window the bytes that the window of the stream allows
-   */
-  sendable(window: number): number {
-    if (this.isCongested) return 0;
-    const most = Math.min(window, this.#sendWindow);
-    if (!this.#owner.isShared) return most;
-
-    const unread = Math.min(this.#initialWindow - window, this.#wholeWindow - this.#sendWindow);
-    const share = (MAX_WINDOW_RATIO * this.#sendWindow - unread) / (MAX_WINDOW_RATIO + 1);
-    return Math.min(most, Math.ceil(share));
-  }
-
-  /**
-   * Sends content of a stream, which must fit into the windows; see {@link sendable}.
-   * @returns whether the chunk is still being written, so that its buffer must not be reused
-   */
-  sendData(stream: Http2Stream, chunk: Buffer, isLast: boolean): boolean {
-    if (this.isClosing) return false;
-    this.#sendWindow -= chunk.length;
-    if (chunk.length > MAX_FRAME_BYTES) return this.#writeLargeData(stream, chunk, isLast);
-
-    const header = frameHeader(chunk.length, DATA, isLast ? END_STREAM : 0, stream.id);
-    this.#send(header + chunk.toString('latin1'));
-    return false;
-  }
-
-  /** Writes several DATA frames at once after the collected output, if possible without a copy. */
-  #writeLargeData(stream: Http2Stream, chunk: Buffer, isLast: boolean): boolean {
-    const socket = this.#socket;
-    const isCopied = socket.writableLength > 0 || chunk.buffer === SHARED_READ_BUFFER.buffer;
-    const bytes = isCopied ? Buffer.from(chunk) : chunk;
-
-    socket.cork();
-    for (let at = 0; at < bytes.length; at += MAX_FRAME_BYTES) {
-      const part = bytes.subarray(at, at + MAX_FRAME_BYTES);
-      const isEnd = isLast && at + part.length === bytes.length;
-      const header = frameHeader(part.length, DATA, isEnd ? END_STREAM : 0, stream.id);
-      socket.write(this.#output + header, 'latin1');
-      this.#output = '';
-      socket.write(part);
-    }
-    socket.uncork();
-
-    return !isCopied && socket.writableLength > 0;
-  }
-
-  /** Schedules a stream that has queued content, or whose handler waits for `drained`. */
-  wait(stream: Http2Stream): void {
-    this.#waiting.add(stream);
-  }
-
-  /** Lets each waiting stream send a frame in turn. */
-  #pump(): void {
-    for (const stream of this.#waiting) {
-      if (this.isCongested || this.#sendWindow <= 0) return;
-      if (stream.isBlocked) continue;
-      this.#waiting.delete(stream);
-      if (stream.sendNext()) this.#waiting.add(stream);
-    }
-  }
-
-  /** Resets an answered stream unless the peer completes its message within `LINGER_MS`. */
-  linger(stream: Http2Stream): void {
-    this.#lingering.set(stream, this.#owner.clock.monotonic() + LINGER_MS);
-  }
-
-  /**
-   * Forgets a closed stream.
-   * @param unconsumed the bytes that the stream has received and its handler no longer needs
-   */
-  remove(stream: Http2Stream, unconsumed: number): void {
-    this.#streams.delete(stream.id);
-    this.#waiting.delete(stream);
-    this.#lingering.delete(stream);
-    this.consumed(unconsumed);
-  }
-
-  /**
-   * Lets the peer send `frames` further frames that achieve little, because data was transferred. A
-   * peer that does not read gains nothing, because replies to it would pile up.
-   */
-  progressed(frames = 1): void {
-    if (!this.isCongested) this.#floods.creditFrames(frames);
-  }
-
-  /** Records that both messages of a stream are complete. */
-  completed(): void {
-    this.progressed();
-    this.#floods.creditReset();
-  }
-
-  /** Records that bytes of a body were consumed, or are not needed. */
-  consumed(bytes: number): void {
-    if (!this.#owner.isShared) this.#accept(bytes);
-  }
-
-  /** Lets the peer send as much again, once it is worth a frame. */
-  #accept(bytes: number): void {
-    this.#consumed += bytes;
-    if (this.#consumed < CONNECTION_WINDOW / 2) return;
-    this.#receiveWindow += this.#consumed;
-    this.#send(windowUpdateFrame(CONNECTION_ID, this.#consumed));
-    this.#consumed = 0;
-  }
-
-  /** Lets the peer send `bytes` more on a stream. */
-  updateWindow(stream: Http2Stream, bytes: number): void {
-    this.#send(windowUpdateFrame(stream.id, bytes));
+    for (const stream of this.#mux.streams.values()) stream.wasReset(error);
   }
 
   // Input
 
   /** Tells the peer and the owner that the connection ends because of the peer's input. */
   invalidFrame(error: number, reason: string): void {
-    if (this.isClosing) return;
+    if (this.#writer.isClosed) return;
     this.close(error, reason);
     this.#owner.failed(error, reason);
   }
@@ -506,48 +306,39 @@ export class Http2Session implements FrameHandler {
     this.invalidFrame(error, reason);
   }
 
-  /** Records that the peer has opened a stream in vain. Too many of them end the connection. */
-  wasted(cost = RESET_COST): void {
-    if (!this.#owner.isShared) this.#floods.chargeReset(cost);
-  }
-
   dataFrame(id: number, length: number, padding: number, isLast: boolean): void {
     if (this.#block !== undefined || id === CONNECTION_ID || id > this.#lastStream) {
       this.invalidFrame(ERROR.protocol, 'an unexpected DATA frame');
       return;
     }
 
-    this.#receiveWindow -= length + padding;
-    if (this.#receiveWindow < 0) {
+    if (!this.#mux.receiving(length + padding)) {
       this.invalidFrame(ERROR.flowControl, 'more data than the connection accepts');
       return;
     }
-    // A shared window is reopened at once, because a client that does not read would otherwise
-    // block the other clients. The windows of the streams limit what is held.
-    if (this.#owner.isShared) this.#accept(length + padding);
 
     this.received++;
     this.#worked(1);
     if (length === 0 && !isLast) this.#floods.chargeFrame(1);
-    else this.progressed();
+    else this.#mux.progressed();
 
-    const stream = this.#streams.get(id);
+    const stream = this.#mux.streams.get(id);
     if (stream !== undefined) stream.receiving(length, padding);
-    else if (!this.#reset.has(id)) {
+    else if (!this.#mux.hasReset(id)) {
       this.#floods.chargeFrame(RESET_COST);
-      this.sendReset(id, ERROR.streamClosed);
+      this.#mux.sendReset(id, ERROR.streamClosed);
     }
-    if (padding > 0) this.consumed(padding);
+    if (padding > 0) this.#mux.consumed(padding);
   }
 
   data(id: number, chunk: Buffer): void {
-    const stream = this.#streams.get(id);
-    if (stream === undefined) this.consumed(chunk.length);
+    const stream = this.#mux.streams.get(id);
+    if (stream === undefined) this.#mux.consumed(chunk.length);
     else stream.receive(chunk);
   }
 
   dataFrameEnd(id: number, isLast: boolean): void {
-    if (isLast) this.#streams.get(id)?.remoteEnded(NO_FIELDS);
+    if (isLast) this.#mux.streams.get(id)?.remoteEnded(NO_FIELDS);
   }
 
   frame(type: number, flags: number, id: number, payload: Buffer): void {
@@ -621,7 +412,7 @@ export class Http2Session implements FrameHandler {
       return;
     }
 
-    const stream = this.#streams.get(id);
+    const stream = this.#mux.streams.get(id);
     if (stream !== undefined) {
       if (stream.isRemoteEnded) stream.fail(ERROR.streamClosed);
       else if (decoded.isTooLarge) stream.fail(ERROR.protocol);
@@ -629,7 +420,7 @@ export class Http2Session implements FrameHandler {
       else if (isLast) stream.remoteEnded(decoded.fields);
       else stream.fail(ERROR.protocol);
     } else if (id > this.#lastStream) this.#acceptStream(id, { ...decoded, isLast });
-    else if (this.#reset.has(id)) this.wasted(1);
+    else if (this.#mux.hasReset(id)) this.#mux.wasted(1);
     else this.invalidFrame(ERROR.streamClosed, 'a header on a closed stream');
   }
 
@@ -643,15 +434,15 @@ export class Http2Session implements FrameHandler {
     this.#worked(FRAMES_PER_STREAM);
     if (this.#socket.writableLength > MAX_UNREAD) this.#pause();
 
-    if (this.#streams.size >= (this.#owner.isShared ? MAX_SHARED_STREAMS : MAX_STREAMS)) {
-      this.wasted(1);
-      this.sendReset(id, ERROR.refusedStream);
+    if (this.#mux.streams.size >= (this.#owner.isShared ? MAX_SHARED_STREAMS : MAX_STREAMS)) {
+      this.#mux.wasted(1);
+      this.#mux.sendReset(id, ERROR.refusedStream);
       return;
     }
-    if (message.isTooLarge) this.wasted();
+    if (message.isTooLarge) this.#mux.wasted();
 
-    const stream = new Http2Stream(this, id, this.#initialWindow, message.isLast);
-    this.#streams.set(id, stream);
+    const stream = new Http2Stream(this.#mux, id, this.#mux.initialWindow, message.isLast);
+    this.#mux.streams.set(id, stream);
     stream.handler = this.#owner.opened(stream, message);
   }
 
@@ -679,9 +470,7 @@ export class Http2Session implements FrameHandler {
       return;
     }
 
-    this.#sendWindow += increment;
-    this.#wholeWindow = Math.max(this.#wholeWindow, this.#sendWindow);
-    if (this.#sendWindow > MAX_WINDOW) {
+    if (!this.#mux.widen(increment)) {
       this.invalidFrame(ERROR.flowControl, 'a window above 2^31 - 1');
     }
   }
@@ -692,7 +481,7 @@ export class Http2Session implements FrameHandler {
       return;
     }
 
-    const stream = this.#streams.get(id);
+    const stream = this.#mux.streams.get(id);
     if (increment === 0) stream?.fail(ERROR.protocol);
     else stream?.widen(increment);
   }
@@ -708,7 +497,7 @@ export class Http2Session implements FrameHandler {
       for (let at = 0; at < payload.length; at += SETTING_BYTES) {
         this.#applySetting(payload.readUInt16BE(at), payload.readUInt32BE(at + SETTING_ID_BYTES));
       }
-      this.#send(frameHeader(0, SETTINGS, ACK, CONNECTION_ID));
+      this.#writer.send(frameHeader(0, SETTINGS, ACK, CONNECTION_ID));
       this.#pump();
     }
   }
@@ -716,13 +505,13 @@ export class Http2Session implements FrameHandler {
   #applySetting(setting: number, value: number): void {
     const violation = checkSetting(setting, value);
     if (violation !== undefined) this.#reject(violation);
-    else if (setting === SETTING.headerTableSize) this.encoder.limit(value);
+    else if (setting === SETTING.headerTableSize) this.#writer.encoder.limit(value);
     else if (setting === SETTING.maxConcurrentStreams) {
       this.maxStreams = Math.min(value, MAX_STREAMS);
     } else if (setting === SETTING.initialWindowSize) {
-      const difference = value - this.#initialWindow;
-      this.#initialWindow = value;
-      for (const stream of this.#streams.values()) stream.widen(difference);
+      const difference = value - this.#mux.initialWindow;
+      this.#mux.initialWindow = value;
+      for (const stream of this.#mux.streams.values()) stream.widen(difference);
     }
   }
 
@@ -732,7 +521,9 @@ export class Http2Session implements FrameHandler {
     const violation = checkPing(id, payload);
     if (violation !== undefined) this.#reject(violation);
     else if ((flags & ACK) === 0) {
-      this.#send(frameHeader(PING_BYTES, PING, ACK, CONNECTION_ID) + payload.toString('latin1'));
+      this.#writer.send(
+        frameHeader(PING_BYTES, PING, ACK, CONNECTION_ID) + payload.toString('latin1'),
+      );
     } else this.#releaseOutput();
   }
 
@@ -748,9 +539,9 @@ export class Http2Session implements FrameHandler {
 
     // Resetting an answered stream is no waste: the rest of its request need not be sent, and its
     // response may be long.
-    const stream = this.#streams.get(id);
-    if (stream === undefined) this.wasted(1);
-    else if (!stream.isAnswered) this.wasted();
+    const stream = this.#mux.streams.get(id);
+    if (stream === undefined) this.#mux.wasted(1);
+    else if (!stream.isAnswered) this.#mux.wasted();
     stream?.wasReset(payload.readUInt32BE());
   }
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { SMALL_FRAME_BYTES } from './flood-guard.ts';
-import { ERROR, MAX_FRAME_BYTES, MAX_WINDOW } from './frames.ts';
-import type { HeaderField } from './hpack.ts';
-import type { Http2Session } from './http2-session.ts';
+import { ERROR, headersFrames, MAX_FRAME_BYTES, MAX_WINDOW, windowUpdateFrame } from './frames.ts';
+import type { HeaderField, HpackEncoder } from './hpack.ts';
+import type { Multiplexer } from './multiplexer.ts';
 
 /** The bytes of a body that the peer may send on one stream before they are consumed. */
 export const STREAM_WINDOW = 262_144;
@@ -58,7 +58,7 @@ export interface StreamHandler {
  */
 export class Http2Stream {
   readonly id: number;
-  readonly session: Http2Session;
+  readonly #mux: Multiplexer<Http2Stream>;
   handler: StreamHandler = IGNORED;
   /** The message of the peer is complete. */
   isRemoteEnded: boolean;
@@ -89,19 +89,29 @@ export class Http2Stream {
   /** The names and values that follow the queue. Only set once the message has ended. */
   #trailers: readonly string[] | undefined = undefined;
 
-  constructor(session: Http2Session, id: number, sendWindow: number, isRemoteEnded: boolean) {
-    this.session = session;
+  constructor(
+    mux: Multiplexer<Http2Stream>,
+    id: number,
+    sendWindow: number,
+    isRemoteEnded: boolean,
+  ) {
+    this.#mux = mux;
     this.id = id;
     this.#sendWindow = sendWindow;
     this.isRemoteEnded = isRemoteEnded;
   }
 
+  /** Encodes the headers of all streams of the connection. */
+  get encoder(): HpackEncoder {
+    return this.#mux.writer.encoder;
+  }
+
   /**
    * Sends a header. The stream must not be closed.
-   * @param block from `session.encoder`; the peer has to decode blocks in the order of encoding
+   * @param block from {@link encoder}; the peer has to decode blocks in the order of encoding
    */
   header(block: string, isLast: boolean): void {
-    this.session.sendHeader(this, block, isLast);
+    this.#mux.writer.send(headersFrames(this.id, block, isLast));
     if (isLast) this.#end();
   }
 
@@ -120,7 +130,7 @@ export class Http2Stream {
     if (size === chunk.length) {
       const isHeld = this.#sendData(chunk, isLast);
       if (isLast) this.#end();
-      else this.session.progressed(FRAMES_PER_MESSAGE);
+      else this.#mux.progressed(FRAMES_PER_MESSAGE);
       return isHeld;
     }
 
@@ -128,19 +138,19 @@ export class Http2Stream {
     this.#queue.push(Buffer.from(chunk.subarray(size)));
     this.queued += chunk.length - size;
     if (isLast) this.#trailers = [];
-    this.session.wait(this);
+    this.#mux.wait(this);
     return isHeld;
   }
 
   /** Returns how many bytes of a new chunk can be sent now. They must not overtake the queue. */
   #sendableOf(chunk: Buffer): number {
     if (this.queued > 0) return 0;
-    return Math.max(0, Math.min(chunk.length, this.session.sendable(this.#sendWindow)));
+    return Math.max(0, Math.min(chunk.length, this.#mux.sendable(this.#sendWindow)));
   }
 
   #sendData(chunk: Buffer, isLast: boolean): boolean {
     this.#sendWindow -= chunk.length;
-    return this.session.sendData(this, chunk, isLast);
+    return this.#mux.sendData(this, chunk, isLast);
   }
 
   /**
@@ -161,19 +171,24 @@ export class Http2Stream {
     this.handler = IGNORED;
     this.consumed(this.#unconsumed + this.#setAside);
     this.#isIgnored = true;
-    this.session.linger(this);
+    this.#mux.linger(this);
   }
 
   /** Aborts both messages. The handler is not told. */
   reset(error: number): void {
     if (this.isClosed) return;
-    this.session.sendReset(this.id, error);
+    this.#mux.sendReset(this.id, error);
     this.#close();
   }
 
   /** Whether no more should be written now. */
   get isCongested(): boolean {
-    return this.queued > 0 || this.session.isCongested;
+    return this.queued > 0 || this.#mux.writer.isCongested;
+  }
+
+  /** Asks for a call of the handler's `drained` when more can be written. */
+  awaitDrain(): void {
+    this.#mux.wait(this);
   }
 
   /**
@@ -184,7 +199,7 @@ export class Http2Stream {
     const setAside = Math.min(bytes, this.#setAside);
     this.#setAside -= setAside;
     this.#unconsumed -= bytes - setAside;
-    this.session.consumed(bytes - setAside);
+    this.#mux.consumed(bytes - setAside);
     this.#widenFor(bytes);
   }
 
@@ -194,7 +209,7 @@ export class Http2Stream {
    */
   setAside(): void {
     if (this.isClosed) return;
-    this.session.consumed(this.#unconsumed);
+    this.#mux.consumed(this.#unconsumed);
     this.#setAside += this.#unconsumed;
     this.#unconsumed = 0;
   }
@@ -204,7 +219,7 @@ export class Http2Stream {
     this.#consumed += bytes;
     if (this.isRemoteEnded || this.#consumed < STREAM_WINDOW / 2) return;
     this.#receiveWindow += this.#consumed;
-    this.session.updateWindow(this, this.#consumed);
+    this.#mux.writer.send(windowUpdateFrame(this.id, this.#consumed));
     this.#consumed = 0;
   }
 
@@ -212,16 +227,16 @@ export class Http2Stream {
 
   /** The queue waits for a window. */
   get isBlocked(): boolean {
-    return this.queued > 0 && this.session.sendable(this.#sendWindow) <= 0;
+    return this.queued > 0 && this.#mux.sendable(this.#sendWindow) <= 0;
   }
 
   /** Sends one frame of the queue. Returns whether more content is queued. */
   sendNext(): boolean {
     const [chunk] = this.#queue;
     if (chunk !== undefined) {
-      const size = Math.min(chunk.length, this.session.sendable(this.#sendWindow), MAX_FRAME_BYTES);
+      const size = Math.min(chunk.length, this.#mux.sendable(this.#sendWindow), MAX_FRAME_BYTES);
       assert(size > 0, 'the session lets a blocked stream send');
-      if (size >= SMALL_FRAME_BYTES) this.session.progressed();
+      if (size >= SMALL_FRAME_BYTES) this.#mux.progressed();
 
       if (size === chunk.length) this.#queue.shift();
       else this.#queue[0] = chunk.subarray(size);
@@ -257,7 +272,7 @@ export class Http2Stream {
   /** Passes content of a DATA frame to the handler. */
   receive(chunk: Buffer): void {
     if (this.#isIgnored) {
-      this.session.consumed(chunk.length);
+      this.#mux.consumed(chunk.length);
       this.#widenFor(chunk.length);
       return;
     }
@@ -283,7 +298,7 @@ export class Http2Stream {
     if (this.isClosed) return;
     this.reset(error);
     this.handler.reset(error, true);
-    this.session.wasted();
+    this.#mux.wasted();
   }
 
   /** Closes the stream because the peer has reset it, and tells the handler. */
@@ -293,13 +308,13 @@ export class Http2Stream {
   }
 
   #sendEnd(trailers: readonly string[]): void {
-    if (trailers.length === 0) this.session.sendData(this, NO_DATA, true);
+    if (trailers.length === 0) this.#mux.sendData(this, NO_DATA, true);
     else {
-      const { encoder } = this.session;
+      const { encoder } = this;
       let block = encoder.start();
       for (let i = 0; i < trailers.length; i += 2)
         block += encoder.field(trailers[i] ?? '', trailers[i + 1] ?? '');
-      this.session.sendHeader(this, block, true);
+      this.#mux.writer.send(headersFrames(this.id, block, true));
     }
     this.#end();
   }
@@ -312,7 +327,7 @@ export class Http2Stream {
 
   #complete(): void {
     if (this.isClosed) return;
-    this.session.completed();
+    this.#mux.completed();
     this.#close();
   }
 
@@ -321,6 +336,6 @@ export class Http2Stream {
     this.isClosed = true;
     this.#queue = [];
     this.queued = 0;
-    this.session.remove(this, this.#unconsumed);
+    this.#mux.remove(this, this.#unconsumed);
   }
 }
