@@ -1,12 +1,17 @@
 /** Tracks the requests in flight, so that a gateway can check their time limits and drain them. */
-import type { Exchange } from './exchange.ts';
+
+/** A member of the list. Only the list uses these neighbors. */
+export interface Linked<T> {
+  previous: T | undefined;
+  next: T | undefined;
+}
 
 /**
  * The requests in flight: a doubly linked list, because adding to and removing from a Set costs
  * several times more.
  */
-export class ActiveList {
-  #first: Exchange | undefined;
+export class ActiveList<T extends Linked<T>> {
+  #first: T | undefined;
   #size = 0;
 
   /** The number of requests in flight. */
@@ -15,7 +20,7 @@ export class ActiveList {
   }
 
   /** Adds an exchange that is not in the list. */
-  add(exchange: Exchange): void {
+  add(exchange: T): void {
     exchange.next = this.#first;
     if (this.#first !== undefined) this.#first.previous = exchange;
     this.#first = exchange;
@@ -23,7 +28,7 @@ export class ActiveList {
   }
 
   /** Removes an exchange that is in the list. */
-  remove(exchange: Exchange): void {
+  remove(exchange: T): void {
     if (exchange.previous === undefined) this.#first = exchange.next;
     else exchange.previous.next = exchange.next;
     if (exchange.next !== undefined) exchange.next.previous = exchange.previous;
@@ -33,10 +38,10 @@ export class ActiveList {
   }
 
   /** Calls `visit` for each exchange, which it may remove. */
-  each(visit: (exchange: Exchange) => void): void {
+  each(visit: (exchange: T) => void): void {
     let exchange = this.#first;
     while (exchange !== undefined) {
-      const next: Exchange | undefined = exchange.next;
+      const next: T | undefined = exchange.next;
       visit(exchange);
       exchange = next;
     }

@@ -6,27 +6,48 @@
  * Redis and leaders are not asked for this, so allowed requests never cost a second round trip.
  */
 import type { Buffer } from 'node:buffer';
+import type { Clock } from '../core/clock.ts';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
+import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';
-import type { Exchange, ExchangeContext } from './exchange.ts';
+import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
+import type { StepQueue } from './step-queue.ts';
 
 /** The largest body that limits can read: 8 MiB. */
 export const MAX_READ_BYTES = 8_388_608;
 
+/** What all awaited bodies of a gateway share. */
+export interface AwaitedBodyContext {
+  readonly clock: Clock;
+  /** Monotonic milliseconds as of the last tick. */
+  readonly coarseNow: number;
+  /** Reads the fields of large request bodies. */
+  readonly bodySteps: StepQueue;
+}
+
+/** Learns how the wait for a body has ended. */
+export interface AwaitedBodyHandler {
+  /** The fields are in `request.body`, unless an `error` says why they could not be read. */
+  bodyRead(route: Route, error: HttpError | undefined): void;
+  /** A limit that does not need the body has denied the request. */
+  deniedWithoutBody(route: Route, denial: RequestDecision): void;
+}
+
 /**
  * Collects a request body, and stores the fields that limits need in `request.body`. Unless it is
- * stopped or the response begins, it ends with one call of `bodyRead` or `deniedWithoutBody` of the
- * exchange.
+ * stopped or the response begins, it ends with one call of its handler.
  */
 export class AwaitedBody implements BodyReader {
-  readonly #exchange: Exchange;
-  readonly #context: ExchangeContext;
+  readonly #downstream: Downstream;
+  readonly #handler: AwaitedBodyHandler;
+  readonly #context: AwaitedBodyContext;
   readonly #route: Route;
   readonly #needed: NeededBody;
   readonly #format: BodyFormat;
@@ -39,13 +60,15 @@ export class AwaitedBody implements BodyReader {
   movedAt: number;
 
   constructor(
-    exchange: Exchange,
-    context: ExchangeContext,
+    downstream: Downstream,
+    handler: AwaitedBodyHandler,
+    context: AwaitedBodyContext,
     route: Route,
     needed: NeededBody,
     format: BodyFormat,
   ) {
-    this.#exchange = exchange;
+    this.#downstream = downstream;
+    this.#handler = handler;
     this.#context = context;
     this.#route = route;
     this.#needed = needed;
@@ -62,7 +85,7 @@ export class AwaitedBody implements BodyReader {
     body.collect(this, MAX_READ_BYTES);
   }
 
-  /** Abandons the reading of fields. The exchange gets no further calls. */
+  /** Abandons the reading of fields. The handler gets no further calls. */
   stop(): void {
     this.#isStopped = true;
     if (this.#steps !== undefined) this.#context.bodySteps.remove(this.#steps);
@@ -86,27 +109,27 @@ export class AwaitedBody implements BodyReader {
   bodyStreams(): void {
     if (this.#isStopped) return;
 
-    this.#exchange.body?.pause();
-    this.#exchange.bodyRead(this.#route, HTTP_ERRORS.bodyTooLarge);
+    this.#downstream.body?.pause();
+    this.#handler.bodyRead(this.#route, HTTP_ERRORS.bodyTooLarge);
   }
 
   #isAwaited(): boolean {
-    return !this.#isStopped && !this.#exchange.response.started;
+    return !this.#isStopped && !this.#downstream.response.started;
   }
 
   /** Ends the wait of a client that is known to be denied. Other clients may send their body. */
   async #checkWithoutBody(): Promise<void> {
-    const { request, response, caller } = this.#exchange;
+    const { request, response, caller } = this.#downstream;
     const denial = await this.#route.limits.deniesWithoutBody(request, caller);
     if (!this.#isAwaited()) return;
 
-    if (denial !== undefined) this.#exchange.deniedWithoutBody(this.#route, denial);
+    if (denial !== undefined) this.#handler.deniedWithoutBody(this.#route, denial);
     else if (response.awaitsContinue) response.writeContinue();
   }
 
   /** Reads the fields of the complete body, and asks for the decision. */
   *#readFields(content: Buffer): Steps<void> {
-    const { request } = this.#exchange;
+    const { request } = this.#downstream;
     const isEmpty = content.length === 0;
     // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
     const hasPrompt = this.#needed.keyPaths.length > 0 && isKnownLlmCall(request);
@@ -119,7 +142,7 @@ export class AwaitedBody implements BodyReader {
 
     const error = isEmpty || request.body !== undefined ? undefined : HTTP_ERRORS.body;
     const decide = (): void => {
-      if (this.#isAwaited()) this.#exchange.bodyRead(this.#route, error);
+      if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
     };
     // Two checks at the same time would count a denial twice.
     if (this.#earlyCheck === undefined) decide();

@@ -25,6 +25,9 @@
  * reaches "finish" exactly once. If the client has left before the usage of an LLM call, "finish"
  * settles the charges only after a `UsageWait`.
  *
+ * The phases that wait have objects of their own: `AwaitedBody`, `QueueWait` and `Forwarding`. They
+ * work on the `Downstream`, and report how they have ended. The exchange chooses the next phase.
+ *
  * The model for the phases is Pingora's "Life of a request".
  */
 import { Buffer } from 'node:buffer';
@@ -32,15 +35,9 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { STATUS_CODES } from '../core/network/http.ts';
-import type { RequestEvent, RequestTrace, Tracer, UpstreamWait } from '../core/telemetry.ts';
+import type { RequestEvent, Tracer, UpstreamWait } from '../core/telemetry.ts';
 import type { Caller } from '../customers/callers.ts';
-import { ANONYMOUS } from '../customers/callers.ts';
-import type {
-  CarrierUser,
-  ClientConnection,
-  RequestCarrier,
-} from '../http/connections/client-connection.ts';
-import type { ConnectionMemory } from '../http/connections/connection-limits.ts';
+import type { CarrierUser, RequestCarrier } from '../http/connections/client-connection.ts';
 import { grpcResponse, grpcTrailers, isGrpc } from '../http/grpc.ts';
 import type { HeldWrites } from '../http/held-writes.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
@@ -52,19 +49,19 @@ import type { RequestDecision } from '../limiter/request-decision.ts';
 import { withCharset } from '../limiter/responses/problem.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
-import { NormalizedRequest } from '../request/normalized-request.ts';
 import { loggedPath } from '../request/request-target.ts';
-import type { ActiveList } from './active-list.ts';
+import type { ActiveList, Linked } from './active-list.ts';
+import type { AwaitedBodyContext, AwaitedBodyHandler } from './awaited-body.ts';
 import { AwaitedBody, MAX_READ_BYTES } from './awaited-body.ts';
-import type { ForwardingContext } from './forwarding/forwarding.ts';
+import { Downstream } from './downstream.ts';
+import type { ForwardingContext, ForwardingHandler } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
 import { changedFields } from './forwarding/header-changes.ts';
-import { RequestBody } from './forwarding/request-body.ts';
+import type { QueueWaitContext, Rerouter } from './queue-wait.ts';
 import { QueueWait, WAIT_BYTES } from './queue-wait.ts';
 import type { Route } from './router.ts';
 import type { Snapshot } from './snapshot.ts';
 import { HTTPS_PORT } from './snapshot.ts';
-import type { StepQueue } from './step-queue.ts';
 import { redirectLocation, targetPath } from './target-path.ts';
 
 /** Heap bytes of a request in progress, without header and body. */
@@ -76,41 +73,30 @@ const PERMANENT_REDIRECT = 308;
 const NOTHING: readonly string[] = [];
 
 /** The dependencies that all exchanges of a gateway share. */
-export interface ExchangeContext extends ForwardingContext {
+export interface ExchangeContext extends AwaitedBodyContext, QueueWaitContext, ForwardingContext {
   readonly errors: ErrorLog;
   /** Requests are traced only if there is a tracer. */
   readonly tracer: Tracer | undefined;
   readonly snapshot: Snapshot;
-  /** Reads the fields of large request bodies. */
-  readonly bodySteps: StepQueue;
-  readonly memory: ConnectionMemory;
   readonly heldWrites: HeldWrites;
 }
 
 /** One request and its response. Its methods follow in the order of the phases. */
-export class Exchange implements CarrierUser {
+export class Exchange
+  implements CarrierUser, AwaitedBodyHandler, Rerouter, ForwardingHandler, Linked<Exchange>
+{
   /** The neighbors in the list of requests in flight, which only `ActiveList` uses. */
   previous: Exchange | undefined = undefined;
   next: Exchange | undefined = undefined;
   readonly #context: ExchangeContext;
   /** The routes and upstreams at the start of the request. Only a wait follows a reload. */
   #snapshot: Snapshot;
-  readonly #active: ActiveList;
+  readonly #active: ActiveList<Exchange>;
   readonly #carrier: RequestCarrier;
-  /** The request as the client has sent it. */
-  readonly received: ClientRequest;
-  /** The request as routes and limits read it. */
-  readonly request: NormalizedRequest;
-  readonly response: ClientResponse;
-  readonly trace: RequestTrace | undefined;
+  /** The request and its response. The exchange shares them with the objects of its phases. */
+  readonly downstream: Downstream;
   #route: Route | undefined = undefined;
-  /**
-   * The sender of the request. It is anonymous until the limits of the route have identified it.
-   */
-  caller = ANONYMOUS;
   readonly #startedAt: number;
-  /** The request body, if it is received before the decision. */
-  body: RequestBody | undefined = undefined;
   #awaitedBody: AwaitedBody | undefined = undefined;
   #wait: QueueWait | undefined = undefined;
   #decision: RequestDecision | undefined = undefined;
@@ -135,7 +121,7 @@ export class Exchange implements CarrierUser {
   /** Pins the configuration, finds the client address, and registers the request as in flight. */
   constructor(
     context: ExchangeContext,
-    active: ActiveList,
+    active: ActiveList<Exchange>,
     carrier: RequestCarrier,
     received: ClientRequest,
     response: ClientResponse,
@@ -144,19 +130,12 @@ export class Exchange implements CarrierUser {
     this.#snapshot = context.snapshot;
     this.#active = active;
     this.#carrier = carrier;
-    this.received = received;
-    this.response = response;
     this.#startedAt = context.clock.monotonic();
-    this.trace = context.tracer?.begin(received.head.raw, this.#startedAt);
 
-    const { client } = carrier;
-    const { peer } = client;
+    const trace = context.tracer?.begin(received.head.raw, this.#startedAt);
     const { trustedProxies } = this.#snapshot.router;
-    const isPeerTrusted = client.trustedBy(trustedProxies);
-    const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
-    this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
-    this.request.isPeerTrusted = isPeerTrusted;
-    this.request.peerIp = peer;
+    const { client } = carrier;
+    this.downstream = new Downstream(this, client, received, response, trace, trustedProxies);
 
     carrier.beginExchange(this);
     active.add(this);
@@ -165,20 +144,21 @@ export class Exchange implements CarrierUser {
   /** The bytes of memory that this request holds, for the bound on all connections. */
   get buffered(): number {
     const forwarding = this.#forwarding;
-    let bytes = EXCHANGE_BYTES + this.received.target.length + this.response.bufferBytes;
-    bytes += (forwarding ?? this.body)?.buffered ?? 0;
+    const { received, response, body } = this.downstream;
+    let bytes = EXCHANGE_BYTES + received.target.length + response.bufferBytes;
+    bytes += (forwarding ?? body)?.buffered ?? 0;
     if (this.isWaiting) bytes += WAIT_BYTES;
     // The read buffer of the upstream connection, as far as the response has filled it.
     if (forwarding?.endedAt === 0 && !forwarding.isUpgraded)
       bytes += Math.min(forwarding.bytesOut, READ_BYTES);
-    for (const text of this.received.head.raw) bytes += text.length;
+    for (const text of received.head.raw) bytes += text.length;
     return bytes;
   }
 
   /** Whether the request may be silent for long, as the streams of gRPC are. */
   get mayPause(): boolean {
     const upstream = this.#route && this.#snapshot.upstreamOf(this.#route);
-    return upstream?.options.http2 === true && isGrpc(this.received.head.raw);
+    return upstream?.options.http2 === true && isGrpc(this.downstream.received.head.raw);
   }
 
   /** Whether the request is in the queue of a limit. */
@@ -196,22 +176,17 @@ export class Exchange implements CarrierUser {
     return this.#isOver;
   }
 
-  /** The connection on which the request has arrived. */
-  get client(): ClientConnection {
-    return this.#carrier.client;
-  }
-
   // Phase 1: route
 
   /** Finds the route, and rejects a request that no limit needs to see. */
   start(): void {
-    const { request } = this;
+    const { request } = this.downstream;
     const error = this.#messageError() ?? request.error;
     if (error !== undefined) {
       this.respondWithError(error);
       return;
     }
-    if (this.client.isRedirected) {
+    if (this.downstream.client.isRedirected) {
       this.#redirectToHttps();
       return;
     }
@@ -229,17 +204,18 @@ export class Exchange implements CarrierUser {
   /** Shows limits what the upstream will get, because the cost of an LLM call depends on it. */
   #describeForwarding(route: Route): void {
     const changedNames = route.requestHeaders?.names ?? NOTHING;
-    this.request.upstreamPath = targetPath(this.request, route);
-    this.request.losesAuthorization = changedNames.some((name) => /^authorization$/i.test(name));
+    const { request } = this.downstream;
+    request.upstreamPath = targetPath(request, route);
+    request.losesAuthorization = changedNames.some((name) => /^authorization$/i.test(name));
   }
 
   /** Returns what is wrong with the message or its connection, whatever the route is. */
   #messageError(): HttpError | undefined {
-    const { framing, head } = this.received;
-    if (this.response.awaitsContinue && !EXPECTS_CONTINUE.test(head.expect ?? '')) {
+    const { framing, head } = this.downstream.received;
+    if (this.downstream.response.awaitsContinue && !EXPECTS_CONTINUE.test(head.expect ?? '')) {
       return HTTP_ERRORS.expectation;
     }
-    const { registration, refusal } = this.client;
+    const { registration, refusal } = this.downstream.client;
     if (registration.isOverLimit) return HTTP_ERRORS.connections;
     if (refusal !== undefined) return refusal;
     if (head.raw.length > this.#context.server.maxHeaderCount * 2)
@@ -250,7 +226,7 @@ export class Exchange implements CarrierUser {
 
   /** Whether Content-Length is above a limit. Bodies without it are measured as they arrive. */
   #announcesMoreThan(maxBytes: number | undefined): boolean {
-    const { contentLength } = this.received.head;
+    const { contentLength } = this.downstream.received.head;
     return maxBytes !== undefined && contentLength !== undefined && contentLength > maxBytes;
   }
 
@@ -258,9 +234,9 @@ export class Exchange implements CarrierUser {
 
   /** Finds out who sends the request. It waits only while a token is being verified. */
   #identifyCaller(route: Route): void {
-    const hasNoBody = this.received.complete && this.body === undefined;
+    const hasNoBody = this.downstream.received.complete && this.downstream.body === undefined;
     const needed = hasNoBody ? undefined : route.limits.body;
-    const caller = route.limits.identify(this.request);
+    const caller = route.limits.identify(this.downstream.request);
     if (caller instanceof Promise)
       void caller.then((found) => this.#identified(route, needed, found));
     else this.#identified(route, needed, caller);
@@ -268,8 +244,8 @@ export class Exchange implements CarrierUser {
 
   /** Continues with the body if limits need it and it has yet to arrive, or else decides. */
   #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
-    this.caller = caller;
-    if (needed !== undefined && (this.#isOver || this.response.started)) return;
+    this.downstream.caller = caller;
+    if (needed !== undefined && (this.#isOver || this.downstream.response.started)) return;
 
     // Blocked clients and invalid tokens are denied before their body is read.
     if (needed === undefined || caller.refusal !== undefined) this.#decide(route);
@@ -280,21 +256,17 @@ export class Exchange implements CarrierUser {
 
   /** Receives the body before the decision, because limits read it. */
   #receiveBody(route: Route, needed: NeededBody): void {
-    const format = formatOf(this.received.head.raw, needed.isAlwaysJson?.(this.request));
+    const { downstream } = this;
+    const { received, request } = downstream;
+    const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request));
     if (format === undefined) {
       this.bodyRead(route, HTTP_ERRORS.mediaType);
     } else if (this.#announcesMoreThan(MAX_READ_BYTES)) {
       this.bodyRead(route, HTTP_ERRORS.bodyTooLarge);
     } else {
-      this.#awaitedBody = new AwaitedBody(this, this.#context, route, needed, format);
-      this.#awaitedBody.start(this.heldBody(route));
+      this.#awaitedBody = new AwaitedBody(downstream, this, this.#context, route, needed, format);
+      this.#awaitedBody.start(downstream.heldBody(this.#context.server.maxBodyBytes, route));
     }
-  }
-
-  /** Returns the body, which is held in memory from now on until the request is forwarded. */
-  heldBody(route: Route): RequestBody {
-    this.body ??= new RequestBody(this, this.#context.server.maxBodyBytes, route);
-    return this.body;
   }
 
   /**
@@ -303,7 +275,7 @@ export class Exchange implements CarrierUser {
    */
   bodyRead(route: Route, error: HttpError | undefined): void {
     this.#stopAwaitingBody();
-    if (this.#isOver || this.response.started) return;
+    if (this.#isOver || this.downstream.response.started) return;
 
     this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt - this.waitedMs;
     // A request that ends before its decision reports the wait instead.
@@ -332,7 +304,8 @@ export class Exchange implements CarrierUser {
       return;
     }
 
-    const decision = route.limits.decide(this.request, this.trace, this.caller);
+    const { request, trace, caller } = this.downstream;
+    const decision = route.limits.decide(request, trace, caller);
     if (!(decision instanceof Promise)) {
       this.#decided(route, decision);
       return;
@@ -359,7 +332,7 @@ export class Exchange implements CarrierUser {
     this.#decision = decision;
     const now = this.#context.clock.monotonic();
     this.#decisionMs = now - this.#startedAt - this.#bodyWaitMs - this.waitedMs;
-    this.trace?.decisionEnded(now, route.limits.names, this.#outcome());
+    this.downstream.trace?.decisionEnded(now, route.limits.names, this.#outcome());
 
     const denial = decision.response;
     if (denial === undefined) this.#forward(route, decision, now);
@@ -370,16 +343,17 @@ export class Exchange implements CarrierUser {
 
   /** Decides on a request whose limits may keep it in a queue instead of denying it. */
   #decideOrWait(route: Route): void {
-    if (this.#isOver || this.response.started) return;
+    if (this.#isOver || this.downstream.response.started) return;
     // A queue must not mix the numbers of two configurations.
     if (this.#snapshot !== this.#context.snapshot) {
       this.#startAgain();
       return;
     }
 
-    const wait = new QueueWait(this, this.#context, route);
+    const wait = new QueueWait(this.downstream, this, this.#context, route);
     this.#wait = wait;
-    const decision = route.limits.decide(this.request, this.trace, this.caller, wait);
+    const { request, trace, caller } = this.downstream;
+    const decision = route.limits.decide(request, trace, caller, wait);
     if (!(decision instanceof Promise)) {
       this.#waited(wait, decision);
       return;
@@ -414,7 +388,7 @@ export class Exchange implements CarrierUser {
     const { snapshot } = this.#context;
     if (snapshot === this.#snapshot) return previous;
 
-    const route = snapshot.router.find(this.request);
+    const route = snapshot.router.find(this.downstream.request);
     if (route === undefined || !this.#isPreparedFor(route, previous)) {
       this.#abortWait();
       // The queue does not expect a request to enter while it applies a reload.
@@ -432,15 +406,16 @@ export class Exchange implements CarrierUser {
   #isPreparedFor({ limits }: Route, previous: Route): boolean {
     const hasBodyFields =
       limits.body === undefined || isDeepStrictEqual(limits.body, previous.limits.body);
-    return hasBodyFields && isDeepStrictEqual(limits.identify(this.request), this.caller);
+    const { request, caller } = this.downstream;
+    return hasBodyFields && isDeepStrictEqual(limits.identify(request), caller);
   }
 
   /** Returns to the first phase, with the active configuration. */
   #startAgain(): void {
-    if (this.#isOver || this.response.started) return;
+    if (this.#isOver || this.downstream.response.started) return;
 
     this.#snapshot = this.#context.snapshot;
-    this.request.body = undefined;
+    this.downstream.request.body = undefined;
     this.start();
   }
 
@@ -462,7 +437,7 @@ export class Exchange implements CarrierUser {
 
   /** Sends an allowed request to the upstream, unless Sluice is its final recipient. */
   #forward(route: Route, decision: RequestDecision, now: number): void {
-    const { head, method, clientIp } = this.request;
+    const { head, method, clientIp } = this.downstream.request;
     if (head.maxForwards === '0' && (method === 'OPTIONS' || method === 'TRACE')) {
       // Such a request must not be forwarded (RFC 9110, 7.6.2). TRACE is not supported, because it
       // would reflect the request.
@@ -478,7 +453,15 @@ export class Exchange implements CarrierUser {
     }
 
     const client = countedAddress(clientIp, this.#snapshot.ipv6Prefix);
-    this.#forwarding = new Forwarding(this, this.#context, route, upstream, client, decision);
+    this.#forwarding = new Forwarding(
+      this.downstream,
+      this,
+      this.#context,
+      route,
+      upstream,
+      client,
+      decision,
+    );
     this.#forwarding.start(now);
   }
 
@@ -508,7 +491,7 @@ export class Exchange implements CarrierUser {
   #respondFor(route: Route): void {
     const { redirect, respond, usage } = route;
     if (redirect !== undefined) {
-      this.#redirect(redirect.status, redirectLocation(this.request, route));
+      this.#redirect(redirect.status, redirectLocation(this.downstream.request, route));
     } else if (respond !== undefined) {
       const { status, body = '' } = respond;
       const hasBody = status !== NO_CONTENT && status !== NOT_MODIFIED;
@@ -516,7 +499,7 @@ export class Exchange implements CarrierUser {
       const contentType = withCharset(respond.contentType);
       this.#respond(status, hasBody ? { status, detail, body, contentType } : undefined);
     } else if (usage !== undefined) {
-      void route.limits.quota(this.request, this.caller).then((content) => {
+      void route.limits.quota(this.downstream.request, this.downstream.caller).then((content) => {
         if (!this.#isOver) this.#respond(content.status, content, ['Cache-Control', 'no-store']);
       });
     }
@@ -524,7 +507,7 @@ export class Exchange implements CarrierUser {
 
   /** Redirects the client to HTTPS. The status keeps the method and the body. */
   #redirectToHttps(): void {
-    const { host, forwardedPath, search } = this.request;
+    const { host, forwardedPath, search } = this.downstream.request;
     const { publicPort } = this.#snapshot;
     const path = forwardedPath.startsWith('/') ? forwardedPath + search : '/';
     const port = publicPort === HTTPS_PORT ? '' : `:${publicPort}`;
@@ -547,11 +530,11 @@ export class Exchange implements CarrierUser {
     fields: string[] = [],
   ): void {
     this.#abortWait();
-    const res = this.response;
+    const res = this.downstream.response;
     if (res.started || res.destroyed) return;
 
     const added = this.#decision?.headers ?? NOTHING;
-    const { raw } = this.received.head;
+    const { raw } = this.downstream.received.head;
     const response =
       (content && grpcResponse(content, added, raw)) ??
       ownResponse(content ?? { status, body: '' }, added, raw);
@@ -574,7 +557,7 @@ export class Exchange implements CarrierUser {
 
   /** A response ends when the operating system has accepted all of its bytes. */
   #finishWhenFlushed(): void {
-    const res = this.response;
+    const res = this.downstream.response;
     const bytes = res.unflushed;
     if (bytes === 0 || res.destroyed || this.#forwarding?.isUpgraded) {
       this.#finish(this.#forwarding?.endedAt ?? 0);
@@ -615,10 +598,11 @@ export class Exchange implements CarrierUser {
 
     const event = this.#event(now);
     this.#report(event);
-    const { authority, version } = this.request;
-    this.trace?.finished(
+    const { request, client, trace } = this.downstream;
+    const { authority, version } = request;
+    trace?.finished(
       event,
-      { scheme: this.client.scheme, authority, httpVersion: version, route: this.#route },
+      { scheme: client.scheme, authority, httpVersion: version, route: this.#route },
       now,
     );
   }
@@ -644,7 +628,7 @@ export class Exchange implements CarrierUser {
 
   /** Describes the finished request for the access log, metrics and traces. */
   #event(now: number): RequestEvent {
-    const { method, spellings, clientIp } = this.request;
+    const { method, spellings, clientIp } = this.downstream.request;
     const decision = this.#decision;
     const forwarding = this.#forwarding;
     const shadowed = decision?.shadowDenied ?? NOTHING;
@@ -654,7 +638,7 @@ export class Exchange implements CarrierUser {
       outcome: this.#outcome(),
       status: this.#status,
       method,
-      path: spellings.match || loggedPath(this.received.target),
+      path: spellings.match || loggedPath(this.downstream.received.target),
       clientIp,
       violated: violated.length === 0 ? shadowed : violated,
       keys: decision?.keys,
@@ -673,7 +657,7 @@ export class Exchange implements CarrierUser {
           : forwarding.bytesOut,
       error: this.#error?.code ?? decision?.response?.code,
       upstreamError: forwarding?.attempts.error,
-      traceId: this.trace?.traceId,
+      traceId: this.downstream.trace?.traceId,
     };
   }
 
@@ -706,7 +690,8 @@ export class Exchange implements CarrierUser {
   }
 
   #checkBodyArrives(now: number, idleMs: number): void {
-    if (this.#awaitedBody === undefined || this.received.complete || this.response.started) return;
+    const { received, response } = this.downstream;
+    if (this.#awaitedBody === undefined || received.complete || response.started) return;
 
     // The time of the last movement can be one tick too early.
     const pausedMs = now - this.#awaitedBody.movedAt - this.#context.tickMs;
@@ -716,12 +701,12 @@ export class Exchange implements CarrierUser {
   #checkClientReads(now: number, idleMs: number): void {
     if (this.#unflushed === undefined) return;
 
-    const bytes = this.response.unflushed;
+    const bytes = this.downstream.response.unflushed;
     if (bytes !== this.#unflushed.bytes) {
       this.#unflushed = { bytes, since: now };
     } else if (now - this.#unflushed.since > idleMs) {
       this.#error = HTTP_ERRORS.streamIdle;
-      this.response.destroy();
+      this.downstream.response.destroy();
       this.#finish();
     }
   }
@@ -743,7 +728,7 @@ export class Exchange implements CarrierUser {
   requestFailed(error: HttpError): void {
     if (this.#isOver) return;
     this.#forwarding?.abort(error);
-    if (this.response.started) {
+    if (this.downstream.response.started) {
       this.#status = this.#forwarding?.status || this.#status;
       this.#error ??= error;
       this.#cutShort(error);
@@ -767,7 +752,7 @@ export class Exchange implements CarrierUser {
    * is missing.
    */
   #cutShort(error: HttpError): void {
-    const { received, response } = this;
+    const { received, response } = this.downstream;
     const isHttp2 = received.version === '2' && response.unflushed === 0;
     const trailers = isHttp2 ? grpcTrailers(error, received.head.raw) : undefined;
     if (trailers === undefined) response.destroy();

@@ -48,7 +48,7 @@ import type { ProxySnapshot } from './snapshot.ts';
 import { Snapshot } from './snapshot.ts';
 import { StepQueue } from './step-queue.ts';
 import { StreamLimits } from './upstreams/stream-limits.ts';
-import type { UpstreamDeps } from './upstreams/upstream.ts';
+import type { UpstreamDeps } from './upstreams/upstream-deps.ts';
 
 /** The number of connections over the limit that get a 503. Further ones are closed immediately. */
 const OVER_LIMIT_CONNECTIONS = 64;
@@ -85,7 +85,7 @@ export class Gateway {
   readonly #deps: GatewayDeps;
   readonly #upstreamDeps: UpstreamDeps;
   readonly #server: Server;
-  readonly #active = new ActiveList();
+  readonly #active = new ActiveList<Exchange>();
   readonly #connections = new Set<ClientConnection>();
   readonly #usageWaits = new Set<UsageWait>();
   readonly #upstreamClients: UpstreamClients;
@@ -441,7 +441,7 @@ export class Gateway {
   /** Starts the exchange for a request whose header has been parsed. */
   #serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void {
     const exchange = new Exchange(this.#context, this.#active, carrier, request, response);
-    const { clientIp } = exchange.request;
+    const { clientIp } = exchange.downstream.request;
     const { trustedProxies } = this.#snapshot.router;
     if (trustedProxies.contains(clientIp))
       this.#untrustedProxies.observeUnnamed(clientIp, trustedProxies.header);

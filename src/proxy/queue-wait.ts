@@ -7,10 +7,13 @@
  */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
+import type { ServerConfig } from '../config/config.ts';
+import type { Clock } from '../core/clock.ts';
+import type { ConnectionMemory } from '../http/connections/connection-limits.ts';
 import { COLLECT_BYTES } from '../http/http-message.ts';
 import type { LimitSet, Waiting } from '../limiter/request-decision.ts';
 import { MAX_READ_BYTES } from './awaited-body.ts';
-import type { Exchange, ExchangeContext } from './exchange.ts';
+import type { Downstream } from './downstream.ts';
 import type { BodyReader } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
 
@@ -21,10 +24,24 @@ const MIN_CHUNK_BYTES = 100;
 /** Without a reason, each abort would create a DOMException with a stack trace. */
 const ABORT_REASON = 'the request no longer waits';
 
+/** What all waiting requests of a gateway share. */
+export interface QueueWaitContext {
+  readonly clock: Clock;
+  readonly memory: ConnectionMemory;
+  readonly server: ServerConfig;
+}
+
+/** Finds the route of a waiting request after a reload. */
+export interface Rerouter {
+  /** Returns undefined if the request has left its queue to start again. */
+  followReload(previous: Route): Route | undefined;
+}
+
 /** Follows one request from its first check until it is decided, or no longer wants a decision. */
 export class QueueWait implements Waiting, BodyReader {
-  readonly #exchange: Exchange;
-  readonly #context: ExchangeContext;
+  readonly #downstream: Downstream;
+  readonly #rerouter: Rerouter;
+  readonly #context: QueueWaitContext;
   readonly #controller = new AbortController();
   /** The route of the request. A reload replaces it. */
   route: Route;
@@ -33,8 +50,9 @@ export class QueueWait implements Waiting, BodyReader {
   #isOver = false;
   #stopWatchingUpgrade: (() => void) | undefined = undefined;
 
-  constructor(exchange: Exchange, context: ExchangeContext, route: Route) {
-    this.#exchange = exchange;
+  constructor(downstream: Downstream, rerouter: Rerouter, context: QueueWaitContext, route: Route) {
+    this.#downstream = downstream;
+    this.#rerouter = rerouter;
     this.#context = context;
     this.route = route;
   }
@@ -46,7 +64,7 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** The milliseconds of earlier waits, if a reload has made the request start again. */
   get waitedMs(): number {
-    return this.#exchange.waitedMs;
+    return this.#downstream.user.waitedMs;
   }
 
   /** Notes that the request has joined a queue. */
@@ -66,7 +84,7 @@ export class QueueWait implements Waiting, BodyReader {
   readonly current = (): LimitSet | undefined => {
     if (this.#isOver) return undefined;
 
-    const route = this.#exchange.followReload(this.route);
+    const route = this.#rerouter.followReload(this.route);
     if (route !== undefined) this.route = route;
     return route?.limits;
   };
@@ -86,20 +104,22 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** Reads what an HTTP/1.x client sends. It does not ask for the body with 100 Continue. */
   #keepReading(): void {
-    const exchange = this.#exchange;
-    const { complete, version } = exchange.received;
+    const downstream = this.#downstream;
+    const { complete, version } = downstream.received;
+    const { maxBodyBytes } = this.#context.server;
     if (complete) this.#watchUpgrade();
-    else if (version !== '2') exchange.heldBody(this.route).collect(this, MAX_READ_BYTES);
+    else if (version !== '2')
+      downstream.heldBody(maxBodyBytes, this.route).collect(this, MAX_READ_BYTES);
   }
 
   #watchUpgrade(): void {
-    const { upgrade } = this.#exchange.received;
+    const { upgrade } = this.#downstream.received;
     if (upgrade !== undefined && !this.#isOver) this.#stopWatchingUpgrade = watch(upgrade.socket);
   }
 
   /** Stops reading when memory is scarce: noticing a disconnect is not worth an eviction. */
   bodyMoved(): void {
-    if (!this.#context.memory.isPlentiful) this.#exchange.body?.pause();
+    if (!this.#context.memory.isPlentiful) this.#downstream.body?.pause();
   }
 
   /** The connection of an upgrade is handed over as soon as the request is complete. */
@@ -109,7 +129,7 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** Leaves the rest of a large body to the upstream. */
   bodyStreams(): void {
-    this.#exchange.body?.pause();
+    this.#downstream.body?.pause();
   }
 }
 

@@ -5,6 +5,7 @@ import { sleep } from '../core/clock.ts';
 import type { ClientConnection } from '../http/connections/client-connection.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { ActiveList } from './active-list.ts';
+import type { Exchange } from './exchange.ts';
 
 /** How often a shutdown checks whether all connections have ended. */
 const POLL_MS = 20;
@@ -28,7 +29,7 @@ export async function shutDown(
   server: Server,
   clock: Clock,
   connections: ReadonlySet<ClientConnection>,
-  active: ActiveList,
+  active: ActiveList<Exchange>,
   timeoutMs: number,
 ): Promise<boolean> {
   server.close();
@@ -57,7 +58,7 @@ export async function shutDown(
  * Responds to the requests that are still in a queue, because the timeout was too short for their
  * denial. Returns whether there were any.
  */
-function answerWaiting(active: ActiveList): boolean {
+function answerWaiting(active: ActiveList<Exchange>): boolean {
   let hasAnswered = false;
   active.each((exchange) => {
     if (!exchange.isWaiting) return;

@@ -2,8 +2,8 @@
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
 import type { Route } from './router.ts';
 import { Router } from './router.ts';
-import type { UpstreamDeps } from './upstreams/upstream.ts';
 import { Upstream } from './upstreams/upstream.ts';
+import type { UpstreamDeps } from './upstreams/upstream-deps.ts';
 
 /** The port that a URL with `https` need not name. */
 export const HTTPS_PORT = 443;

@@ -3,14 +3,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { sourceImports } from '../support/source-imports.ts';
 
-/** The folders of src/ that still have cycles. Remove a folder when its last cycle is gone. */
-const FOLDERS_WITH_CYCLES = ['http/http2/', 'proxy/'];
-
 /** Returns a description of each cycle that a depth-first search of the imports finds. */
 function findCycles(): string[] {
-  const imports = sourceImports().filter(
-    ({ file, isFile }) => isFile && !FOLDERS_WITH_CYCLES.some((folder) => file.startsWith(folder)),
-  );
+  const imports = sourceImports().filter(({ isFile }) => isFile);
   const cycles: string[] = [];
   const visited = new Set<string>();
 

@@ -21,13 +21,13 @@ import type {
 } from '../../http/upstream-client.ts';
 import { isKnownLlmCall } from '../../limiter/costs/llm/llm-request.ts';
 import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
-import type { Exchange } from '../exchange.ts';
+import type { Downstream } from '../downstream.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
 import type { AttemptsContext } from '../upstreams/attempts.ts';
 import { Attempts, FAILURE_RESPONSES } from '../upstreams/attempts.ts';
+import type { UpstreamServer } from '../upstreams/servers.ts';
 import type { Upstream } from '../upstreams/upstream.ts';
-import type { UpstreamServer } from '../upstreams/upstream-server.ts';
 import { changedFields, without, withValues } from './header-changes.ts';
 import {
   ForwardedResponseHead,
@@ -108,15 +108,26 @@ const VIA: Readonly<Record<HttpVersion, string>> = {
 /** Informational responses are dropped while more than this waits for the client. */
 const MAX_UNSENT_BYTES = 262_144;
 
+/** Learns how forwarding has ended. */
+export interface ForwardingHandler {
+  /** The last byte of the response was written, or a tunnel has closed. */
+  forwarded(): void;
+  /** Forwarding has failed before the response began, so the client needs an error response. */
+  respondWithError(error: HttpError): void;
+  /** Forwarding has failed after the response header was sent. */
+  aborted(error: HttpError): void;
+}
+
 /**
  * Forwards one request to an upstream, with retries, and its response to the client.
  *
  * The methods `body*` receive the events of the request body, and the methods `on*` the events of
  * the connection to the server. Unless `abort` is called, forwarding ends with exactly one call of
- * `forwarded`, `respondWithError` or `aborted` of the exchange.
+ * its handler.
  */
 export class Forwarding implements UpstreamHandler, BodyReader {
-  readonly #exchange: Exchange;
+  readonly #downstream: Downstream;
+  readonly #handler: ForwardingHandler;
   readonly #context: ForwardingContext;
   readonly #route: Route;
   readonly #upstream: Upstream;
@@ -168,23 +179,25 @@ export class Forwarding implements UpstreamHandler, BodyReader {
 
   /** Prepares forwarding, which `start` begins. `client` is the address by which it is counted. */
   constructor(
-    exchange: Exchange,
+    downstream: Downstream,
+    handler: ForwardingHandler,
     context: ForwardingContext,
     route: Route,
     upstream: Upstream,
     client: string,
     decision: RequestDecision,
   ) {
-    this.#exchange = exchange;
+    this.#downstream = downstream;
+    this.#handler = handler;
     this.#context = context;
     this.#route = route;
     this.#upstream = upstream;
-    this.attempts = new Attempts(upstream, context, exchange.trace, exchange.request);
+    this.attempts = new Attempts(upstream, context, downstream.trace, downstream.request);
     const { name } = upstream.options;
     this.work = new UpstreamWork(context.upstreamClients, name, decision.sender, client);
     this.#client = client;
-    this.#request = exchange.received;
-    this.#response = exchange.response;
+    this.#request = downstream.received;
+    this.#response = downstream.response;
     this.#decision = decision;
     this.#meter = decision.charges?.meter;
     this.#lastMovedAt = context.coarseNow;
@@ -233,7 +246,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   #prepareFields(): void {
     const { limits, requestHeaders } = this.#route;
     const { head, framing, version } = this.#request;
-    const { client, request, trace } = this.#exchange;
+    const { client, request, trace } = this.#downstream;
     let fields = forwardedRequestFields(head, {
       client,
       isPeerTrusted: request.isPeerTrusted,
@@ -266,7 +279,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     const { head, framing } = this.#request;
     const { server, clock } = this.#context;
     this.#body =
-      this.#exchange.body ?? new RequestBody(this.#exchange, server.maxBodyBytes, this.#route);
+      this.#downstream.body ??
+      new RequestBody(this.#request, this.#downstream.user, server.maxBodyBytes, this.#route);
 
     const length = framing === 'length' ? head.contentLength : undefined;
     const maybeSmall =
@@ -326,7 +340,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     const isBeingAnswered = this.#request.complete || this.#phase === 'streaming';
     if (call?.isSent !== true || !isBeingAnswered) return undefined;
 
-    return new UsageWait(this.#exchange, this.#context, call, meter);
+    return new UsageWait(this.#downstream, this.#context, call, meter);
   }
 
   /**
@@ -438,7 +452,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   }
 
   #requestTo(server: UpstreamServer, fresh: boolean): UpstreamRequest {
-    const { request } = this.#exchange;
+    const { request } = this.#downstream;
     const { head, framing, upgrade } = this.#request;
     const { traceFields } = this.attempts;
     const path = targetPath(request, this.#route);
@@ -455,7 +469,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       length: body?.length ?? (framing === 'length' ? head.contentLength : undefined),
       awaitsTrailers: this.#request.version === '2',
       fresh,
-      session: this.#exchange.client,
+      session: this.#downstream.client,
     };
   }
 
@@ -515,7 +529,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       this.#response.started
     )
       return;
-    if (this.#exchange.client.socket.writableLength > MAX_UNSENT_BYTES) return;
+    if (this.#downstream.client.socket.writableLength > MAX_UNSENT_BYTES) return;
     this.#response.writeInformation(status, informationFields(fields));
   }
 
@@ -544,7 +558,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#endWait(this.#context.clock.monotonic(), !isRefusal);
     this.status = status;
     this.#completeBody = undefined;
-    this.#exchange.request.body = undefined;
+    this.#downstream.request.body = undefined;
     this.#body?.forget();
     this.#phase = 'streaming';
     this.#lastMovedAt = this.#context.coarseNow;
@@ -566,7 +580,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   }
 
   get #isLlmCall(): boolean {
-    return this.#meter?.isLlmCall === true || isKnownLlmCall(this.#exchange.request);
+    return this.#meter?.isLlmCall === true || isKnownLlmCall(this.#downstream.request);
   }
 
   /**
@@ -624,7 +638,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
         ? trailers
         : forwardableTrailers(trailers, this.#route.responseHeaders?.names),
     );
-    this.#exchange.forwarded();
+    this.#handler.forwarded();
   }
 
   /** Connects client and server after a 101. `head` has the first bytes of the new protocol. */
@@ -678,14 +692,14 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#stop(error);
     if (tunnelling) {
       this.#tunnel?.destroy();
-      this.#exchange.aborted(error);
-    } else if (this.#response.started) this.#exchange.aborted(error);
+      this.#handler.aborted(error);
+    } else if (this.#response.started) this.#handler.aborted(error);
     else {
       // The header has not been sent yet, so an error response is still possible.
       this.#response.discard();
       this.#bytesOut = 0;
       this.status = 0;
-      this.#exchange.respondWithError(error);
+      this.#handler.respondWithError(error);
     }
   }
 
@@ -708,7 +722,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   #tunnelClosed(): void {
     if (this.#phase !== 'tunnelling') return;
     this.#end();
-    this.#exchange.forwarded();
+    this.#handler.forwarded();
   }
 }
 

@@ -1,11 +1,11 @@
 /** Receives the body of a request, for the limits that read it and for the upstream. */
 import { Buffer } from 'node:buffer';
+import type { CarrierUser } from '../../http/connections/client-connection.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
-import type { Exchange } from '../exchange.ts';
 import type { Route } from '../router.ts';
 
 /**
@@ -29,7 +29,7 @@ export interface BodyReader {
  * response begins.
  */
 export class RequestBody implements BodyConsumer {
-  readonly #exchange: Exchange;
+  readonly #user: CarrierUser;
   readonly #request: ClientRequest;
   /**
    * Gets the events of the body. It changes when limits have read the body and forwarding begins.
@@ -46,9 +46,14 @@ export class RequestBody implements BodyConsumer {
   #call: UpstreamCall | undefined;
 
   /** Creates the body. If it grows beyond `maxBytes`, the request fails with a 413. */
-  constructor(exchange: Exchange, maxBytes: number | undefined, route: Route) {
-    this.#exchange = exchange;
-    this.#request = exchange.received;
+  constructor(
+    request: ClientRequest,
+    user: CarrierUser,
+    maxBytes: number | undefined,
+    route: Route,
+  ) {
+    this.#user = user;
+    this.#request = request;
     this.#maxBytes = maxBytes ?? Number.POSITIVE_INFINITY;
     this.#route = route;
   }
@@ -106,7 +111,7 @@ export class RequestBody implements BodyConsumer {
       this.#chunks = undefined;
       this.#call = undefined;
       this.#request.pause();
-      this.#exchange.requestFailed(HTTP_ERRORS.bodyTooLarge);
+      this.#user.requestFailed(HTTP_ERRORS.bodyTooLarge);
       return;
     }
 

@@ -11,7 +11,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { READ_BYTES } from '../../http/read-buffer.ts';
 import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
 import type { Meter } from '../../limiter/request-decision.ts';
-import type { Exchange } from '../exchange.ts';
+import type { Downstream } from '../downstream.ts';
 
 /** What all waits of a gateway share. */
 export interface UsageWaitContext {
@@ -29,7 +29,7 @@ export interface UsageWaitContext {
  * nothing counts against the health of the server, because a client chooses when a wait begins.
  */
 export class UsageWait implements UpstreamHandler {
-  readonly #exchange: Exchange;
+  readonly #downstream: Downstream;
   readonly #context: UsageWaitContext;
   readonly #call: UpstreamCall;
   readonly #meter: Meter;
@@ -39,8 +39,8 @@ export class UsageWait implements UpstreamHandler {
   hasFailed = false;
 
   /** Prepares the wait, which `start` begins. */
-  constructor(exchange: Exchange, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
-    this.#exchange = exchange;
+  constructor(downstream: Downstream, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
+    this.#downstream = downstream;
     this.#context = context;
     this.#call = call;
     this.#meter = meter;
@@ -48,12 +48,12 @@ export class UsageWait implements UpstreamHandler {
 
   /** The address of the connection that the client has left. */
   get peer(): string {
-    return this.#exchange.client.peer;
+    return this.#downstream.client.peer;
   }
 
   /** The bytes of memory that the request holds, including the buffer for its response. */
   get buffered(): number {
-    return this.#exchange.buffered + this.#call.buffered + READ_BYTES;
+    return this.#downstream.user.buffered + this.#call.buffered + READ_BYTES;
   }
 
   /** Reads on for at most `timeoutMs`. Data of the server does not extend this time. */
@@ -120,7 +120,7 @@ export class UsageWait implements UpstreamHandler {
 
   /** The response to the client may still refer to the read during which the client has left. */
   takesBuffer(): boolean {
-    return this.#exchange.response.takesBuffer();
+    return this.#downstream.response.takesBuffer();
   }
 
   // Nothing more is sent to the server or to the client.

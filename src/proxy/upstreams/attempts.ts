@@ -1,9 +1,4 @@
-/**
- * Decides where a request is sent, and whether it may be sent again after a failure.
- *
- * A "race" is the case that a server closes an idle connection while a request is being sent on it.
- * Servers may do that, so it does not count as their failure.
- */
+/** Decides where a request is sent, and whether it may be sent again after a failure. */
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { RequestTrace, Telemetry, UpstreamError } from '../../core/telemetry.ts';
@@ -13,9 +8,10 @@ import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { FailureKind, UpstreamFailure } from '../../http/upstream-client.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
+import { countsAgainstServer, isRace } from './failure-causes.ts';
+import type { UpstreamServer } from './servers.ts';
 import type { Upstream } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
-import type { UpstreamServer } from './upstream-server.ts';
 
 /** What attempts need to report retries and ejections. */
 export interface AttemptsContext {
@@ -199,16 +195,6 @@ export class Attempts {
 function mayRepeat(kind: FailureKind, method: string, afterMs: number): boolean {
   if (kind === 'lost') return IDEMPOTENT.has(method) && afterMs <= MAX_REPEATED_MS;
   return kind === 'connect' || kind === 'rejected';
-}
-
-/** Whether the server ended the connection, as it may, while the request was being sent. */
-function isRace(failure: UpstreamFailure): boolean {
-  return failure.kind === 'rejected' || (failure.kind === 'lost' && failure.reused);
-}
-
-/** Whether a failure counts against the server: closing an idle connection does not. */
-export function countsAgainstServer(failure: UpstreamFailure): boolean {
-  return failure.kind !== 'overloaded' && failure.kind !== 'client_limit' && !isRace(failure);
 }
 
 /** The response to a request that failed before the response. */

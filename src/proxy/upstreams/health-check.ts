@@ -3,16 +3,26 @@ import type { UpstreamConfig } from '../../config/config.ts';
 import type { Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
 import { IGNORED } from '../../http/pooled-call.ts';
-import type { UpstreamCall, UpstreamFailure } from '../../http/upstream-client.ts';
-import { countsAgainstServer } from './attempts.ts';
-import type { UpstreamDeps } from './upstream.ts';
+import type { UpstreamCall, UpstreamClient, UpstreamFailure } from '../../http/upstream-client.ts';
+import { countsAgainstServer } from './failure-causes.ts';
+import type { ServerHealth } from './server-health.ts';
+import type { UpstreamDeps } from './upstream-deps.ts';
 import { upstreamError } from './upstream-error.ts';
-import type { UpstreamServer } from './upstream-server.ts';
 
 /** Checks share the connections to the server with clients. This is their name. */
 const CLIENT = 'health check';
 /** A response with this status or a higher one fails the check. */
 const FIRST_ERROR_STATUS = 400;
+
+/** Where a check is sent, and where its result is recorded. */
+interface CheckedServer {
+  /** `host:port` as in a Host field. */
+  readonly authority: string;
+  /** The name of the server in logs. */
+  readonly label: string;
+  readonly client: UpstreamClient;
+  readonly health: ServerHealth;
+}
 
 type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> &
   NonNullable<UpstreamConfig['healthCheck']>;
@@ -22,7 +32,7 @@ type HealthCheckOptions = Pick<UpstreamConfig, 'name' | 'http2'> &
  * succeeds.
  */
 export class HealthCheck {
-  readonly #server: UpstreamServer;
+  readonly #server: CheckedServer;
   readonly #options: HealthCheckOptions;
   readonly #deps: UpstreamDeps;
   /** Runs until the next check, or until the timeout of the current check. */
@@ -32,7 +42,7 @@ export class HealthCheck {
   /** The connection of the last check was lost, but the server may just have closed it as idle. */
   #wasLost = false;
 
-  constructor(server: UpstreamServer, options: HealthCheckOptions, deps: UpstreamDeps) {
+  constructor(server: CheckedServer, options: HealthCheckOptions, deps: UpstreamDeps) {
     this.#server = server;
     this.#options = options;
     this.#deps = deps;

@@ -4,8 +4,7 @@ import { hash, mix } from '../../core/hash.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import type { ServerEntry } from './server-entry.ts';
-import type { UpstreamServer } from './upstream-server.ts';
+import type { ServerEntry, UpstreamServer } from './servers.ts';
 
 /** The number of different hashes. */
 const HASH_RANGE = 2 ** 32;

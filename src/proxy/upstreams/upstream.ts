@@ -1,23 +1,12 @@
 /** Balances the requests to one upstream among its servers. */
 import type { UpstreamConfig } from '../../config/config.ts';
-import type { Clock } from '../../core/clock.ts';
-import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { Random } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
-import { ServerEntry } from './server-entry.ts';
+import type { UpstreamServer } from './servers.ts';
+import { ServerEntry } from './servers.ts';
 import { StickyServers } from './sticky-servers.ts';
-import type { StreamLimits } from './stream-limits.ts';
-import type { UpstreamServer } from './upstream-server.ts';
+import type { UpstreamDeps } from './upstream-deps.ts';
 import { weightedTurns } from './weighted-turns.ts';
-
-/** What upstreams and their servers need from the instance. */
-export interface UpstreamDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly streams: StreamLimits;
-}
 
 /** A service: one or more servers, selected round-robin. */
 export class Upstream {

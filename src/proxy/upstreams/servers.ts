@@ -1,18 +1,34 @@
-/** Turns one entry of the setting `servers` into servers, and follows its name in DNS. */
+/**
+ * The servers of an upstream. An entry of the setting `servers` follows its name in DNS, and has a
+ * server for each address. The servers of an entry share its origin and its `maxConnections`.
+ */
 import type { LookupAddress } from 'node:dns';
 import { lookup as resolve, resolveSrv } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
+import type { Logger } from '../../core/logger.ts';
 import { followName } from '../../core/network/dns-names.ts';
 import type { ServerState } from '../../core/telemetry.ts';
-import type { ServerAddress } from '../../http/upstream-client.ts';
+import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
 import { answerLookup, lookUpAgain, srvAddresses } from './address-lookup.ts';
-import type { UpstreamDeps } from './upstream.ts';
-import { UpstreamServer } from './upstream-server.ts';
+import { ConnectionPool } from './connection-pool.ts';
+import { HealthCheck } from './health-check.ts';
+import { Http2Pool } from './http2-pool.ts';
+import { ServerHealth } from './server-health.ts';
+import type { UpstreamDeps } from './upstream-deps.ts';
 
 /** The first turn is random, so that instances do not all begin with the same server. */
 const FIRST_TURNS = 1_000;
+/**
+ * Connections are replaced after about a minute, because their address may lead to other servers
+ * by then. The jitter keeps them from being replaced all at once.
+ */
+const MIN_CONNECTION_AGE_MS = 48_000;
+const CONNECTION_AGE_JITTER_MS = 24_000;
+/** The minimum time between two warnings that a server has reached `maxConnections`. */
+const WARNING_INTERVAL_MS = 60_000;
 
 /**
  * An entry of `servers`: one server, or all servers whose addresses a name has. They take turns.
@@ -135,5 +151,66 @@ export class ServerEntry {
       .map((name) => known.get(name) ?? this.#create(addresses.get(name)));
     for (const [name, server] of known)
       if (name === undefined || !addresses.has(name)) server.close();
+  }
+}
+
+/** One address of an entry, with its connections, its health and its health check. */
+export class UpstreamServer {
+  readonly entry: ServerEntry;
+  /** `host:port` as in a Host field. */
+  readonly authority: string;
+  /** The address that DNS has returned. It is undefined if the host of the origin is used. */
+  readonly address: string | undefined;
+  readonly client: UpstreamClient;
+  readonly health: ServerHealth;
+  readonly #check: HealthCheck | undefined;
+
+  constructor(
+    entry: ServerEntry,
+    address: ServerAddress | undefined,
+    options: UpstreamConfig,
+    deps: UpstreamDeps,
+  ) {
+    const { ejectAfter, ejectForMs, healthCheck } = options;
+    const { origin } = entry;
+    this.entry = entry;
+    this.address = address?.name;
+    this.authority = new URL(origin).host || 'localhost';
+    const addresses = (): number => entry.servers.length;
+    const maxAgeMs = (): number =>
+      MIN_CONNECTION_AGE_MS + deps.random.below(CONNECTION_AGE_JITTER_MS);
+    const clientOptions = { ...options, origin, address, addresses, maxAgeMs };
+    const { clock, streams, logger } = deps;
+    const warnings = new LogThrottle(clock, { intervalMs: WARNING_INTERVAL_MS });
+    const onFull = (): void => {
+      if (warnings.tryAcquire(origin)) this.#warnOfLimit(options, logger);
+    };
+    this.client = options.http2
+      ? new Http2Pool(clientOptions, { clock, streams, onFull })
+      : new ConnectionPool(clientOptions, { clock, streams, onFull });
+    this.health = new ServerHealth(ejectAfter, ejectForMs);
+    this.#check = healthCheck && new HealthCheck(this, { ...options, ...healthCheck }, deps);
+  }
+
+  /** For logs: the origin, and its address if the name has several. */
+  get label(): string {
+    const isOnly = this.address === undefined || this.entry.servers.length === 1;
+    return isOnly ? this.entry.origin : `${this.entry.origin} (${this.address})`;
+  }
+
+  /** Ends the health checks, and closes each connection after its last request. */
+  close(): void {
+    this.#check?.stop();
+    this.client.close();
+  }
+
+  #warnOfLimit({ name, maxConnections }: UpstreamConfig, logger: Logger): void {
+    const hint =
+      `raise upstreams.${name}.maxConnections if the server can handle more; ` +
+      'it includes WebSockets and event streams, and one client gets half of it by default';
+    logger.warn(
+      { upstream: name, server: this.label, limit: maxConnections, hint },
+      'upstream server has reached maxConnections: requests wait for a connection',
+    );
   }
 }

@@ -1,0 +1,17 @@
+/**
+ * Tells the failures of a server from those that it has not caused.
+ *
+ * A "race" is the case that a server closes an idle connection while a request is being sent on it.
+ * Servers may do that, so it does not count as their failure.
+ */
+import type { UpstreamFailure } from '../../http/upstream-client.ts';
+
+/** Whether the server ended the connection, as it may, while the request was being sent. */
+export function isRace(failure: UpstreamFailure): boolean {
+  return failure.kind === 'rejected' || (failure.kind === 'lost' && failure.reused);
+}
+
+/** Whether a failure counts against the server: closing an idle connection does not. */
+export function countsAgainstServer(failure: UpstreamFailure): boolean {
+  return failure.kind !== 'overloaded' && failure.kind !== 'client_limit' && !isRace(failure);
+}

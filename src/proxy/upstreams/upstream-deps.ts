@@ -1,0 +1,13 @@
+/** The dependencies that an upstream passes on to its servers and their health checks. */
+import type { Clock } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
+import type { Random } from '../../core/random.ts';
+import type { StreamLimits } from './stream-limits.ts';
+
+/** What upstreams and their servers need from the instance. */
+export interface UpstreamDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly streams: StreamLimits;
+}
