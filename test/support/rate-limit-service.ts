@@ -134,6 +134,7 @@ export async function startRateLimitService(
     stdio: ['ignore', 'pipe', 'pipe'],
     env: {
       PATH: process.env['PATH'],
+      NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'],
       ...Object.fromEntries(
         Object.entries(env).map(([name, value]) => [
           name,
