@@ -10,8 +10,8 @@ import { startRedis } from '../support/redis.ts';
 import { requireServer } from '../support/servers.ts';
 import { compareServices, FILES } from './comparison.ts';
 
-/** No comparison takes longer. */
-const LONGEST_MS = 60_000;
+/** No comparison takes longer. On two slow cores, it takes about 100 seconds. */
+const LONGEST_MS = 220_000;
 
 /**
  * Waits until no window ends during a comparison, because the two services would not count that at
@@ -21,6 +21,9 @@ async function untilHourIsLong(): Promise<void> {
   const left = 3_600_000 - (Date.now() % 3_600_000);
   if (left < LONGEST_MS) await sleep(left);
 }
+
+// Within the test, the wait would use up its timeout.
+await untilHourIsLong();
 
 it('gives the same answers as the reference to 2,000 random requests', async () => {
   const reference = requireServer('ratelimit');
@@ -39,7 +42,6 @@ it('gives the same answers as the reference to 2,000 random requests', async () 
     ...options,
     redisPort: otherRedis.port,
   });
-  await untilHourIsLong();
   const { differences, denied } = await compareServices([expected, actual], {
     upstreamPort: upstream.port,
     requests: 2_000,
