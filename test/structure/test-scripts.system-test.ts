@@ -21,7 +21,7 @@ const IMPORTS = `
   import { spawn } from 'node:child_process';
   import { createServer } from 'node:net';
   import { after, before, describe, it } from 'node:test';
-  import { MissingServerError } from '../support/servers.ts';
+  import { MissingServerError } from './support/servers.ts';
 `;
 
 /** Runs `source` as the only test file, with short deadlines. PATH has no servers. */
