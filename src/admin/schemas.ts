@@ -29,11 +29,11 @@ export function asIs(body: unknown): string {
 /** The name of a limit, in a path, a query or a response. */
 export const LimitName = Type.String({ description: 'Name of a limit.', maxLength: 512 });
 /** The strategy by which instances share the counters of a limit. */
-export const Sharing = Type.Unsafe<SharingName>(
+export const SharingSchema = Type.Unsafe<SharingName>(
   Type.Union(SHARING_NAMES.map((name) => Type.Literal(name))),
 );
 /** Whether a limit denies requests, or only reports what it would deny. */
-export const Mode = Type.Union([Type.Literal('enforce'), Type.Literal('shadow')]);
+export const ModeSchema = Type.Union([Type.Literal('enforce'), Type.Literal('shadow')]);
 /** What a limit does while its shared counters are unreachable. */
 export const OnFailure = Type.Union([
   Type.Literal('allow'),
@@ -63,8 +63,8 @@ export const LimitSummarySchema = Type.Object({
     Type.Integer({ description: 'concurrency only: maximum number of requests in flight.' }),
   ),
   algorithm: Algorithm,
-  sharing: Sharing,
-  mode: Mode,
+  sharing: SharingSchema,
+  mode: ModeSchema,
   onFailure: OnFailure,
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that a request waits.' })),
   follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),

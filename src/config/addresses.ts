@@ -9,7 +9,7 @@ import type { ErrorDescription } from './config-errors.ts';
  * The result of parsing an address, address block or URL: its value, or an error. Messages never
  * contain credentials.
  */
-export type Reading<T> = { readonly value: T } | { readonly error: ErrorDescription };
+export type ParseResult<T> = { readonly value: T } | { readonly error: ErrorDescription };
 
 /** A host and a port. For listeners, port 0 selects a free port. */
 export interface Address {
@@ -29,10 +29,10 @@ const UNIX_PREFIX = 'unix:';
 const HOST = /^[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_])?$/;
 
 /** Parses `host:port` or `[ipv6]:port`. Port 0 selects a free port. */
-export function readAddress(text: string): Reading<Address> {
+export function readAddress(text: string): ParseResult<Address> {
   const hint =
     'use 127.0.0.1:8080 for this machine only, or 0.0.0.0:8080 or "[::]:8080" for all interfaces';
-  const invalid = (message: string): Reading<Address> => ({
+  const invalid = (message: string): ParseResult<Address> => ({
     error: { code: 'bad-address', message, hint },
   });
 
@@ -66,7 +66,10 @@ const UNIX_SOCKET = /^unix:\/[^\0]{1,102}$/;
  * Parses `unix:/run/app.sock`. Returns undefined if the text is another kind of address. The
  * notation of nginx, `http://unix:/run/app.sock`, gets an error with the right form.
  */
-function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<string> | undefined {
+function readSocket(
+  text: string,
+  code: 'bad-address' | 'bad-server',
+): ParseResult<string> | undefined {
   if (UNIX_SOCKET.test(text)) return { value: text };
   if (!/^(?:unix:|https?:\/\/unix:\/.)/i.test(text)) return undefined;
   const hint =
@@ -75,7 +78,7 @@ function readSocket(text: string, code: 'bad-address' | 'bad-server'): Reading<s
 }
 
 /** Parses an address for clients. For a Unix socket, the host is the whole text and the port 0. */
-export function readListener(text: string): Reading<Address> {
+export function readListener(text: string): ParseResult<Address> {
   const socket = readSocket(text, 'bad-address');
   if (socket === undefined) return readAddress(text);
   return 'value' in socket ? { value: { host: socket.value, port: 0 } } : socket;
@@ -138,7 +141,7 @@ function reasonNotToListen({ port }: Address, cause: unknown, setting: string): 
 }
 
 /** Parses the `host:port` of a sentinel. */
-export function readNode(text: string): Reading<Address> {
+export function readNode(text: string): ParseResult<Address> {
   const reading = readAddress(text);
   if ('value' in reading && reading.value.port !== 0) return reading;
   const message =
@@ -153,10 +156,10 @@ export function readNode(text: string): Reading<Address> {
 /**
  * Parses `10.0.0.0/8`, `2001:db8::/32` or a single address. Returns a block, or `unix` unchanged.
  */
-export function readCidr(text: string): Reading<string> {
+export function readCidr(text: string): ParseResult<string> {
   if (text === UNIX_PEER) return { value: text };
   const hint = 'use a block such as 10.0.0.0/8 or 2001:db8::/32, or a single address';
-  const invalid = (message: string, better = hint): Reading<string> => ({
+  const invalid = (message: string, better = hint): ParseResult<string> => ({
     error: { code: 'bad-cidr', message, hint: better },
   });
 
@@ -190,11 +193,11 @@ export function readCidr(text: string): Reading<string> {
 }
 
 /** Parses `http://host:port` or `https://host:port`, without a path, or `unix:/run/app.sock`. */
-export function readServer(text: string): Reading<string> {
+export function readServer(text: string): ParseResult<string> {
   const invalid = (
     message: string,
     hint = 'use http://host:port, https:// or unix:/path',
-  ): Reading<string> => ({
+  ): ParseResult<string> => ({
     error: { code: 'bad-server', message, hint },
   });
   const socket = readSocket(text, 'bad-server');
@@ -231,11 +234,11 @@ export function readServer(text: string): Reading<string> {
  * Parses the `http://host[:port]` or `https://host[:port]` of an etcd member. The result has a
  * port.
  */
-export function readEtcdUrl(text: string): Reading<string> {
+export function readEtcdUrl(text: string): ParseResult<string> {
   const invalid = (
     message: string,
     hint = 'use http://host:2379, or https://host:2379 for TLS',
-  ): Reading<string> => ({
+  ): ParseResult<string> => ({
     error: { code: 'bad-etcd-url', message, hint },
   });
 
@@ -262,8 +265,8 @@ export function readEtcdUrl(text: string): Reading<string> {
  * Parses the `http://host:port` of a collector, with an optional path. The result has no trailing
  * slash.
  */
-export function readCollectorUrl(text: string): Reading<string> {
-  const invalid = (message: string, hint = 'use http://host:4318'): Reading<string> => ({
+export function readCollectorUrl(text: string): ParseResult<string> {
+  const invalid = (message: string, hint = 'use http://host:4318'): ParseResult<string> => ({
     error: { code: 'bad-collector', message, hint },
   });
 
@@ -319,7 +322,7 @@ export interface DnsName {
 }
 
 /** Parses `name` or `name:port`. */
-export function readDnsName(text: string): Reading<DnsName> {
+export function readDnsName(text: string): ParseResult<DnsName> {
   const match = /^([^:]+)(?::(\d{1,5}))?$/.exec(text);
   const [, name = '', digits] = match ?? [];
   const port = digits === undefined ? undefined : Number(digits);
@@ -376,13 +379,13 @@ export interface RedisUrl {
  * Parses `redis://[user:password@]host[:port][/database]`, `rediss://` for TLS, or
  * `unix:/run/redis.sock`. Messages never contain the URL, because of the password.
  */
-export function readRedisUrl(text: string): Reading<RedisUrl> {
+export function readRedisUrl(text: string): ParseResult<RedisUrl> {
   if (text.startsWith('unix:')) return readRedisSocket(text);
 
   const invalid = (
     message: string,
     hint = 'use redis://host:6379, or rediss://host:6379 for TLS',
-  ): Reading<RedisUrl> => ({
+  ): ParseResult<RedisUrl> => ({
     error: { code: 'bad-redis-url', message, hint },
   });
 
@@ -428,7 +431,7 @@ export function readRedisUrl(text: string): Reading<RedisUrl> {
 }
 
 /** Parses `unix:/run/redis.sock`, and `unix:///run/redis.sock` as other clients write it. */
-function readRedisSocket(text: string): Reading<RedisUrl> {
+function readRedisSocket(text: string): ParseResult<RedisUrl> {
   const host = text.replace(/^unix:\/\/\//, 'unix:/');
   // Other clients accept credentials and options here, which must not become part of a path.
   if (!UNIX_SOCKET.test(host) || host.startsWith('unix://') || host.includes('?')) {

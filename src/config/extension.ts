@@ -3,7 +3,7 @@
  * The errors of these files are then reported by `sluice check`, at the start and by reloads, like
  * errors in settings.
  */
-import type { Subject } from './checks/subject.ts';
+import type { ValidationContext } from './checks/validation-context.ts';
 
 export interface ConfigExtension {
   /**
@@ -13,20 +13,20 @@ export interface ConfigExtension {
   readonly name: string;
 
   /**
-   * Reads the files that the settings refer to, and adds their errors and warnings to `subject`.
+   * Reads the files that the settings refer to, and adds their errors and warnings to `context`.
    * Returns plain data that can be copied to other processes, or undefined if there is none.
    */
-  load(subject: Subject): unknown;
+  load(context: ValidationContext): unknown;
 }
 
 /** Runs the extensions, and returns the data that they have loaded, by their names. */
 export function loadExtensions(
   extensions: readonly ConfigExtension[],
-  subject: Subject,
+  context: ValidationContext,
 ): ReadonlyMap<string, unknown> {
   const dataByName = new Map<string, unknown>();
   for (const extension of extensions) {
-    const data = extension.load(subject);
+    const data = extension.load(context);
     if (data !== undefined) dataByName.set(extension.name, data);
   }
   return dataByName;

@@ -3,7 +3,7 @@
  * sources, such as `header:x-api-key|ip`, of which the first that a request has applies.
  */
 import { suggest } from '../core/text/suggest.ts';
-import type { Reading } from './addresses.ts';
+import type { ParseResult } from './addresses.ts';
 import { readCidr } from './addresses.ts';
 
 /** One alternative of a key part. */
@@ -56,7 +56,7 @@ const HINT =
  * Reads one part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are
  * converted to lower case.
  */
-export function readKeyPart(text: string): Reading<readonly KeySource[]> {
+export function readKeyPart(text: string): ParseResult<readonly KeySource[]> {
   const sources: KeySource[] = [];
   for (const alternative of text.split('|').map((a) => a.trim())) {
     const source = readSource(alternative);
@@ -76,7 +76,7 @@ export function readKeyPart(text: string): Reading<readonly KeySource[]> {
  * Reads a client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not
  * contain credentials.
  */
-export function readClient(text: string): Reading<ClientPattern> {
+export function readClient(text: string): ParseResult<ClientPattern> {
   const equals = text.indexOf('=');
   if (equals === -1 && /[.:]/.test(text)) {
     const block = readCidr(text);

@@ -164,9 +164,9 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const pem = new PemFiles(dirname(fileName));
-  const subject = { file: settings, places, errors, warnings, pem };
-  checkSemantics(subject);
-  const extensionData = loadExtensions(options.extensions ?? [], subject);
+  const context = { file: settings, places, errors, warnings, pem };
+  checkSemantics(context);
+  const extensionData = loadExtensions(options.extensions ?? [], context);
 
   const locate = (error: ConfigError): ConfigError => {
     const flag = flagsByPath.get(error.path);

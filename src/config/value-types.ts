@@ -18,7 +18,7 @@ import {
   RATE_HINT,
   SIZE_HINT,
 } from '../core/units.ts';
-import type { Reading } from './addresses.ts';
+import type { ParseResult } from './addresses.ts';
 import {
   formatAddress,
   readAddress,
@@ -63,7 +63,7 @@ interface TypeDefinition<T> {
   /** JSON Schema of the value, for editors. Less strict than `read`. */
   readonly schema: (rule: ValueRule) => object;
   /** Validates and converts a scalar, which can also be a number or a boolean. */
-  readonly read: (given: Given, rule: ValueRule) => Reading<T>;
+  readonly read: (given: Given, rule: ValueRule) => ParseResult<T>;
   /** Formats the value for reports of changes. Default: `String`. */
   format?(value: T): string;
 }
@@ -79,7 +79,7 @@ export type ValueOfType<N extends ValueType> = Extract<
 const definitionOf = (type: ValueType): TypeDefinition<unknown> => TYPES[type];
 
 /** Reads a value. Errors never contain values from the environment. */
-export function readValue(type: ValueType, given: Given, rule: ValueRule): Reading<unknown> {
+export function readValue(type: ValueType, given: Given, rule: ValueRule): ParseResult<unknown> {
   const { noun, hint, read } = definitionOf(type);
   const reading = read(given, rule);
   if (!('error' in reading) || !given.fromEnv) return reading;
@@ -489,7 +489,7 @@ interface StatusRange {
 interface TextType<T> extends Pick<TypeDefinition<T>, 'hint' | 'format'> {
   /** Regular expression, without anchors. */
   readonly pattern?: string;
-  readonly read: (text: string, shown: string) => Reading<T>;
+  readonly read: (text: string, shown: string) => ParseResult<T>;
 }
 
 /** A type that is written as a string. */
@@ -512,7 +512,7 @@ function matching(
   message: (shown: string) => string,
   hint?: string,
 ) {
-  const read = (value: string, shown: string): Reading<string> =>
+  const read = (value: string, shown: string): ParseResult<string> =>
     valid.test(value) ? { value } : invalid('bad-text', message(shown), hint);
   return text(noun, { read });
 }
@@ -565,7 +565,7 @@ function bounded(
   value: number,
   { min, max }: ValueRule,
   show: (value: number) => string,
-): Reading<number> {
+): ParseResult<number> {
   if (min !== undefined && value < min) {
     return invalid('out-of-range', `must be at least ${show(min)}`);
   }
@@ -589,7 +589,7 @@ function invalid(
 }
 
 /** Reads the name of a limit, route, upstream or plan. Errors call the value `shown`. */
-export function readName(value: string, shown: string): Reading<string> {
+export function readName(value: string, shown: string): ParseResult<string> {
   return new RegExp(`^${NAME}$`).test(value)
     ? { value }
     : invalid(
@@ -607,7 +607,7 @@ function isTimeZone(name: string): boolean {
   }
 }
 
-function readToken(value: string): Reading<string> {
+function readToken(value: string): ParseResult<string> {
   if (VISIBLE.test(value)) return { value };
   const message =
     value === ''
@@ -616,7 +616,7 @@ function readToken(value: string): Reading<string> {
   return invalid('bad-text', message, 'use visible ASCII characters');
 }
 
-function readHost(value: string, shown: string): Reading<string> {
+function readHost(value: string, shown: string): ParseResult<string> {
   const error = hostPatternError(value);
   if (error !== undefined) {
     return invalid('bad-host', `the host ${shown} ${error.message}`, error.hint);
@@ -631,7 +631,7 @@ function readHost(value: string, shown: string): Reading<string> {
 }
 
 /** Accepts unknown methods, too, unless they look like a misspelling of a known method. */
-function readMethod(value: string, shown: string): Reading<string> {
+function readMethod(value: string, shown: string): ParseResult<string> {
   const method = value.toUpperCase();
   if (KNOWN_METHODS.has(method)) return { value: method };
 
@@ -645,7 +645,7 @@ function readMethod(value: string, shown: string): Reading<string> {
   return invalid('bad-method', `${shown} is not a request method`, hint);
 }
 
-function readAmount({ value, shown, fromEnv }: Given): Reading<Amount> {
+function readAmount({ value, shown, fromEnv }: Given): ParseResult<Amount> {
   const given = fromEnv && /^\d+$/.test(String(value)) ? Number(value) : value;
   const isCount = typeof given === 'number' && Number.isSafeInteger(given) && given >= 1;
   if (isCount || given === 'bytes') return { value: given };
@@ -674,13 +674,13 @@ function hintForRate(rate: string): string {
     : RATE_HINT;
 }
 
-function readDollars({ value, shown }: Given): Reading<number> {
+function readDollars({ value, shown }: Given): ParseResult<number> {
   const [, digits] = /^\$?(\d{1,6}(?:\.\d+)?)$/.exec(String(value)) ?? [];
   if (digits !== undefined) return { value: Number(digits) };
   return invalid('bad-cost', `${shown} is not a price`, PRICE_HINT);
 }
 
-function readStatusRange({ value, shown }: Given): Reading<StatusRange> {
+function readStatusRange({ value, shown }: Given): ParseResult<StatusRange> {
   const status = String(value);
   if (!/^[2-5](?:xx|\d\d)$/.test(status)) {
     return invalid('wrong-word', `${shown} is not a status`, 'use 200 to 599, or a class: 5xx');

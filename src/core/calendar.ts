@@ -36,7 +36,7 @@ export function periodAt(
   // Dates are the Unix time at which they begin in UTC.
   const today = Math.floor(wallClock(now, timeZone) / DAY_MS) * DAY_MS;
   const dates = datesOfPeriod(today, unit, firstDay);
-  return { start: startOf(dates.start, timeZone), end: startOf(dates.end, timeZone) };
+  return { start: startOfDate(dates.start, timeZone), end: startOfDate(dates.end, timeZone) };
 }
 
 /** Returns the first date of the period that contains `today`, and that of the next period. */
@@ -60,7 +60,7 @@ function datesOfPeriod(today: number, unit: CalendarUnit, firstDay: number): Per
 }
 
 /** The first instant of a date, which has one of two offsets if the clocks change around it. */
-export function startOf(date: number, timeZone: string): number {
+export function startOfDate(date: number, timeZone: string): number {
   const offsets = [date - MAX_OFFSET_MS, date + MAX_OFFSET_MS].map(
     (at) => wallClock(at, timeZone) - at,
   );

@@ -6,7 +6,7 @@
  * Clients are looked up by ID, and so are networks such as the one above. A request therefore
  * costs one lookup for each prefix length in use, however many clients are blocked.
  */
-import type { Reading } from '../config/addresses.ts';
+import type { ParseResult } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
@@ -34,7 +34,7 @@ const BYTE_VALUES = 256;
 const NO_IDS: readonly string[] = [];
 
 /** Parses a client as it is written in `block`, or as an ID. Returns its ID, or an error. */
-export function parseClient(text: string): Reading<string> {
+export function parseClient(text: string): ParseResult<string> {
   const pattern = text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key=');
   const client = readClient(pattern);
   return 'error' in client ? client : { value: clientId(client.value) };

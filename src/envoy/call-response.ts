@@ -21,7 +21,7 @@ interface ShownLimit {
  * Compares the count of each check with its limit, and updates the metrics of the limit. A request
  * is denied if it exceeds any ordinary limit, or all of its quotas.
  */
-export function responseTo(
+export function callResponse(
   { checks, quotas, statuses }: PreparedCall,
   counted: readonly Counted[],
   { mode, headers }: Partial<RateLimitSettings>,

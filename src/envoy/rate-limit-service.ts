@@ -6,7 +6,7 @@ import type { Clock } from '../core/clock.ts';
 import { LogThrottle } from '../core/log-throttle.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
-import { responseTo } from './call-response.ts';
+import { callResponse } from './call-response.ts';
 import type { DomainConfig } from './config/limit-tree.ts';
 import { LimitTree } from './config/limit-tree.ts';
 import type { HitCounter } from './counting/hit-counters.ts';
@@ -160,7 +160,7 @@ export class RateLimitService {
 
   async #count(call: PreparedCall, timeoutMs: number | undefined): Promise<Response> {
     try {
-      return responseTo(call, await this.#counters.add(call.checks, timeoutMs), this.#settings);
+      return callResponse(call, await this.#counters.add(call.checks, timeoutMs), this.#settings);
     } catch (error) {
       const hasEnforcedLimit = call.checks.some(({ match }) => !match.shadow);
       return this.#answerAfterBug(error, hasEnforcedLimit && this.#settings.mode !== 'shadow');

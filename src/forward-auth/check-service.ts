@@ -12,7 +12,7 @@ import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { Service } from '../proxy/service.ts';
-import type { Check } from './forward-auth.ts';
+import type { RequestDecider } from './forward-auth.ts';
 import { statusFor } from './forward-auth.ts';
 import { originalRequest } from './original-request.ts';
 
@@ -23,7 +23,7 @@ import { originalRequest } from './original-request.ts';
  * @param access returns the rules of the active configuration
  */
 export function checkService(
-  check: Check,
+  check: RequestDecider,
   access: () => AccessRules,
   deps: { readonly clock: Clock; readonly logger: Logger },
 ): Service {

@@ -23,7 +23,9 @@ import { normalizeDescribed } from '../request/normalized-request.ts';
 import { parseTarget } from '../request/request-target.ts';
 
 /** Checks and charges a request that another proxy has received. Never throws or rejects. */
-export type Check = (original: DescribedRequest) => RequestDecision | Promise<RequestDecision>;
+export type RequestDecider = (
+  original: DescribedRequest,
+) => RequestDecision | Promise<RequestDecision>;
 
 /**
  * The largest header of a check, in bytes, unless `server.maxHeaderBytes` is larger. By default,
@@ -67,7 +69,7 @@ export function decideForProxy(
  * Turns an unexpected error of a check into a denial. It must get `deniedStatus`, because proxies
  * may be configured to allow a request after a 500.
  */
-export function denyingAfterErrors(check: Check, errors: ErrorLog): Check {
+export function denyingAfterErrors(check: RequestDecider, errors: ErrorLog): RequestDecider {
   const deny = (error: unknown): RequestDecision => {
     errors.report('forward auth', error);
     return INTERNAL_ERROR;

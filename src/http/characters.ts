@@ -50,7 +50,7 @@ export function isUpperCase(code: number): boolean {
 }
 
 /** Maps ASCII letters to lower case, and all ASCII punctuation to `_`, as CGI does with names. */
-export function folded(code: number): number {
+export function foldedCode(code: number): number {
   if (isUpperCase(code)) return code | LOWER_CASE_BIT;
 
   const isKept = (code >= LOWER_A && code <= LOWER_Z) || isDigit(code) || code > DELETE;

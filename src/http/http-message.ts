@@ -5,7 +5,6 @@ import type { HeldWrites } from './held-writes.ts';
 import {
   CONNECTION,
   CONTENT_LENGTH,
-  decimal,
   EXPECT,
   FORWARDED_FOR,
   fieldKind,
@@ -13,6 +12,7 @@ import {
   listHas,
   MAX_FORWARDS,
   PLAIN,
+  parseDecimal,
   TE,
   TRAILER,
   TRANSFER_ENCODING,
@@ -144,7 +144,7 @@ export class RequestHead {
         this.connection = this.connection === '' ? value : joined(this.connection, value);
         break;
       case CONTENT_LENGTH:
-        this.contentLength = this.contentLength === undefined ? decimal(value) : -1;
+        this.contentLength = this.contentLength === undefined ? parseDecimal(value) : -1;
         break;
       case TRANSFER_ENCODING:
         this.transferEncoding = joined(this.transferEncoding, value);

@@ -3,7 +3,7 @@
  * and URIs.
  */
 
-import { DIGIT_0, folded, isDigit, LOWER_CASE_BIT } from './characters.ts';
+import { DIGIT_0, foldedCode, isDigit, LOWER_CASE_BIT } from './characters.ts';
 import type { CredentialNames } from './credential-names.ts';
 
 // The kinds of fields, as returned by `fieldKind`.
@@ -228,7 +228,7 @@ const NAME_END = table('[]\0');
 function startsLike(text: string, start: string, at = 0): boolean {
   if (at + start.length > text.length) return false;
   for (let i = 0; i < start.length; i++) {
-    if (folded(text.charCodeAt(at + i)) !== folded(start.charCodeAt(i))) return false;
+    if (foldedCode(text.charCodeAt(at + i)) !== foldedCode(start.charCodeAt(i))) return false;
   }
   return true;
 }
@@ -340,7 +340,7 @@ export function isTarget(text: string): boolean {
 const MAX_DIGITS = 15;
 
 /** Parses a decimal number without a sign. Returns -1 if it is invalid or too long. */
-export function decimal(text: string): number {
+export function parseDecimal(text: string): number {
   if (text.length === 0 || text.length > MAX_DIGITS) return -1;
 
   let value = 0;

@@ -37,7 +37,7 @@ export interface CallCarrier {
 }
 
 /** Ignores all events. */
-export const IGNORED: UpstreamHandler = {
+export const NOOP_UPSTREAM_HANDLER: UpstreamHandler = {
   onReady: () => {},
   onInformation: () => {},
   onHead: () => {},

@@ -60,8 +60,8 @@ import { changedFields } from './forwarding/header-changes.ts';
 import type { QueueWaitContext, Rerouter } from './queue-wait.ts';
 import { QueueWait, WAIT_BYTES } from './queue-wait.ts';
 import type { Route } from './router.ts';
-import type { Snapshot } from './snapshot.ts';
-import { HTTPS_PORT } from './snapshot.ts';
+import type { RoutingSnapshot } from './routing-snapshot.ts';
+import { HTTPS_PORT } from './routing-snapshot.ts';
 import { redirectLocation, targetPath } from './target-path.ts';
 
 /** Heap bytes of a request in progress, without header and body. */
@@ -77,7 +77,7 @@ export interface ExchangeContext extends AwaitedBodyContext, QueueWaitContext, F
   readonly errors: ErrorLog;
   /** Requests are traced only if there is a tracer. */
   readonly tracer: Tracer | undefined;
-  readonly snapshot: Snapshot;
+  readonly snapshot: RoutingSnapshot;
   readonly heldWrites: HeldWrites;
 }
 
@@ -90,7 +90,7 @@ export class Exchange
   next: Exchange | undefined = undefined;
   readonly #context: ExchangeContext;
   /** The routes and upstreams at the start of the request. Only a wait follows a reload. */
-  #snapshot: Snapshot;
+  #snapshot: RoutingSnapshot;
   readonly #active: ActiveList<Exchange>;
   readonly #carrier: RequestCarrier;
   /** The request and its response. The exchange shares them with the objects of its phases. */

@@ -41,11 +41,11 @@ import { Exchange } from './exchange.ts';
 import type { UsageWait } from './forwarding/usage-wait.ts';
 import { HttpDate } from './http-date.ts';
 import type { Router } from './router.ts';
+import type { ProxySnapshot } from './routing-snapshot.ts';
+import { RoutingSnapshot } from './routing-snapshot.ts';
 import type { Service, ServiceOptions } from './service.ts';
 import { serveWith } from './service.ts';
 import { shutDown } from './shut-down.ts';
-import type { ProxySnapshot } from './snapshot.ts';
-import { Snapshot } from './snapshot.ts';
 import { StepQueue } from './step-queue.ts';
 import { StreamLimits } from './upstreams/stream-limits.ts';
 import type { UpstreamDeps } from './upstreams/upstream-deps.ts';
@@ -94,7 +94,7 @@ export class Gateway {
   readonly #handshakes: HandshakeQueue;
   readonly #untrustedProxies: UntrustedProxies;
   readonly #context: ExchangeContext & ConnectionOwner;
-  #snapshot: Snapshot;
+  #snapshot: RoutingSnapshot;
   /** Performs the TLS handshakes. It is undefined if clients use plain HTTP. */
   #tls: TlsAcceptor | undefined;
   /** The listener for plain HTTP next to that for HTTPS. */
@@ -124,7 +124,7 @@ export class Gateway {
     this.#upstreamClients = new UpstreamClients(deps.random);
     this.#ticketKeys = deps.ticketKeys ?? createTicketKeys();
     this.#upstreamDeps = { ...deps, streams: new StreamLimits(deps.server, deps.maxOpenFiles) };
-    this.#snapshot = new Snapshot(deps.snapshot, this.#upstreamDeps, undefined);
+    this.#snapshot = new RoutingSnapshot(deps.snapshot, this.#upstreamDeps, undefined);
     this.#tls = this.#acceptorFor(deps.snapshot.tls);
     this.#periodMs = tickPeriod(deps.server, deps.snapshot);
     this.#now = deps.clock.monotonic();
@@ -224,7 +224,7 @@ export class Gateway {
   apply(snapshot: ProxySnapshot): void {
     const old = this.#snapshot;
     const tls = this.#acceptorFor(snapshot.tls);
-    this.#snapshot = new Snapshot(snapshot, this.#upstreamDeps, old);
+    this.#snapshot = new RoutingSnapshot(snapshot, this.#upstreamDeps, old);
     this.#tls = tls;
     const periodMs = tickPeriod(this.#deps.server, snapshot);
     if (periodMs !== this.#periodMs) this.#startTimer(periodMs);
@@ -370,7 +370,7 @@ export class Gateway {
       get draining(): boolean {
         return gateway.#isDraining;
       },
-      get snapshot(): Snapshot {
+      get snapshot(): RoutingSnapshot {
         return gateway.#snapshot;
       },
       ...changes,

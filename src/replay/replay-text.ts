@@ -1,11 +1,11 @@
 /** Formats the result of a replay as text for a terminal, one paragraph for each part of it. */
 import type { DelayReport } from './delays.ts';
 import type { DifferenceReport, SideReport } from './difference.ts';
-import type { FleetReport, WithoutSharing } from './fleet.ts';
 import type { GapReport } from './limit-gaps.ts';
 import { showPart, showSeconds, showWhole } from './numbers.ts';
 import type { ConfigResult, ReplayResult } from './replay.ts';
 import type { LimitReport, TimelineReport } from './tally.ts';
+import type { FleetReport, WithoutSharing } from './unshared-fleet.ts';
 
 /** The number of keys that are shown for a limit, and of names in a list. */
 const MAX_SHOWN = 5;

@@ -5,13 +5,13 @@
 import type { Config } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
 import { Difference } from './difference.ts';
-import type { Spread } from './fleet.ts';
-import { Fleet } from './fleet.ts';
-import { AccessLog } from './logs/access-log.ts';
 import type { LogEntry } from './logs/log-entry.ts';
+import { LogReader } from './logs/log-reader.ts';
 import type { Progress } from './progress.ts';
 import { ReplayTime } from './replay-time.ts';
 import { Tally } from './tally.ts';
+import type { Spread } from './unshared-fleet.ts';
+import { UnsharedFleet } from './unshared-fleet.ts';
 import type { VirtualInstanceOptions } from './virtual-instance.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
@@ -57,8 +57,8 @@ export async function replay(options: ReplayOptions) {
   const first = new ConfigReplay(options.config.name, { ...deps, config });
   const second = against && new ConfigReplay(against.name, { ...deps, config: against.config });
   const difference = second && new Difference();
-  const fleet = options.fleet && new Fleet({ ...deps, ...options.fleet, config });
-  const log = new AccessLog(logs, options.pattern);
+  const fleet = options.fleet && new UnsharedFleet({ ...deps, ...options.fleet, config });
+  const log = new LogReader(logs, options.pattern);
 
   // Requests that wait are decided out of order. The statistics need the order of their arrival.
   let allCounted = Promise.resolve();

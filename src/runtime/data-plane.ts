@@ -18,7 +18,7 @@ import { distinctCount } from '../diagnosis/crowds/distinct-count.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';
 import { forwardAuthRules } from '../forward-auth/check-access.ts';
 import { checkService } from '../forward-auth/check-service.ts';
-import type { Check } from '../forward-auth/forward-auth.ts';
+import type { RequestDecider } from '../forward-auth/forward-auth.ts';
 import {
   decideForProxy,
   denyingAfterErrors,
@@ -30,7 +30,7 @@ import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import { Gateway } from '../proxy/gateway.ts';
 import type { Route } from '../proxy/router.ts';
-import type { ProxySnapshot } from '../proxy/snapshot.ts';
+import type { ProxySnapshot } from '../proxy/routing-snapshot.ts';
 import type { Strategy } from '../sharing/strategy.ts';
 import { createAccessLog } from '../telemetry/access-log.ts';
 import type { LogSink } from '../telemetry/log.ts';
@@ -194,7 +194,7 @@ export class DataPlane {
   async #listenForChecks(address: Address): Promise<void> {
     const { gateway, limiter, crowd } = this;
     const deps = { clock: this.#clock, logger: this.#logger };
-    const check: Check = (original) =>
+    const check: RequestDecider = (original) =>
       decideForProxy(gateway.router, original, limiter.limits, crowd);
     const safeCheck = denyingAfterErrors(check, new ErrorLog(this.#clock, this.#logger));
     const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);

@@ -6,7 +6,7 @@ import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
 import { checkService } from '../../src/forward-auth/check-service.ts';
-import type { Check } from '../../src/forward-auth/forward-auth.ts';
+import type { RequestDecider } from '../../src/forward-auth/forward-auth.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
@@ -17,7 +17,7 @@ const LOOPBACK = { host: '127.0.0.1', port: 0 };
 
 interface CheckServiceOptions {
   /** Decides on each request. Default: allows everything. */
-  readonly check?: Check;
+  readonly check?: RequestDecider;
   readonly token?: string | undefined;
 }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { CRLF, folded, isFieldChar } from '../../src/http/characters.ts';
+import { CRLF, foldedCode, isFieldChar } from '../../src/http/characters.ts';
 import { fieldValueEnd, isReadAs, isToken, listHas } from '../../src/http/http-syntax.ts';
 import { parseFields } from '../../src/http/http1/http1-parser.ts';
 import { randomRuns } from '../support/random-runs.ts';
@@ -79,7 +79,7 @@ test('a field value ends at the first control character other than a tab', () =>
 });
 
 test('a name is read as another if only case, punctuation and brackets differ', () => {
-  const fold = (text: string): string => String.fromCharCode(...codesOf(text).map(folded));
+  const fold = (text: string): string => String.fromCharCode(...codesOf(text).map(foldedCode));
   const around = textOf(' ', '?', '[', ']', '\0', 'a', '\u015b');
   const middle = fc.constantFrom('a-b', 'A_B', 'a[b', 'a-', 'ab', 'a-c', '');
 

@@ -20,7 +20,7 @@ import type { LimitSet, RequestDecision } from '../../src/limiter/request-decisi
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import type { Route } from '../../src/proxy/router.ts';
-import type { ProxySnapshot } from '../../src/proxy/snapshot.ts';
+import type { ProxySnapshot } from '../../src/proxy/routing-snapshot.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../src/request/normalized-request.ts';

@@ -6,10 +6,10 @@ import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/c
 import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
-import { problems } from '../openapi-problems.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
-import { coverageOf, Fleet, FleetFlag, topOfAll } from './top-routes.ts';
+import { problems } from '../openapi-problems.ts';
+import { coverageOf, FleetCoverage, FleetFlag, topOfAll } from './top-routes.ts';
 
 const Group = Type.Object({
   name: Type.String(),
@@ -68,7 +68,7 @@ export function crowdRoutes(app: AdminApp, deps: AdminDeps): void {
         querystring: Type.Object({ fleet: FleetFlag }, { additionalProperties: false }),
         response: {
           200: Type.Object(
-            { ...CrowdSchema.properties, fleet: Type.Optional(Fleet) },
+            { ...CrowdSchema.properties, fleet: Type.Optional(FleetCoverage) },
             { description: 'The lists are in descending order.' },
           ),
           ...problems(400, 401, 409, 503),

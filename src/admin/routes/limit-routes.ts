@@ -13,7 +13,14 @@ import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import type { LimitSummary } from '../schemas.ts';
-import { LimitName, LimitSummarySchema, Mode, OnFailure, Override, Sharing } from '../schemas.ts';
+import {
+  LimitName,
+  LimitSummarySchema,
+  ModeSchema,
+  OnFailure,
+  Override,
+  SharingSchema,
+} from '../schemas.ts';
 
 /** An error response repeats at most this many characters of an unknown name. */
 const MAX_QUOTED_NAME_LENGTH = 100;
@@ -172,8 +179,8 @@ const LimitExplanation = Type.Object({
   cost: Type.Optional(Type.Number({ description: 'Left out: it depends on the response.' })),
   override: Type.Optional(Type.String({ description: 'Pattern of the override that applies.' })),
   policies: Type.Array(Type.String()),
-  sharing: Sharing,
-  mode: Mode,
+  sharing: SharingSchema,
+  mode: ModeSchema,
   onFailure: OnFailure,
   counters: Type.Array(Type.String(), { description: 'Names of the counters in the store.' }),
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that the request would wait.' })),

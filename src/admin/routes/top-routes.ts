@@ -6,13 +6,13 @@ import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
-import { problems } from '../openapi-problems.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { readableName } from '../../request/keys/key-names.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { definedFields, timeText } from '../json-values.ts';
+import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import { LimitName } from '../schemas.ts';
 import { unknownLimit } from './limit-routes.ts';
@@ -153,7 +153,7 @@ function shownName(name: string | undefined, reader: KeyReader | undefined): str
 }
 
 /** The schema of the instances that a response covers. */
-export const Fleet = Type.Object(
+export const FleetCoverage = Type.Object(
   {
     instances: Type.Array(
       Type.Object({
@@ -208,7 +208,7 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
                 },
                 { description: 'Upper bound for keys that are not listed.' },
               ),
-              fleet: Type.Optional(Fleet),
+              fleet: Type.Optional(FleetCoverage),
             },
             { description: 'In descending order.' },
           ),

@@ -5,7 +5,7 @@ import { Type } from 'typebox';
 import type { LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
 import type { Period } from '../../core/calendar.ts';
-import { periodAt, startOf } from '../../core/calendar.ts';
+import { periodAt, startOfDate } from '../../core/calendar.ts';
 import { decimalDollars } from '../../core/money.ts';
 import { pagesInTurns } from '../../core/pages.ts';
 import type { CalendarUnit } from '../../core/types.ts';
@@ -162,7 +162,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
 function periodsOf(limit: LimitConfig, unit: CalendarUnit, wanted: string, now: number): Period[] {
   const { timeZone, firstDay: ownFirstDay } = limit.calendar ?? { timeZone: 'UTC', firstDay: 1 };
   const isDate = wanted !== 'current' && wanted !== 'last';
-  const at = isDate ? startOf(parseDate(wanted), timeZone) : now;
+  const at = isDate ? startOfDate(parseDate(wanted), timeZone) : now;
 
   const days = Array.from({ length: LONGEST_MONTH_DAYS }, (_, i) => i + 1);
   const periods = [ownFirstDay, ...days].map((firstDay) => {

@@ -3,27 +3,27 @@ import { MAIN_TOKEN_NAME } from '../../core/admin-scopes.ts';
 import { canonicalIp } from '../../core/network/ip-address.ts';
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
 import type { Address } from '../config.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 /** The routes of the admin listener that never need a token. */
 const PUBLIC_PATHS: ReadonlySet<string | undefined> = new Set(['/healthz', '/readyz', '/metrics']);
 
 /** Reports listeners without a token that other machines, routes or peers could reach. */
-export function checkAdmin(subject: Subject): void {
-  const { admin, forwardAuth } = subject.file;
+export function checkAdmin(context: ValidationContext): void {
+  const { admin, forwardAuth } = context.file;
   if (admin.token !== undefined || admin.tokens.size > 0) {
-    checkScopes(subject);
-    checkPeerSecret(subject);
+    checkScopes(context);
+    checkPeerSecret(context);
   } else {
     requireLoopback(
       admin.listen,
       'admin/listen',
       'the admin listener',
       'SLUICE_ADMIN_TOKEN',
-      subject,
+      context,
     );
-    checkRoutesToAdmin(subject);
+    checkRoutesToAdmin(context);
   }
 
   if (forwardAuth !== undefined && (forwardAuth.token ?? admin.token) === undefined) {
@@ -32,14 +32,14 @@ export function checkAdmin(subject: Subject): void {
       'forwardAuth/listen',
       'forward auth',
       'SLUICE_FORWARD_AUTH_TOKEN',
-      subject,
+      context,
     );
   }
 }
 
 /** Reports named tokens that would have other scopes than the file seems to give them. */
-function checkScopes(subject: Subject): void {
-  const { admin } = subject.file;
+function checkScopes(context: ValidationContext): void {
+  const { admin } = context.file;
   const seen = new Map<string, { readonly setting: string; readonly scopes: string }>();
   if (admin.token !== undefined) seen.set(admin.token, { setting: 'admin.token', scopes: 'all' });
 
@@ -47,7 +47,7 @@ function checkScopes(subject: Subject): void {
     const path = `admin/tokens/${name}`;
     if (name === MAIN_TOKEN_NAME && admin.token !== undefined) {
       const message = 'the setting admin.token already has this name';
-      reporter(subject, 'duplicate-token').atKey(path, message, 'choose another name');
+      reporter(context, 'duplicate-token').atKey(path, message, 'choose another name');
     }
 
     const scopes = may?.toSorted().join() ?? 'all';
@@ -57,7 +57,7 @@ function checkScopes(subject: Subject): void {
     } else if (twin.scopes !== scopes) {
       const message = `${twin.setting} is the same token, with other scopes`;
       const hint = 'generate another one with openssl rand -hex 32';
-      reporter(subject, 'duplicate-token').atValue(`${path}/token`, message, hint);
+      reporter(context, 'duplicate-token').atValue(`${path}/token`, message, hint);
     }
   }
 }
@@ -68,20 +68,20 @@ function requireLoopback(
   path: string,
   what: string,
   variable: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   if (isLoopback(listen.host)) return;
   const message = `${what} is reachable from other machines, but has no token`;
   const hint = `add token: \${${variable}}, or listen on 127.0.0.1`;
-  reporter(subject, 'open-admin').atValue(path, message, hint);
+  reporter(context, 'open-admin').atValue(path, message, hint);
 }
 
 /** Peers exchange records, so a program that acts as a peer needs no admin token to write them. */
-function checkPeerSecret(subject: Subject): void {
-  const { peers } = subject.file;
+function checkPeerSecret(context: ValidationContext): void {
+  const { peers } = context.file;
   // On other addresses than loopback, checkPeers reports the missing secret.
   if (peers === undefined || peers.secrets !== undefined || !isLoopback(peers.listen.host)) return;
-  reporter(subject, 'unsigned-peers').atKey(
+  reporter(context, 'unsigned-peers').atKey(
     'peers',
     'without peers.secret, any program on this machine ' +
       'can write exemptions without the admin token',
@@ -90,7 +90,7 @@ function checkPeerSecret(subject: Subject): void {
 }
 
 /** Warns of routes that publish an admin listener without a token. */
-function checkRoutesToAdmin({ file, places, warnings }: Subject): void {
+function checkRoutesToAdmin({ file, places, warnings }: ValidationContext): void {
   for (const [i, { upstream, match, replacePrefix }] of file.routes.entries()) {
     if (upstream === undefined) continue;
     if (replacePrefix === undefined && PUBLIC_PATHS.has(match.path)) continue;

@@ -15,63 +15,63 @@ import { checkRouteOrder } from './check-route-order.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
 import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from './check-tls.ts';
 import { checkWaiting } from './check-waiting.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** The sources of keys that cannot choose the server of an upstream. */
 const NEVER_STICKY: ReadonlySet<string> = new Set(['body', 'jwt', 'customer']);
 /** The sources of keys in which a client can send any value. */
 const CHOSEN_BY_CLIENT: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
-/** Runs all checks, which add their findings to the errors and warnings of the subject. */
-export function checkSemantics(subject: Subject): void {
-  const { file } = subject;
+/** Runs all checks, which add their findings to the errors and warnings of the context. */
+export function checkSemantics(context: ValidationContext): void {
+  const { file } = context;
   if (file.routes.length === 0 && file.rateLimitService === undefined) {
     const hint = 'add routes: list of routes';
-    reporter(subject, 'missing-key').atValue('', 'the configuration has no routes', hint);
+    reporter(context, 'missing-key').atValue('', 'the configuration has no routes', hint);
     return;
   }
 
-  checkListeners(subject);
-  checkAdmin(subject);
-  checkListenerTls('tls', file, subject);
-  checkRateLimitService(subject);
-  checkProxies(subject);
-  checkRedis(subject);
-  checkEtcd(subject);
-  checkPeers(subject);
-  checkFleetSize(subject);
-  checkTracing(subject);
+  checkListeners(context);
+  checkAdmin(context);
+  checkListenerTls('tls', file, context);
+  checkRateLimitService(context);
+  checkProxies(context);
+  checkRedis(context);
+  checkEtcd(context);
+  checkPeers(context);
+  checkFleetSize(context);
+  checkTracing(context);
 
-  checkUpstreamTls(subject);
-  checkUpstreams(subject);
-  checkRouteOrder(subject);
-  checkReferences(subject);
-  checkInventedKeys(subject);
-  checkCosts(subject);
-  checkCustomers(subject);
-  checkRequiredCustomers(subject);
-  checkLowerLimits(subject);
-  checkWaiting(subject);
+  checkUpstreamTls(context);
+  checkUpstreams(context);
+  checkRouteOrder(context);
+  checkReferences(context);
+  checkInventedKeys(context);
+  checkCosts(context);
+  checkCustomers(context);
+  checkRequiredCustomers(context);
+  checkLowerLimits(context);
+  checkWaiting(context);
 
-  for (const [i, route] of file.routes.entries()) checkRoute(route, `routes/${i}`, subject);
+  for (const [i, route] of file.routes.entries()) checkRoute(route, `routes/${i}`, context);
   for (const [name, limit] of file.limits) {
     const path = `limits/${name}`;
-    checkLimit(limit, path, subject);
-    checkPresence(limit.key.flat(), `${path}/key`, subject);
-    checkSharing(limit, path, subject);
-    checkDurability(limit, path, subject);
+    checkLimit(limit, path, context);
+    checkPresence(limit.key.flat(), `${path}/key`, context);
+    checkSharing(limit, path, context);
+    checkDurability(limit, path, context);
   }
 }
 
 /** Reports settings that only trusted proxies can use. */
-function checkProxies(subject: Subject): void {
-  const { file, places } = subject;
+function checkProxies(context: ValidationContext): void {
+  const { file, places } = context;
   if (file.trustedProxies.length > 0) return;
 
   const report = (path: string, setting: string): void => {
     const hint = 'add the networks of your load balancers: trustedProxies: [10.0.0.0/8]';
-    reporter(subject, 'no-proxies').atValue(path, `${setting} requires trustedProxies`, hint);
+    reporter(context, 'no-proxies').atValue(path, `${setting} requires trustedProxies`, hint);
   };
   if (file.server.proxyProtocol) report('server/proxyProtocol', 'proxyProtocol');
   if (places.written('clientIpHeader')) report('clientIpHeader', 'clientIpHeader');
@@ -80,41 +80,45 @@ function checkProxies(subject: Subject): void {
   }
 }
 
-function checkRateLimitService(subject: Subject): void {
-  const { rateLimitService: service } = subject.file;
+function checkRateLimitService(context: ValidationContext): void {
+  const { rateLimitService: service } = context.file;
   if (service === undefined) return;
 
   const block = 'rateLimitService';
-  requireBlock('redis', block, block, subject);
-  checkListenerTls(`${block}/tls`, service, subject);
+  requireBlock('redis', block, block, context);
+  checkListenerTls(`${block}/tls`, service, context);
   if (service.xds?.tls !== undefined) {
-    checkTlsFiles(`${block}/xds`, service.xds.tls, 'listener-tls', subject);
+    checkTlsFiles(`${block}/xds`, service.xds.tls, 'listener-tls', context);
   }
 }
 
-function checkUpstreams(subject: Subject): void {
-  for (const [name, { servers, weights, sticky = [] }] of subject.file.upstreams) {
+function checkUpstreams(context: ValidationContext): void {
+  for (const [name, { servers, weights, sticky = [] }] of context.file.upstreams) {
     const path = `upstreams/${name}`;
-    checkStickyKey(sticky, `${path}/sticky`, subject);
+    checkStickyKey(sticky, `${path}/sticky`, context);
     if (weights === undefined || weights.length === servers.length) continue;
 
     const counts = `weights (${weights.length}) and servers (${servers.length})`;
     const message = `the numbers of ${counts} differ`;
     const hint = 'write one weight for each server, in the same order';
-    reporter(subject, 'server-weights').atValue(`${path}/weights`, message, hint);
+    reporter(context, 'server-weights').atValue(`${path}/weights`, message, hint);
   }
 }
 
 /** Checks the key by which an upstream chooses a server for each client. */
-function checkStickyKey(sticky: readonly KeySource[], path: string, subject: Subject): void {
-  checkPresence(sticky, path, subject);
+function checkStickyKey(
+  sticky: readonly KeySource[],
+  path: string,
+  context: ValidationContext,
+): void {
+  checkPresence(sticky, path, context);
 
   const unsupported = sticky.find(({ kind }) => NEVER_STICKY.has(kind));
   if (unsupported === undefined) return;
 
   const source = unsupported.kind === 'body' ? 'a field of the body' : unsupported.kind;
   const message = `servers cannot be chosen by ${source}`;
-  reporter(subject, 'bad-key-part').atValue(path, message, 'use ip, a header or a cookie');
+  reporter(context, 'bad-key-part').atValue(path, message, 'use ip, a header or a cookie');
 }
 
 /** A place where a route names an upstream or a limit. */
@@ -124,10 +128,10 @@ interface Reference {
 }
 
 /** Finds undefined and unused upstreams and limits. */
-function checkReferences(subject: Subject): void {
+function checkReferences(context: ValidationContext): void {
   const toUpstreams: Reference[] = [];
   const toLimits: Reference[] = [];
-  for (const [routeIndex, { upstream, limits, usage = [] }] of subject.file.routes.entries()) {
+  for (const [routeIndex, { upstream, limits, usage = [] }] of context.file.routes.entries()) {
     const route = `routes/${routeIndex}`;
     if (upstream !== undefined) toUpstreams.push({ path: `${route}/upstream`, name: upstream });
     for (const [i, { name }] of limits.entries()) {
@@ -136,23 +140,23 @@ function checkReferences(subject: Subject): void {
     for (const [i, name] of usage.entries()) toLimits.push({ path: `${route}/usage/${i}`, name });
   }
 
-  checkNames(subject, 'upstream', toUpstreams);
-  checkNames(subject, 'limit', toLimits);
+  checkNames(context, 'upstream', toUpstreams);
+  checkNames(context, 'limit', toLimits);
 }
 
 function checkNames(
-  subject: Subject,
+  context: ValidationContext,
   noun: 'upstream' | 'limit',
   references: readonly Reference[],
 ): void {
-  const { file, places } = subject;
+  const { file, places } = context;
   const section = `${noun}s` as const;
   const defined = [...file[section].keys()];
 
   const unknown = references.filter(({ name }) => !file[section].has(name));
   for (const { path, name } of unknown) {
     const message = `unknown ${noun} ${places.show(path, name)}`;
-    reporter(subject, `unknown-${noun}`).atValue(path, message, didYouMean(name, defined));
+    reporter(context, `unknown-${noun}`).atValue(path, message, didYouMean(name, defined));
   }
   // After a misspelled reference, the intended name would be reported as unused, too.
   if (unknown.length > 0) return;
@@ -163,7 +167,7 @@ function checkNames(
 
     const message = `${noun} "${name}" is not used by any route`;
     const hint = 'add it to a route, or remove it';
-    reporter(subject, `unused-${noun}`).atKey(`${section}/${name}`, message, hint);
+    reporter(context, `unused-${noun}`).atKey(`${section}/${name}`, message, hint);
   }
 }
 
@@ -171,8 +175,8 @@ function checkNames(
  * Warns if clients can evade all limits of a route with invented values of a header, cookie or
  * query parameter. One enforced limit with another key, such as `ip` or `global`, prevents that.
  */
-function checkInventedKeys(subject: Subject): void {
-  const { routes, limits } = subject.file;
+function checkInventedKeys(context: ValidationContext): void {
+  const { routes, limits } = context.file;
   for (const route of routes) {
     if (route.requireCustomer) continue;
 
@@ -184,7 +188,7 @@ function checkInventedKeys(subject: Subject): void {
 
     const message = 'clients can evade this limit: each invented key gets a new quota';
     const path = `limits/${first.name}/key`;
-    warner(subject, 'made-up-keys').atValue(path, message, hintAgainstInventedKeys(first));
+    warner(context, 'made-up-keys').atValue(path, message, hintAgainstInventedKeys(first));
   }
 }
 
@@ -213,10 +217,10 @@ const EXPORTER_HEADERS: ReadonlySet<string> = new Set([
   'user-agent',
 ]);
 
-function checkTracing(subject: Subject): void {
-  for (const name of Object.keys(subject.file.tracing?.headers ?? {})) {
+function checkTracing(context: ValidationContext): void {
+  for (const name of Object.keys(context.file.tracing?.headers ?? {})) {
     if (!EXPORTER_HEADERS.has(name.toLowerCase())) continue;
     const message = `${name} is set by the exporter and cannot be configured`;
-    reporter(subject, 'tracing-header').atKey(`tracing/headers/${name}`, message, 'remove it');
+    reporter(context, 'tracing-header').atKey(`tracing/headers/${name}`, message, 'remove it');
   }
 }

@@ -3,14 +3,14 @@ import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { formatRate } from '../../core/units.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkMoney } from './check-money.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 type Cost = LimitShape['cost'];
 
 /** Reports costs that a limit cannot charge, and warns of costs that have no effect. */
-export function checkCosts(subject: Subject): void {
-  const { limits, routes } = subject.file;
+export function checkCosts(context: ValidationContext): void {
+  const { limits, routes } = context.file;
   /** For each limit with a cost that depends on the response, the path of that cost. */
   const lateCostPaths = new Map<string, string>();
 
@@ -20,28 +20,28 @@ export function checkCosts(subject: Subject): void {
 
       const path = `routes/${routeIndex}/limits/${limitIndex}/cost`;
       if (dependsOnResponse(cost)) lateCostPaths.set(name, path);
-      checkCost(cost, limits.get(name), path, subject);
-      checkCostOfRoute(cost, limits.get(name), path, subject);
+      checkCost(cost, limits.get(name), path, context);
+      checkCostOfRoute(cost, limits.get(name), path, context);
     }
   }
 
   for (const [name, limit] of limits) {
     const path = `limits/${name}`;
     if (dependsOnResponse(limit.cost)) lateCostPaths.set(name, `${path}/cost`);
-    checkCost(limit.cost, limit, `${path}/cost`, subject);
+    checkCost(limit.cost, limit, `${path}/cost`, context);
 
     const correctionPath = lateCostPaths.get(name) ?? (limit.charge && `${path}/charge`);
     if (correctionPath !== undefined) {
-      checkCorrection(limit, correctionPath, subject);
-      warnIfForwardAuthIgnores(correctionPath, subject);
+      checkCorrection(limit, correctionPath, context);
+      warnIfForwardAuthIgnores(correctionPath, context);
     } else if (limit.key.flat().some(({ kind }) => kind === 'body')) {
-      warnIfForwardAuthIgnores(`${path}/key`, subject);
+      warnIfForwardAuthIgnores(`${path}/key`, context);
     } else if (limit.fair?.flat().some(({ kind }) => kind === 'body')) {
-      warnIfForwardAuthIgnores(`${path}/fair`, subject);
+      warnIfForwardAuthIgnores(`${path}/fair`, context);
     }
   }
 
-  checkMoney(subject);
+  checkMoney(context);
 }
 
 function dependsOnResponse({ response, llmTokens, llmPrice }: Cost): boolean {
@@ -53,7 +53,7 @@ function checkCost(
   cost: Cost,
   limit: LimitShape | undefined,
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   const { request, response, llmTokens, llmPrice } = cost;
   const header = typeof request === 'object' && 'header' in request ? request.header : undefined;
@@ -61,22 +61,22 @@ function checkCost(
   if (limit?.algorithm === 'concurrency' && request !== undefined && request !== 1) {
     const message = 'a concurrency limit cannot have a cost';
     const hint = 'every request holds one permit; remove cost';
-    reporter(subject, 'concurrency-cost').atValue(path, message, hint);
+    reporter(context, 'concurrency-cost').atValue(path, message, hint);
   } else if (llmTokens !== undefined && (request !== undefined || response !== undefined)) {
     const message = 'llm-tokens cannot be combined with other costs';
-    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+    reporter(context, 'one-of').atValue(path, message, 'remove one of them');
   } else if (llmPrice !== undefined && (request ?? response ?? llmTokens) !== undefined) {
     const message = 'llm-price cannot be combined with other costs';
-    reporter(subject, 'one-of').atValue(path, message, 'remove one of them');
+    reporter(context, 'one-of').atValue(path, message, 'remove one of them');
   } else if (limit?.reserve === 'max' && response !== undefined) {
     const hint = 'remove reserve: max; only llm-tokens have a maximum';
-    reporter(subject, 'idle-reserve').atValue(path, 'the maximum of this cost is unknown', hint);
-  } else if (header !== undefined && subject.file.trustedProxies.length === 0) {
+    reporter(context, 'idle-reserve').atValue(path, 'the maximum of this cost is unknown', hint);
+  } else if (header !== undefined && context.file.trustedProxies.length === 0) {
     const message = `${header} is ignored and the cost is 1, because clients could choose it`;
     const hint =
       'add the proxy that sets it to trustedProxies, ' +
       `or let the upstream set it: cost: { response: header:${header} }`;
-    warner(subject, 'untrusted-cost').atValue(path, message, hint);
+    warner(context, 'untrusted-cost').atValue(path, message, hint);
   }
 }
 
@@ -85,28 +85,32 @@ function checkCostOfRoute(
   { request }: Cost,
   limit: LimitShape | undefined,
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   if (limit === undefined || typeof request !== 'number') return;
   const exceeded = limit.rates?.find(({ count }) => request > (limit.burst ?? count));
   if (exceeded === undefined) return;
 
   const message = `every request would be denied: its cost exceeds ${formatRate(exceeded)}`;
-  reporter(subject, 'cost-too-high').atValue(path, message, 'lower it, or raise the limit');
+  reporter(context, 'cost-too-high').atValue(path, message, 'lower it, or raise the limit');
 }
 
 /** A charge can be corrected only if the algorithm keeps it in a bucket of time. */
-function checkCorrection({ algorithm }: LimitShape, path: string, subject: Subject): void {
+function checkCorrection(
+  { algorithm }: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
   if ('bucketMs' in ALGORITHMS[algorithm]) return;
 
   const message = `${algorithm} cannot correct a charge after the response`;
-  reporter(subject, 'other-algorithm').atValue(path, message, 'use algorithm: sliding-window');
+  reporter(context, 'other-algorithm').atValue(path, message, 'use algorithm: sliding-window');
 }
 
-function warnIfForwardAuthIgnores(path: string, subject: Subject): void {
-  if (subject.file.forwardAuth === undefined) return;
+function warnIfForwardAuthIgnores(path: string, context: ValidationContext): void {
+  if (context.file.forwardAuth === undefined) return;
 
   const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
   const hint = 'send these requests through Sluice, or add a limit that it can apply';
-  warner(subject, 'idle-check').atValue(path, message, hint);
+  warner(context, 'idle-check').atValue(path, message, hint);
 }

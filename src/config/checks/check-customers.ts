@@ -8,29 +8,29 @@ import { customersOf } from '../config.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** An override or a plan: the numbers that some clients get instead of those of the limit. */
 type Exception = Pick<PlanShape, 'unlimited' | 'rates'>;
 
 /** Checks `jwt`, `customers`, `block` and `exempt`, and how each limit finds the plan. */
-export function checkCustomers(subject: Subject): void {
-  const { limits, customers = [], block, exempt } = subject.file;
-  checkIssuers(subject);
-  checkPresence(customers, 'customers', subject);
-  for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, subject);
-  for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, subject);
+export function checkCustomers(context: ValidationContext): void {
+  const { limits, customers = [], block, exempt } = context.file;
+  checkIssuers(context);
+  checkPresence(customers, 'customers', context);
+  for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, context);
+  for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, context);
 
-  const canIdentifyCustomers = customersOf(subject.file) !== undefined;
+  const canIdentifyCustomers = customersOf(context.file) !== undefined;
   for (const [name, limit] of limits) {
     const path = `limits/${name}`;
     if (!canIdentifyCustomers && needsCustomers(limit)) {
       const message = 'it is unclear what identifies a customer';
       const hint = 'set it, for example customers: jwt:sub';
-      reporter(subject, 'no-customers').atKey(path, message, hint);
+      reporter(context, 'no-customers').atKey(path, message, hint);
     }
-    checkPlanSource(limit, `${path}/plan`, subject);
+    checkPlanSource(limit, `${path}/plan`, context);
   }
 }
 
@@ -38,19 +38,23 @@ function needsCustomers({ plans, key, fair = [] }: LimitShape): boolean {
   return plans.size > 0 || [...key, ...fair].flat().some(({ kind }) => kind === 'customer');
 }
 
-function checkPlanSource({ plan = [] }: LimitShape, path: string, subject: Subject): void {
-  checkPresence(plan, path, subject);
+function checkPlanSource(
+  { plan = [] }: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  checkPresence(plan, path, context);
   if (plan.every(({ kind }) => kind === 'jwt' || kind === 'header')) return;
 
   const hint = 'use jwt:<claim>, or header:<name> of a trusted proxy';
-  reporter(subject, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
+  reporter(context, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
 }
 
-function checkBlock(client: ClientPattern, path: string, subject: Subject): void {
-  checkPresence([client.source], path, subject);
+function checkBlock(client: ClientPattern, path: string, context: ValidationContext): void {
+  checkPresence([client.source], path, context);
   if (!matchesAllAddresses(client)) return;
 
-  warner(subject, 'blocked-all').atValue(path, `${client.value} blocks all clients`, 'remove it');
+  warner(context, 'blocked-all').atValue(path, `${client.value} blocks all clients`, 'remove it');
 }
 
 function matchesAllAddresses({ source, value }: ClientPattern): boolean {
@@ -60,12 +64,12 @@ function matchesAllAddresses({ source, value }: ClientPattern): boolean {
 /**
  * Warns of an exemption that any client can claim. Messages omit its value, which may be a secret.
  */
-function checkExemption(client: ClientPattern, path: string, subject: Subject): void {
+function checkExemption(client: ClientPattern, path: string, context: ValidationContext): void {
   const { source, value } = client;
   const warn = (message: string, hint: string): void =>
-    warner(subject, 'open-exemption').atValue(path, message, hint);
+    warner(context, 'open-exemption').atValue(path, message, hint);
 
-  checkPresence([source], path, subject);
+  checkPresence([source], path, context);
   if (matchesAllAddresses(client)) {
     warn(`${value} exempts all clients`, 'remove it');
   }
@@ -77,7 +81,7 @@ function checkExemption(client: ClientPattern, path: string, subject: Subject): 
   const field = `${source.kind}:${source.name}`;
   const alternatives = 'exempt an address, an API key or a claim of a token';
   const risk = `any client can send ${field}`;
-  if (subject.file.trustedProxies.length === 0) {
+  if (context.file.trustedProxies.length === 0) {
     warn(`${risk}, so this exempt entry has no effect without trustedProxies`, alternatives);
   } else if (field === 'header:user-agent') {
     warn(`${risk}, so it exempts only the requests of trusted proxies themselves`, alternatives);
@@ -91,13 +95,13 @@ function checkExemption(client: ClientPattern, path: string, subject: Subject): 
  * Warns of overrides and plans without effect, because another limit of a route allows the same
  * client less. A limit with overrides or plans of its own probably covers these clients, too.
  */
-export function checkLowerLimits(subject: Subject): void {
-  for (const limit of subject.file.limits.values()) {
+export function checkLowerLimits(context: ValidationContext): void {
+  for (const limit of context.file.limits.values()) {
     const exceptions = exceptionsByPath(limit);
     if (exceptions.size === 0 || limit.mode === 'shadow') continue;
 
-    for (const other of limitsOnRoutesOf(limit, subject.file)) {
-      if (appliesToAll(other, limit)) warnIfLower(other, exceptions, subject);
+    for (const other of limitsOnRoutesOf(limit, context.file)) {
+      if (appliesToAll(other, limit)) warnIfLower(other, exceptions, context);
     }
   }
 }
@@ -123,14 +127,14 @@ function limitsOnRoutesOf(limit: LimitShape, file: FileShape): ReadonlySet<Limit
 function warnIfLower(
   other: LimitShape,
   exceptions: ReadonlyMap<string, Exception>,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   for (const [path, exception] of exceptions) {
     const lower = other.rates?.find((rate) => allowsLess(rate, exception));
     if (lower === undefined) continue;
 
     const message = `limit "${other.name}" allows these clients only ${formatRate(lower)}`;
-    warner(subject, 'lower-limit').atKey(path, message, 'raise it, or add plans to it');
+    warner(context, 'lower-limit').atKey(path, message, 'raise it, or add plans to it');
   }
 }
 

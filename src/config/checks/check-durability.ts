@@ -4,14 +4,14 @@ import type { Rate, SharingName } from '../../core/types.ts';
 import { DAY_MS, formatRate } from '../../core/units.ts';
 import { sharingOf } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
 
 /** Deployments restart instances about this often, so longer quotas would rarely be enforced. */
 const MIN_DURABLE_WINDOW_MS = DAY_MS;
 
 /** Warns once for a limit that has a window of a day or more, and its counters only in memory. */
-export function checkDurability(limit: LimitShape, path: string, subject: Subject): void {
-  const { file, places, warnings } = subject;
+export function checkDurability(limit: LimitShape, path: string, context: ValidationContext): void {
+  const { file, places, warnings } = context;
   const sharing = sharingOf(limit, file);
   const isSaved = file.data !== undefined && !isReplicated(sharing);
   if (sharing === 'redis' || isSaved) return;

@@ -3,8 +3,8 @@ import { warningIfOutgrown } from '../../core/fleet-sizes.ts';
 import { formatAddress } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
 import { parseHostList } from '../host-list.ts';
-import type { Subject } from './subject.ts';
-import { warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { warner } from './validation-context.ts';
 
 /** A setting that reveals how many instances the fleet has at least. */
 interface StatedSize {
@@ -16,22 +16,22 @@ interface StatedSize {
  * Warns once for each strategy of a limit that is too small for the fleet. With discovery through
  * DNS or a registry, only running instances know the size, and warn in their log.
  */
-export function checkFleetSize(subject: Subject): void {
-  const [largest] = statedSizes(subject).toSorted((a, b) => b.instances - a.instances);
+export function checkFleetSize(context: ValidationContext): void {
+  const [largest] = statedSizes(context).toSorted((a, b) => b.instances - a.instances);
   if (largest === undefined) return;
 
-  const { file } = subject;
+  const { file } = context;
   const used = new Set(file.limits.values().map((limit) => sharingOf(limit, file)));
   for (const sharing of used) {
     const warning = warningIfOutgrown(sharing, largest.instances);
     if (warning === undefined) continue;
 
     const message = `with ${largest.instances} instances, ${warning.message}`;
-    warner(subject, 'large-fleet').atKey(largest.path, message, warning.hint);
+    warner(context, 'large-fleet').atKey(largest.path, message, warning.hint);
   }
 }
 
-function statedSizes({ file: { peers, redis }, pem }: Subject): readonly StatedSize[] {
+function statedSizes({ file: { peers, redis }, pem }: ValidationContext): readonly StatedSize[] {
   const sizes: StatedSize[] = [];
   if (redis !== undefined) sizes.push({ path: 'redis/instances', instances: redis.instances });
 

@@ -3,8 +3,8 @@ import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 /**
  * Match the usual names of credentials, in lower case and with `-` between words. Short words must
@@ -19,20 +19,24 @@ const SECRET_TEXT = new RegExp(
 );
 
 /** Checks `showKey` and the prefixes of a limit. `path` is that of the limit. */
-export function checkKeySettings(limit: LimitShape, path: string, subject: Subject): void {
-  checkShownSources(limit, path, subject);
-  checkPrefixesHaveEffect(limit, path, subject);
-  checkOverridesCoverNetworks(limit, path, subject);
+export function checkKeySettings(
+  limit: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  checkShownSources(limit, path, context);
+  checkPrefixesHaveEffect(limit, path, context);
+  checkOverridesCoverNetworks(limit, path, context);
 }
 
-function checkShownSources(limit: LimitShape, limitPath: string, subject: Subject): void {
+function checkShownSources(limit: LimitShape, limitPath: string, context: ValidationContext): void {
   const inKey = limit.key.flat().map(formatSource);
-  const ofCustomers = subject.file.customers?.map(formatSource) ?? [];
-  const needsCustomer = subject.file.routes.some(({ requireCustomer }) => requireCustomer);
+  const ofCustomers = context.file.customers?.map(formatSource) ?? [];
+  const needsCustomer = context.file.routes.some(({ requireCustomer }) => requireCustomer);
 
   for (const [index, sources] of (limit.showKey ?? []).entries()) {
     const entryPath = `${limitPath}/showKey/${index}`;
-    const path = subject.places.written(entryPath) ? entryPath : `${limitPath}/showKey`;
+    const path = context.places.written(entryPath) ? entryPath : `${limitPath}/showKey`;
 
     for (const source of sources) {
       const text = formatSource(source);
@@ -40,12 +44,12 @@ function checkShownSources(limit: LimitShape, limitPath: string, subject: Subjec
 
       if (!inKey.includes(text)) {
         const message = `${text} is not in the key of this limit`;
-        reporter(subject, 'idle-show-key').atValue(path, message, `use ${inKey.join(' or ')}`);
+        reporter(context, 'idle-show-key').atValue(path, message, `use ${inKey.join(' or ')}`);
       } else if (grantsAccess || hasNameOfCredential(source)) {
         const reason = grantsAccess ? 'requireCustomer accepts it as a' : 'its name is that of a';
         const message = `${text} cannot be shown: ${reason} credential`;
         const hint = 'remove it; to see names, give the records of customers a label';
-        reporter(subject, 'shown-credential').atValue(path, message, hint);
+        reporter(context, 'shown-credential').atValue(path, message, hint);
       }
     }
   }
@@ -66,7 +70,11 @@ function hasNameOfCredential(source: KeySource): boolean {
   return SECRET_WORD.test(words) || SECRET_TEXT.test(words);
 }
 
-function checkPrefixesHaveEffect(limit: LimitShape, limitPath: string, subject: Subject): void {
+function checkPrefixesHaveEffect(
+  limit: LimitShape,
+  limitPath: string,
+  context: ValidationContext,
+): void {
   const sources = [...limit.key, ...(limit.fair ?? [])].flat();
   if (sources.some(({ kind }) => kind === 'ip')) return;
 
@@ -76,7 +84,7 @@ function checkPrefixesHaveEffect(limit: LimitShape, limitPath: string, subject: 
 
     const message = `${setting} has no effect: this limit does not count by ip`;
     const hint = 'remove it, or add ip to the key';
-    reporter(subject, 'idle-prefix').atKey(`${limitPath}/${setting}`, message, hint);
+    reporter(context, 'idle-prefix').atKey(`${limitPath}/${setting}`, message, hint);
   }
 }
 
@@ -84,7 +92,11 @@ function checkPrefixesHaveEffect(limit: LimitShape, limitPath: string, subject: 
  * Finds overrides that give numbers to a part of a network. That part would use the counter of the
  * whole network at another rate. Exempt and blocked addresses use no counter, so they are allowed.
  */
-function checkOverridesCoverNetworks(limit: LimitShape, limitPath: string, subject: Subject): void {
+function checkOverridesCoverNetworks(
+  limit: LimitShape,
+  limitPath: string,
+  context: ValidationContext,
+): void {
   for (const [index, { key, deny, unlimited }] of limit.overrides.entries()) {
     if (deny || unlimited) continue;
 
@@ -102,7 +114,7 @@ function checkOverridesCoverNetworks(limit: LimitShape, limitPath: string, subje
       const path = `${limitPath}/overrides/${index}/key`;
       const message = `these addresses share one counter with the rest of their /${prefix}`;
       const hint = 'name the whole network, or use unlimited: true or deny: true';
-      reporter(subject, 'narrow-override').atValue(path, message, hint);
+      reporter(context, 'narrow-override').atValue(path, message, hint);
     }
   }
 }

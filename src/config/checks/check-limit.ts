@@ -14,25 +14,25 @@ import type { LimitShape, OverrideShape, PlanShape } from '../schema.ts';
 import { checkKeySettings } from './check-key-settings.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
-import type { Subject } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
 
 /** Checks one limit with its plans and overrides. `path` is that of its block. */
-export function checkLimit(limit: LimitShape, path: string, subject: Subject): void {
-  new LimitCheck(limit, path, subject).run();
+export function checkLimit(limit: LimitShape, path: string, context: ValidationContext): void {
+  new LimitCheck(limit, path, context).run();
 }
 
 /** Methods name settings by their path within the limit: `overrides/0/rate`. */
 class LimitCheck {
   readonly #limit: LimitShape;
   readonly #path: string;
-  readonly #subject: Subject;
+  readonly #context: ValidationContext;
   /** Whether the limit itself is lower than its cost. Overrides are then not checked for this. */
   #isBelowCost = false;
 
-  constructor(limit: LimitShape, path: string, subject: Subject) {
+  constructor(limit: LimitShape, path: string, context: ValidationContext) {
     this.#limit = limit;
     this.#path = path;
-    this.#subject = subject;
+    this.#context = context;
   }
 
   run(): void {
@@ -52,13 +52,13 @@ class LimitCheck {
       this.#checkOverride(override, `overrides/${i}`);
     }
 
-    checkKeySettings(this.#limit, this.#path, this.#subject);
-    checkOverrideKeys(this.#limit, this.#path, this.#subject);
-    if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#subject);
+    checkKeySettings(this.#limit, this.#path, this.#context);
+    checkOverrideKeys(this.#limit, this.#path, this.#context);
+    if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#context);
   }
 
   #report(setting: string, code: string, message: string, hint: string): void {
-    const { places, errors } = this.#subject;
+    const { places, errors } = this.#context;
     const path = this.#pathOf(setting);
     // The position is that of the value, or of the surrounding block if the setting is missing.
     const at = setting !== '' && places.written(path) ? places.valueAt(path) : places.keyAt(path);
@@ -70,7 +70,7 @@ class LimitCheck {
   }
 
   #isWritten(setting: string): boolean {
-    return this.#subject.places.written(this.#pathOf(setting));
+    return this.#context.places.written(this.#pathOf(setting));
   }
 
   #checkKey(): void {
@@ -184,7 +184,7 @@ class LimitCheck {
       return;
     }
 
-    const sharing = sharingOf(this.#limit, this.#subject.file);
+    const sharing = sharingOf(this.#limit, this.#context.file);
     if (algorithm === 'token-bucket') {
       report('token-bucket does not support the calendar', 'use algorithm: fixed-window');
     } else if (isReplicated(sharing)) {
@@ -208,7 +208,7 @@ class LimitCheck {
       const hint = `lease: auto belongs to ${leasable.join(' and ')}; remove it`;
       const message = `lease: auto is not supported by ${algorithm}`;
       this.#report('lease', 'other-algorithm', message, hint);
-    } else if (!SHARINGS[sharingOf(this.#limit, this.#subject.file)].isRemote) {
+    } else if (!SHARINGS[sharingOf(this.#limit, this.#context.file)].isRemote) {
       const hint = 'remove it, or share the limit through Redis or leaders';
       const message = 'lease: auto has no effect: all decisions on this limit are made in memory';
       this.#report('lease', 'idle-lease', message, hint);

@@ -2,8 +2,8 @@
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
 import type { Address } from '../config.ts';
 import type { FileShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 interface Listener {
   /** What messages call the listener. */
@@ -14,21 +14,21 @@ interface Listener {
 }
 
 /** Reports listeners on the same port, and servers that would cause a forwarding loop. */
-export function checkListeners(subject: Subject): void {
-  checkPorts(subject);
-  checkLoops(subject);
+export function checkListeners(context: ValidationContext): void {
+  checkPorts(context);
+  checkLoops(context);
 }
 
-function checkPorts(subject: Subject): void {
-  const listeners = listenersOf(subject.file);
+function checkPorts(context: ValidationContext): void {
+  const listeners = listenersOf(context.file);
   for (const [i, listener] of listeners.entries()) {
     for (const earlier of listeners.slice(0, i)) {
       if (!conflict(listener.address, earlier.address)) continue;
 
       // A default address has no position in the file.
-      const path = subject.places.written(listener.path) ? listener.path : earlier.path;
+      const path = context.places.written(listener.path) ? listener.path : earlier.path;
       const message = `${earlier.name} and ${listener.name} both use port ${listener.address.port}`;
-      reporter(subject, 'same-port').atValue(path, message, 'use another port for one of them');
+      reporter(context, 'same-port').atValue(path, message, 'use another port for one of them');
     }
   }
 }
@@ -59,15 +59,15 @@ function conflict(a: Address, b: Address): boolean {
   return canonicalHost(a.host) === canonicalHost(b.host);
 }
 
-function checkLoops(subject: Subject): void {
-  const { upstreams, listen } = subject.file;
+function checkLoops(context: ValidationContext): void {
+  const { upstreams, listen } = context.file;
   for (const [name, { servers }] of upstreams) {
     for (const [i, server] of servers.entries()) {
       if (!pointsAt(server, listen)) continue;
 
       const message = 'this server is the gateway itself, which would cause a forwarding loop';
       const hint = 'use the address of the service behind the gateway';
-      reporter(subject, 'upstream-loop').atValue(`upstreams/${name}/servers/${i}`, message, hint);
+      reporter(context, 'upstream-loop').atValue(`upstreams/${name}/servers/${i}`, message, hint);
     }
   }
 }

@@ -6,12 +6,12 @@ import { formatRate } from '../../core/units.ts';
 import type { LlmPriceConfig } from '../config.ts';
 import { countsMoney } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 /** Reports the rates and costs of each limit whose unit differs from that of its first rate. */
-export function checkMoney(subject: Subject): void {
-  const { limits, routes } = subject.file;
+export function checkMoney(context: ValidationContext): void {
+  const { limits, routes } = context.file;
   /** The limits that a route applies without replacing their cost. */
   const withOwnCost = new Set<string>();
 
@@ -20,17 +20,17 @@ export function checkMoney(subject: Subject): void {
       const limit = limits.get(name);
       const path = `routes/${routeIndex}/limits/${index}/cost`;
       if (cost === undefined) withOwnCost.add(name);
-      else if (limit !== undefined) checkUnitOfCost(cost, limit, path, subject);
+      else if (limit !== undefined) checkUnitOfCost(cost, limit, path, context);
     }
   }
 
   for (const [name, limit] of limits) {
     const path = `limits/${name}`;
-    checkRates(limit, path, subject);
-    if (subject.places.written(`${path}/cost`)) {
-      checkUnitOfCost(limit.cost, limit, `${path}/cost`, subject);
+    checkRates(limit, path, context);
+    if (context.places.written(`${path}/cost`)) {
+      checkUnitOfCost(limit.cost, limit, `${path}/cost`, context);
     } else if (withOwnCost.has(name)) {
-      checkUnitOfCost(limit.cost, limit, `${path}/rate`, subject);
+      checkUnitOfCost(limit.cost, limit, `${path}/rate`, context);
     }
   }
 }
@@ -39,22 +39,22 @@ function checkUnitOfCost(
   { llmPrice }: LimitShape['cost'],
   limit: LimitShape,
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
-  if (llmPrice !== undefined) checkPrices(llmPrice, `${path}/llm-price/prices`, subject);
+  if (llmPrice !== undefined) checkPrices(llmPrice, `${path}/llm-price/prices`, context);
 
   if (llmPrice === undefined && countsMoney(limit)) {
     const message = 'the rate of the limit is in dollars, but the cost is not';
     const hint = 'set cost: llm-price, or write the rate without $';
-    reporter(subject, 'mixed-units').atValue(path, message, hint);
+    reporter(context, 'mixed-units').atValue(path, message, hint);
   } else if (llmPrice !== undefined && !countsMoney(limit)) {
     const message = 'llm-price is in dollars, but the rate of the limit is not';
     const hint = 'write the rate as in $50/1mo, or use cost: llm-tokens';
-    reporter(subject, 'mixed-units').atValue(path, message, hint);
+    reporter(context, 'mixed-units').atValue(path, message, hint);
   }
 }
 
-function checkRates(limit: LimitShape, path: string, subject: Subject): void {
+function checkRates(limit: LimitShape, path: string, context: ValidationContext): void {
   const isMoney = countsMoney(limit);
   const blocks = [
     [path, limit] as const,
@@ -67,26 +67,26 @@ function checkRates(limit: LimitShape, path: string, subject: Subject): void {
       if ((rate.isMoney === true) === isMoney) continue;
 
       const inList = `${blockPath}/rate/${index}`;
-      const at = subject.places.written(inList) ? inList : `${blockPath}/rate`;
+      const at = context.places.written(inList) ? inList : `${blockPath}/rate`;
       const message = isMoney
         ? `${formatRate(rate)} is not in dollars, but the limit counts money`
         : `${formatRate(rate)} is in dollars, but the limit does not count money`;
       const hint = `write all of its rates ${isMoney ? 'with' : 'without'} $, or use two limits`;
-      reporter(subject, 'mixed-units').atValue(at, message, hint);
+      reporter(context, 'mixed-units').atValue(at, message, hint);
     }
   }
 }
 
-function checkPrices({ prices }: LlmPriceConfig, path: string, subject: Subject): void {
+function checkPrices({ prices }: LlmPriceConfig, path: string, context: ValidationContext): void {
   const models = prices.map(({ model }) => model.toLowerCase());
   for (const [index, model] of models.entries()) {
     const at = `${path}/${index}/model`;
     if (model.includes('*')) {
       const hint = 'name each model, or set defaultPrice';
-      reporter(subject, 'bad-cost').atValue(at, 'patterns are not supported here', hint);
+      reporter(context, 'bad-cost').atValue(at, 'patterns are not supported here', hint);
     } else if (models.indexOf(model) < index) {
       const message = `${model} already has a price`;
-      reporter(subject, 'duplicate-entry').atValue(at, message, 'remove one of them');
+      reporter(context, 'duplicate-entry').atValue(at, message, 'remove one of them');
     }
   }
 }

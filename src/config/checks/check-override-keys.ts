@@ -8,8 +8,8 @@ import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { LimitShape, OverrideShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** In a key such as `header:x-api-key|ip`, this prefix tells addresses from other values. */
 const IP_PREFIX = 'ip=';
@@ -21,15 +21,23 @@ interface Mismatch {
 }
 
 /** Checks the keys of all overrides of a limit. `path` is that of the limit. */
-export function checkOverrideKeys(limit: LimitShape, path: string, subject: Subject): void {
-  checkOrder(limit, path, subject);
+export function checkOverrideKeys(
+  limit: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  checkOrder(limit, path, context);
   for (const [index, override] of limit.overrides.entries()) {
-    checkParts(override, limit, `${path}/overrides/${index}`, subject);
+    checkParts(override, limit, `${path}/overrides/${index}`, context);
   }
 }
 
 /** Finds overrides that are hidden by earlier overrides, and patterns that match every key. */
-function checkOrder({ overrides }: LimitShape, limitPath: string, subject: Subject): void {
+function checkOrder(
+  { overrides }: LimitShape,
+  limitPath: string,
+  context: ValidationContext,
+): void {
   const keyPath = (index: number): string => `${limitPath}/overrides/${index}/key`;
   // Only patterns are compared one by one, because a file may have thousands of keys.
   const indexByExactKey = new Map<string, number>();
@@ -40,16 +48,16 @@ function checkOrder({ overrides }: LimitShape, limitPath: string, subject: Subje
       indexByExactKey.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
 
     if (hidingIndex !== undefined) {
-      const { line } = subject.errors.position(subject.places.valueAt(keyPath(hidingIndex)));
+      const { line } = context.errors.position(context.places.valueAt(keyPath(hidingIndex)));
       const message = `the override in line ${line} matches these keys first`;
       const hint = 'the first matching pattern applies; put the more specific one first';
-      reporter(subject, 'hidden-override').atValue(keyPath(index), message, hint);
+      reporter(context, 'hidden-override').atValue(keyPath(index), message, hint);
     } else if (/^\*+$/.test(key)) {
       const message = unlimited
         ? 'this limit has no effect: the override * exempts every key'
         : 'the numbers of the limit have no effect: the override * matches every key';
       const hint = 'set the numbers in the limit, or narrow the pattern';
-      reporter(subject, 'never-denies').atValue(keyPath(index), message, hint);
+      reporter(context, 'never-denies').atValue(keyPath(index), message, hint);
     }
 
     if (key.includes('*')) patterns.push({ key, index });
@@ -62,11 +70,11 @@ function checkParts(
   override: OverrideShape,
   limit: LimitShape,
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   const report = ({ reason, hint }: Mismatch): void => {
     const message = `no key matches this override: ${reason}`;
-    reporter(subject, 'idle-override').atValue(`${path}/key`, message, hint);
+    reporter(context, 'idle-override').atValue(`${path}/key`, message, hint);
   };
 
   const texts = limit.key.length === 1 ? [override.key] : override.key.split(',');
@@ -82,7 +90,7 @@ function checkParts(
 
     const mismatch = mismatchOf(text, sources);
     if (mismatch !== undefined) report(mismatch);
-    else if (override.deny) warnIfEvadable(text, sources, path, subject);
+    else if (override.deny) warnIfEvadable(text, sources, path, context);
   }
 }
 
@@ -124,7 +132,7 @@ function warnIfEvadable(
   text: string,
   sources: readonly KeySource[],
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   const [first, ...later] = sources;
   if (first === undefined || !text.startsWith(IP_PREFIX)) return;
@@ -132,7 +140,7 @@ function warnIfEvadable(
 
   const message = `these clients are only blocked without ${formatSource(first)}`;
   const hint = 'to block them on all routes, whatever they send, use the setting block';
-  warner(subject, 'evadable-block').atValue(path, message, hint);
+  warner(context, 'evadable-block').atValue(path, message, hint);
 }
 
 function isAddressPattern(text: string): boolean {

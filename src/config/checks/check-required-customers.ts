@@ -5,14 +5,14 @@ import type { KeySource } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatPart, identifiesClient } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 type Part = readonly KeySource[];
 
 /** Reports routes that can identify no customer, and limits that known customers could evade. */
-export function checkRequiredCustomers(subject: Subject): void {
-  const { file } = subject;
+export function checkRequiredCustomers(context: ValidationContext): void {
+  const { file } = context;
   const customers = customersOf(file);
   const limitNames = new Set<string>();
 
@@ -25,13 +25,13 @@ export function checkRequiredCustomers(subject: Subject): void {
 
     const message = `no customer can be known: ${reason}`;
     const hint = 'set customers: header:authorization|header:x-api-key, or customers: jwt:sub';
-    reporter(subject, 'no-customers').atValue(`routes/${i}/requireCustomer`, message, hint);
+    reporter(context, 'no-customers').atValue(`routes/${i}/requireCustomer`, message, hint);
   }
 
   if (customers === undefined || whyNobodyIsKnown(customers) !== undefined) return;
   for (const name of limitNames) {
     const limit = file.limits.get(name);
-    if (limit?.mode === 'enforce') checkKey(limit, customers, subject);
+    if (limit?.mode === 'enforce') checkKey(limit, customers, context);
   }
 }
 
@@ -46,7 +46,11 @@ function whyNobodyIsKnown(customers: Part | undefined): string | undefined {
  * Reports a limit that counts by another credential than the one that is checked. A customer could
  * send its real key in one header, and invented keys with new quotas in the other header.
  */
-function checkKey({ name, key, whenMissing }: LimitShape, customers: Part, subject: Subject): void {
+function checkKey(
+  { name, key, whenMissing }: LimitShape,
+  customers: Part,
+  context: ValidationContext,
+): void {
   const isOfCustomer = (source: KeySource): boolean =>
     customers.some((each) => isDeepStrictEqual(each, source));
   const isCredential = (source: KeySource): boolean =>
@@ -63,7 +67,7 @@ function checkKey({ name, key, whenMissing }: LimitShape, customers: Part, subje
 
   const message = 'customers can evade this limit: it counts by another credential than theirs';
   const hint = `use ${formatPart(customers)}, as in customers`;
-  reporter(subject, 'other-credential').atValue(`limits/${name}/key`, message, hint);
+  reporter(context, 'other-credential').atValue(`limits/${name}/key`, message, hint);
 }
 
 function isSentByClient(source: KeySource): source is KeySource & { readonly name: string } {

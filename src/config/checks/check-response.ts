@@ -1,7 +1,7 @@
 /** Checks the headers and bodies of responses that the configuration defines. */
 import type { ResponseShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 /** Headers that Sluice sets itself, in lower case, besides those that start with `RateLimit`. */
 const RESERVED_HEADERS: ReadonlySet<string> = new Set([
@@ -20,8 +20,12 @@ const RESERVED_HEADERS: ReadonlySet<string> = new Set([
 const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: *; *[\w-]+=(?:[\w.+-]+|"[^"]*"))*$/;
 
 /** Checks the response that a limit sends to denied requests. `path` is that of its block. */
-export function checkResponse(response: ResponseShape, path: string, subject: Subject): void {
-  const { atKey } = reporter(subject, 'response-header');
+export function checkResponse(
+  response: ResponseShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  const { atKey } = reporter(context, 'response-header');
   for (const name of Object.keys(response.headers)) {
     const lower = name.toLowerCase();
     const at = `${path}/headers/${name}`;
@@ -31,10 +35,10 @@ export function checkResponse(response: ResponseShape, path: string, subject: Su
       atKey(at, `${name} is set by Sluice and cannot be configured`, 'remove it');
     }
   }
-  checkBody(response, path, subject);
-  if (response.body !== undefined || subject.places.written(`${path}/contentType`)) return;
+  checkBody(response, path, context);
+  if (response.body !== undefined || context.places.written(`${path}/contentType`)) return;
   if (Object.keys(response.headers).length > 0) return;
-  reporter(subject, 'idle-response').atValue(
+  reporter(context, 'idle-response').atValue(
     path,
     'this response has no effect',
     'add body or headers, or remove it',
@@ -48,20 +52,20 @@ export function checkResponse(response: ResponseShape, path: string, subject: Su
 export function checkBody(
   { contentType, body }: Pick<ResponseShape, 'contentType' | 'body'>,
   path: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
-  const { places } = subject;
+  const { places } = context;
   const at = `${path}/contentType`;
   if (body === undefined) {
     if (!places.written(at)) return;
-    reporter(subject, 'idle-response').atValue(
+    reporter(context, 'idle-response').atValue(
       at,
       'contentType has no effect without a body',
       'add body, or remove it',
     );
   } else if (!MEDIA_TYPE.test(contentType)) {
     const message = `${places.show(at, contentType)} is not a media type`;
-    reporter(subject, 'bad-media-type').atValue(
+    reporter(context, 'bad-media-type').atValue(
       at,
       message,
       'write application/json or text/plain, for example',
@@ -70,7 +74,7 @@ export function checkBody(
     const error = jsonError(body);
     const hint = 'fix it, or set contentType: text/plain';
     if (error === undefined) return;
-    reporter(subject, 'bad-json').atValue(
+    reporter(context, 'bad-json').atValue(
       `${path}/body`,
       `the body is not valid JSON${error}`,
       hint,

@@ -11,8 +11,8 @@ import type { PathMode } from '../../core/text/patterns.ts';
 import { ANY_SEGMENT, loosePattern } from '../../core/text/patterns.ts';
 import { routeName } from '../config.ts';
 import type { FileShape, RouteShape } from '../schema.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** What a route matches. `order` is its index in the file. */
 interface CheckedRoute extends Ordered {
@@ -71,8 +71,8 @@ class EarlierRoutes {
 }
 
 /** Reports duplicate names and unreachable routes, and warns of paths that differ in spelling. */
-export function checkRouteOrder(subject: Subject): void {
-  const { file } = subject;
+export function checkRouteOrder(context: ValidationContext): void {
+  const { file } = context;
   const indexByName = new Map<string, number>();
   const earlierRoutes = new EarlierRoutes();
 
@@ -80,10 +80,10 @@ export function checkRouteOrder(subject: Subject): void {
     const name = routeName(written, index);
     const firstIndex = indexByName.get(name);
     if (firstIndex === undefined) indexByName.set(name, index);
-    else reportDuplicateName(name, firstIndex, index, subject);
+    else reportDuplicateName(name, firstIndex, index, context);
 
     const route = checkedRouteOf(written, index, file);
-    checkReachable(route, earlierRoutes, subject);
+    checkReachable(route, earlierRoutes, context);
     earlierRoutes.add(route);
   }
 }
@@ -95,8 +95,13 @@ function checkedRouteOf(route: RouteShape, order: number, file: FileShape): Chec
   return { order, host, methods, pattern: path.replace(ANY_SEGMENT, '{}'), mode };
 }
 
-function reportDuplicateName(name: string, first: number, second: number, subject: Subject): void {
-  const { places } = subject;
+function reportDuplicateName(
+  name: string,
+  first: number,
+  second: number,
+  context: ValidationContext,
+): void {
+  const { places } = context;
   // One of the two routes may have a default name, which has no position in the file.
   const index = places.written(`routes/${second}/name`) ? second : first;
   const path = `routes/${index}/name`;
@@ -105,10 +110,14 @@ function reportDuplicateName(name: string, first: number, second: number, subjec
   const hint =
     `rename route ${first + 1} or ${second + 1}; ` +
     'a route without a name is called route-<position>';
-  reporter(subject, 'duplicate-route').atValue(path, message, hint);
+  reporter(context, 'duplicate-route').atValue(path, message, hint);
 }
 
-function checkReachable(route: CheckedRoute, earlierRoutes: EarlierRoutes, subject: Subject): void {
+function checkReachable(
+  route: CheckedRoute,
+  earlierRoutes: EarlierRoutes,
+  context: ValidationContext,
+): void {
   const path = `routes/${route.order}`;
 
   const shadowing = earlierRoutes.shadowing(route);
@@ -119,7 +128,7 @@ function checkReachable(route: CheckedRoute, earlierRoutes: EarlierRoutes, subje
     const hint =
       'put the more specific route first; GET includes HEAD, ' +
       'and case, trailing slashes and ;parameters of a path only matter with paths: exact';
-    reporter(subject, 'shadowed-route').atValue(path, message, hint);
+    reporter(context, 'shadowed-route').atValue(path, message, hint);
     return;
   }
 
@@ -132,7 +141,7 @@ function checkReachable(route: CheckedRoute, earlierRoutes: EarlierRoutes, subje
   const hint =
     'requests use the route with their exact spelling, or the first one; ' +
     'remove one of them, or set paths: exact for the upstreams';
-  warner(subject, 'respelled-route').atValue(path, message, hint);
+  warner(context, 'respelled-route').atValue(path, message, hint);
 }
 
 function nameOf({ order }: CheckedRoute): string {

@@ -2,8 +2,8 @@
 
 import type { RouteShape } from '../schema.ts';
 import { checkBody } from './check-response.ts';
-import type { Subject } from './subject.ts';
-import { reporter } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
 
 /** Headers that frame messages or manage the connection, in lower case, beside `proxy-*`. */
 const FRAMING_HEADERS: ReadonlySet<string> = new Set([
@@ -32,28 +32,28 @@ interface HeaderChange {
 }
 
 /** Checks the headers, the own response and the rewrites of the route at `path`. */
-export function checkRoute(route: RouteShape, path: string, subject: Subject): void {
-  checkHeaders(route, 'requestHeaders', path, subject);
-  checkHeaders(route, 'responseHeaders', path, subject);
-  checkOwnResponse(route, `${path}/respond`, subject);
-  checkRewrites(route, path, subject);
+export function checkRoute(route: RouteShape, path: string, context: ValidationContext): void {
+  checkHeaders(route, 'requestHeaders', path, context);
+  checkHeaders(route, 'responseHeaders', path, context);
+  checkOwnResponse(route, `${path}/respond`, context);
+  checkRewrites(route, path, context);
 }
 
-function checkOwnResponse({ respond }: RouteShape, path: string, subject: Subject): void {
+function checkOwnResponse({ respond }: RouteShape, path: string, context: ValidationContext): void {
   if (respond === undefined) return;
-  checkBody(respond, path, subject);
+  checkBody(respond, path, context);
 
   if (respond.body !== undefined && STATUSES_WITHOUT_BODY.includes(respond.status)) {
     const message = `body has no effect with status ${respond.status}`;
     const hint = 'remove it, or use another status';
-    reporter(subject, 'idle-response').atKey(`${path}/body`, message, hint);
+    reporter(context, 'idle-response').atKey(`${path}/body`, message, hint);
   }
 }
 
 /** Reports changes of the request that have no effect. */
-function checkRewrites(route: RouteShape, path: string, subject: Subject): void {
+function checkRewrites(route: RouteShape, path: string, context: ValidationContext): void {
   const { respond, redirect, match } = route;
-  const { atKey } = reporter(subject, 'idle-rewrite');
+  const { atKey } = reporter(context, 'idle-rewrite');
   const report = (key: string, reason: string, fix: string): void =>
     atKey(`${path}/${key}`, `${key} has no effect: ${reason}`, `remove it, or ${fix}`);
 
@@ -76,18 +76,18 @@ function checkHeaders(
   route: RouteShape,
   block: HeaderBlock,
   routePath: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   const seen = new Set<string>();
   for (const change of changesOf(route, block, routePath)) {
     const lowerName = change.name.toLowerCase();
     if (seen.has(lowerName)) {
       const message = 'this entry is a duplicate';
-      reporter(subject, 'duplicate-entry').atKey(change.path, message, 'remove it');
+      reporter(context, 'duplicate-entry').atKey(change.path, message, 'remove it');
     }
     seen.add(lowerName);
 
-    checkConfigurable(change, route, subject);
+    checkConfigurable(change, route, context);
   }
 }
 
@@ -106,9 +106,13 @@ function* changesOf(
 }
 
 /** Reports a change that would break the message. */
-function checkConfigurable(change: HeaderChange, route: RouteShape, subject: Subject): void {
+function checkConfigurable(
+  change: HeaderChange,
+  route: RouteShape,
+  context: ValidationContext,
+): void {
   const { block, action, name, path } = change;
-  const { atKey } = reporter(subject, 'route-header');
+  const { atKey } = reporter(context, 'route-header');
   const lowerName = name.toLowerCase();
 
   if (isSetBySluice(lowerName, block)) {

@@ -8,24 +8,24 @@ import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** Checks the nodes, the credentials and the TLS settings of the `redis` block. */
-export function checkRedis(subject: Subject): void {
-  const { redis } = subject.file;
+export function checkRedis(context: ValidationContext): void {
+  const { redis } = context.file;
   if (redis === undefined) return;
 
-  checkClusterNodes(redis, subject);
-  checkRedisCredentials(redis, subject);
-  checkRedisTls(redis, subject);
+  checkClusterNodes(redis, context);
+  checkRedisCredentials(redis, context);
+  checkRedisTls(redis, context);
 }
 
 /** All nodes of a cluster are reached in the same way, because they redirect to each other. */
-function checkClusterNodes({ cluster = [] }: RedisShape, subject: Subject): void {
+function checkClusterNodes({ cluster = [] }: RedisShape, context: ValidationContext): void {
   const usesTls = cluster[0]?.tls;
   const login = cluster.find(({ password }) => password !== undefined);
-  const { atValue } = reporter(subject, 'redis-cluster');
+  const { atValue } = reporter(context, 'redis-cluster');
 
   for (const [index, url] of cluster.entries()) {
     const path = `redis/cluster/${index}`;
@@ -48,14 +48,14 @@ function checkClusterNodes({ cluster = [] }: RedisShape, subject: Subject): void
   }
 }
 
-function checkRedisCredentials(redis: RedisShape, subject: Subject): void {
+function checkRedisCredentials(redis: RedisShape, context: ValidationContext): void {
   if (redis.passwordFile === undefined) {
-    checkUser('redis', redis, 'redis-credentials', subject);
+    checkUser('redis', redis, 'redis-credentials', context);
   } else if (redis.password !== undefined) {
     const message = 'password and passwordFile are both set';
-    reporter(subject, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
+    reporter(context, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
   }
-  checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', subject);
+  checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', context);
 
   const urls = [redis.url, ...(redis.cluster ?? [])];
   if (urls.every((url) => url?.password === undefined)) return;
@@ -64,43 +64,43 @@ function checkRedisCredentials(redis: RedisShape, subject: Subject): void {
     if (redis[key] === undefined) continue;
     const message = `the URL has credentials, but redis.${key} is set, too`;
     const hint = 'set the credentials in one place';
-    reporter(subject, 'redis-credentials').atKey(`redis/${key}`, message, hint);
+    reporter(context, 'redis-credentials').atKey(`redis/${key}`, message, hint);
   }
 }
 
-function checkRedisTls({ tls, url, cluster }: RedisShape, subject: Subject): void {
+function checkRedisTls({ tls, url, cluster }: RedisShape, context: ValidationContext): void {
   if (tls === undefined) return;
 
   // Sentinels have no URLs, so only the block decides whether they use TLS.
   const firstUrl = url ?? cluster?.[0];
   if (firstUrl !== undefined && !firstUrl.tls) {
     const message = 'the tls block has no effect: the URL does not use TLS';
-    reporter(subject, 'redis-tls').atKey('redis/tls', message, 'use rediss://');
+    reporter(context, 'redis-tls').atKey('redis/tls', message, 'use rediss://');
   }
-  checkTlsFiles('redis', tls, 'redis-tls', subject);
+  checkTlsFiles('redis', tls, 'redis-tls', context);
 
   if (!tls.verify) {
     const message =
       'redis.tls.verify is false, so anyone on the network path can pose as Redis and read ' +
       'the password';
     const hint = 'if the provider offers the certificate of its authority, set ca instead';
-    warner(subject, 'redis-unverified').atValue('redis/tls/verify', message, hint);
+    warner(context, 'redis-unverified').atValue('redis/tls/verify', message, hint);
   }
 }
 
 /** Checks the credentials and the TLS settings of the `etcd` block. */
-export function checkEtcd(subject: Subject): void {
-  const { etcd } = subject.file;
+export function checkEtcd(context: ValidationContext): void {
+  const { etcd } = context.file;
   if (etcd === undefined) return;
 
-  checkUser('etcd', etcd, 'etcd-credentials', subject);
+  checkUser('etcd', etcd, 'etcd-credentials', context);
   if (etcd.password !== undefined && etcd.username === undefined) {
     const message = 'password is set, but username is missing';
     const hint = 'etcd has no default user; set both';
-    reporter(subject, 'etcd-credentials').atKey('etcd/password', message, hint);
+    reporter(context, 'etcd-credentials').atKey('etcd/password', message, hint);
   }
 
-  const { atKey, atValue } = reporter(subject, 'etcd-tls');
+  const { atKey, atValue } = reporter(context, 'etcd-tls');
   const usesTls = etcd.endpoints[0]?.startsWith('https:');
   for (const [i, endpoint] of etcd.endpoints.entries()) {
     if (endpoint.startsWith('https:') === usesTls) continue;
@@ -113,38 +113,41 @@ export function checkEtcd(subject: Subject): void {
   if (!usesTls) {
     atKey('etcd/tls', 'the tls block has no effect: the endpoints do not use TLS', 'use https://');
   }
-  checkTlsFiles('etcd', etcd.tls, 'etcd-tls', subject);
+  checkTlsFiles('etcd', etcd.tls, 'etcd-tls', context);
 }
 
 /** Checks that peers can find and reach this instance, and that strangers cannot. */
-export function checkPeers(subject: Subject): void {
-  const { peers } = subject.file;
+export function checkPeers(context: ValidationContext): void {
+  const { peers } = context.file;
   if (peers === undefined) return;
 
-  checkPeerListener(peers, subject);
-  checkAdvertisedAddress(peers, subject);
-  checkDiscovery(peers, subject);
+  checkPeerListener(peers, context);
+  checkAdvertisedAddress(peers, context);
+  checkDiscovery(peers, context);
 }
 
-function checkPeerListener({ listen, secrets }: PeersShape, subject: Subject): void {
+function checkPeerListener({ listen, secrets }: PeersShape, context: ValidationContext): void {
   if (secrets === undefined && !isLoopback(listen.host)) {
     const message = 'peers.listen is reachable from other machines, but peers.secret is not set';
     const hint =
       `add secret: \${SLUICE_PEER_SECRET}, the same on all instances, ` + 'or listen on 127.0.0.1';
-    reporter(subject, 'open-peers').atValue('peers/listen', message, hint);
+    reporter(context, 'open-peers').atValue('peers/listen', message, hint);
   }
   if (listen.port === 0) {
     const message = 'peers.listen has port 0, but peers must know the port';
-    reporter(subject, 'bad-advertise').atValue('peers/listen', message, 'for example 7946');
+    reporter(context, 'bad-advertise').atValue('peers/listen', message, 'for example 7946');
   }
 }
 
-function checkAdvertisedAddress({ listen, advertise }: PeersShape, subject: Subject): void {
+function checkAdvertisedAddress(
+  { listen, advertise }: PeersShape,
+  context: ValidationContext,
+): void {
   if (advertise === undefined) return;
 
   const hint = 'use the address at which peers reach this instance';
   const report = (message: string): void =>
-    reporter(subject, 'bad-advertise').atValue('peers/advertise', message, hint);
+    reporter(context, 'bad-advertise').atValue('peers/advertise', message, hint);
   const listensOnLoopback = isLoopback(listen.host) || isWildcard(listen.host);
 
   if (advertise.port === 0) {
@@ -156,21 +159,21 @@ function checkAdvertisedAddress({ listen, advertise }: PeersShape, subject: Subj
   }
 }
 
-function checkDiscovery({ discovery }: PeersShape, subject: Subject): void {
+function checkDiscovery({ discovery }: PeersShape, context: ValidationContext): void {
   const { file, registry } = discovery;
-  if (file !== undefined) checkPeersFile(file, subject);
+  if (file !== undefined) checkPeersFile(file, context);
   if (registry !== undefined) {
-    requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, subject);
+    requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, context);
   }
 }
 
-function checkPeersFile(file: string, subject: Subject): void {
-  const reading = subject.pem.readList(file);
+function checkPeersFile(file: string, context: ValidationContext): void {
+  const reading = context.pem.readList(file);
   if ('text' in reading) return;
 
   const path = 'peers/discovery/file';
-  const message = `${subject.places.show(path, file)} ${reading.error}`;
-  reporter(subject, 'bad-file').atValue(path, message, 'use a file with one host:port per line');
+  const message = `${context.places.show(path, file)} ${reading.error}`;
+  reporter(context, 'bad-file').atValue(path, message, 'use a file with one host:port per line');
 }
 
 /** The hint for each missing block. */
@@ -190,36 +193,36 @@ export function requireBlock(
   block: keyof typeof HOW_TO_ADD,
   path: string,
   what: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
-  if (subject.file[block] !== undefined) return;
+  if (context.file[block] !== undefined) return;
 
   const addIt = HOW_TO_ADD[block];
   const article = block === 'etcd' ? 'an' : 'a';
   const message = `${what} requires ${article} ${block} block, which is missing`;
   const hint = what.startsWith('sharing') ? `${addIt}, or set sharing: local` : addIt;
-  reporter(subject, `no-${block}`).atValue(path, message, hint);
+  reporter(context, `no-${block}`).atValue(path, message, hint);
 }
 
 /** Checks that the file has everything that the sharing strategy of a limit requires. */
-export function checkSharing(limit: LimitShape, path: string, subject: Subject): void {
-  const sharing = sharingOf(limit, subject.file);
+export function checkSharing(limit: LimitShape, path: string, context: ValidationContext): void {
+  const sharing = sharingOf(limit, context.file);
   const at = `${path}/sharing`;
   const { needs, hasPermits } = SHARINGS[sharing];
-  for (const block of needs) requireBlock(block, at, `sharing: ${sharing}`, subject);
+  for (const block of needs) requireBlock(block, at, `sharing: ${sharing}`, context);
 
   if (limit.algorithm === 'concurrency' && !hasPermits) {
     const message = `concurrency limits cannot use sharing: ${sharing}`;
     const hint =
       'use sharing: redis or random-leaders, or local for a separate limit on each instance';
-    reporter(subject, 'concurrency-sharing').atValue(at, message, hint);
+    reporter(context, 'concurrency-sharing').atValue(at, message, hint);
   } else if (isReplicated(sharing)) {
-    checkWindows(limit, path, subject);
-    checkShares(limit, path, subject);
-  } else if (usesPeers(sharing) && subject.file.peers?.transport === 'udp') {
+    checkWindows(limit, path, context);
+    checkShares(limit, path, context);
+  } else if (usesPeers(sharing) && context.file.peers?.transport === 'udp') {
     const message = `limit ${limit.name} uses sharing: ${sharing}, which requires TCP`;
     const hint = 'set transport: tcp, or remove it';
-    reporter(subject, 'udp-leaders').atValue('peers/transport', message, hint);
+    reporter(context, 'udp-leaders').atValue('peers/transport', message, hint);
   }
 }
 
@@ -227,8 +230,8 @@ export function checkSharing(limit: LimitShape, path: string, subject: Subject):
  * Reports windows that end before replicas have exchanged their counters twice. The counters of
  * such a window would always arrive too late.
  */
-function checkWindows({ rates = [] }: LimitShape, path: string, subject: Subject): void {
-  const { file, places } = subject;
+function checkWindows({ rates = [] }: LimitShape, path: string, context: ValidationContext): void {
+  const { file, places } = context;
   if (file.peers === undefined) return;
 
   const { intervalMs } = file.peers;
@@ -242,7 +245,7 @@ function checkWindows({ rates = [] }: LimitShape, path: string, subject: Subject
     const hint =
       `peers send counters every ${intervalMs}ms: use a window of at least ${minWindowMs}ms, ` +
       'a shorter peers.interval, or sharing: redis';
-    reporter(subject, 'slow-interval').atValue(ratePath, message, hint);
+    reporter(context, 'slow-interval').atValue(ratePath, message, hint);
   }
 }
 
@@ -252,8 +255,12 @@ const MIN_SHARE = 10;
 const ASSUMED_INSTANCES = 5;
 
 /** Warns of limits that are too small for replicas. */
-function checkShares({ rates = [], sharing }: LimitShape, path: string, subject: Subject): void {
-  const instances = subject.file.peers?.discovery.hosts?.length ?? ASSUMED_INSTANCES;
+function checkShares(
+  { rates = [], sharing }: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  const instances = context.file.peers?.discovery.hosts?.length ?? ASSUMED_INSTANCES;
   const small = rates.find(({ count }) => count < MIN_SHARE * instances);
   if (small === undefined) return;
 
@@ -262,5 +269,5 @@ function checkShares({ rates = [], sharing }: LimitShape, path: string, subject:
   const hint =
     'clients within the limit would be denied; ' +
     `use random-leaders, or at least ${MIN_SHARE * instances}`;
-  warner(subject, 'small-share').atValue(`${path}/sharing`, message, hint);
+  warner(context, 'small-share').atValue(`${path}/sharing`, message, hint);
 }

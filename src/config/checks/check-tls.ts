@@ -5,8 +5,8 @@ import type { Address, KeySource } from '../config.ts';
 import { belongTogether, expiredOn } from '../pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from '../schema.ts';
 import { checkIssuerNames } from './check-issuers.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 interface Credentials {
   readonly username: string | undefined;
@@ -22,68 +22,86 @@ interface Listener {
  * Checks the files for a connection to a server. `block` is the path of the block that contains
  * `tls`, such as `redis`. `code` is the code of errors about the pair of certificate and key.
  */
-export function checkTlsFiles(block: string, tls: TlsShape, code: string, subject: Subject): void {
+export function checkTlsFiles(
+  block: string,
+  tls: TlsShape,
+  code: string,
+  context: ValidationContext,
+): void {
   if ((tls.cert === undefined) !== (tls.key === undefined)) {
     const present = tls.key === undefined ? 'cert' : 'key';
     const missing = tls.key === undefined ? 'key' : 'cert';
     const message = `${present} is set, but ${missing} is missing`;
-    reporter(subject, code).atKey(`${block}/tls/${present}`, message, 'set both, or neither');
+    reporter(context, code).atKey(`${block}/tls/${present}`, message, 'set both, or neither');
   }
-  checkFile(`${block}/tls/ca`, tls.ca, 'certificate', subject);
-  const cert = checkKeyPair(`${block}/tls`, tls, code, subject);
-  if (cert !== undefined) warnIfExpired(cert, `${block}/tls/cert`, subject);
+  checkFile(`${block}/tls/ca`, tls.ca, 'certificate', context);
+  const cert = checkKeyPair(`${block}/tls`, tls, code, context);
+  if (cert !== undefined) warnIfExpired(cert, `${block}/tls/cert`, context);
 }
 
 /** Checks the `tls` block of a listener, whose path is `block`. */
-export function checkListenerTls(block: string, { tls, listen }: Listener, subject: Subject): void {
+export function checkListenerTls(
+  block: string,
+  { tls, listen }: Listener,
+  context: ValidationContext,
+): void {
   if (tls === undefined) return;
 
   if (socketPath(listen.host) !== undefined) {
     const hint = 'remove tls; the proxy in front of the socket has certificates';
-    reporter(subject, 'listener-tls').atKey(block, 'a Unix socket does not support TLS', hint);
+    reporter(context, 'listener-tls').atKey(block, 'a Unix socket does not support TLS', hint);
   }
-  checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', subject);
-  checkPrerequisite(block, 'clientAuth', 'clientCa', subject);
-  checkPrerequisite(block, 'publicPort', 'redirect', subject);
+  checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', context);
+  checkPrerequisite(block, 'clientAuth', 'clientCa', context);
+  checkPrerequisite(block, 'publicPort', 'redirect', context);
 
   for (const [i, files] of tls.certificates.entries()) {
     const path = `${block}/certificates/${i}`;
-    const cert = checkKeyPair(path, files, 'listener-tls', subject);
-    if (cert !== undefined) warnIfExpired(cert, `${path}/cert`, subject);
+    const cert = checkKeyPair(path, files, 'listener-tls', context);
+    if (cert !== undefined) warnIfExpired(cert, `${path}/cert`, context);
   }
 }
 
 /** Reports a setting of a block that has no effect without another setting of that block. */
-function checkPrerequisite(block: string, setting: string, needed: string, subject: Subject): void {
-  const { places } = subject;
+function checkPrerequisite(
+  block: string,
+  setting: string,
+  needed: string,
+  context: ValidationContext,
+): void {
+  const { places } = context;
   if (!places.written(`${block}/${setting}`) || places.written(`${block}/${needed}`)) return;
 
   const message = `${setting} has no effect without ${needed}`;
   const hint = `set ${needed}, or remove ${setting}`;
-  reporter(subject, 'listener-tls').atKey(`${block}/${setting}`, message, hint);
+  reporter(context, 'listener-tls').atKey(`${block}/${setting}`, message, hint);
 }
 
-function warnIfExpired(cert: string, path: string, subject: Subject): void {
+function warnIfExpired(cert: string, path: string, context: ValidationContext): void {
   const validTo = expiredOn(cert, systemClock.now());
   if (validTo === undefined) return;
 
   const message = `the certificate expired on ${validTo}`;
   const hint = 'renew it; changes of the file apply without a restart';
-  warner(subject, 'expired-certificate').atValue(path, message, hint);
+  warner(context, 'expired-certificate').atValue(path, message, hint);
 }
 
 /** Reports a key that is always missing, because the block that it requires does not exist. */
-export function checkPresence(key: readonly KeySource[], path: string, subject: Subject): void {
-  if (subject.file.jwt === undefined && key.some(({ kind }) => kind === 'jwt')) {
+export function checkPresence(
+  key: readonly KeySource[],
+  path: string,
+  context: ValidationContext,
+): void {
+  if (context.file.jwt === undefined && key.some(({ kind }) => kind === 'jwt')) {
     const hint = 'add jwt: { jwks: https://…, issuer: https://…, audience: … }';
-    reporter(subject, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
+    reporter(context, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
   }
-  checkIssuerNames(key, path, subject);
+  checkIssuerNames(key, path, context);
 
-  if (subject.file.tls?.clientCa === undefined && key.some(({ kind }) => kind === 'certificate')) {
+  if (context.file.tls?.clientCa === undefined && key.some(({ kind }) => kind === 'certificate')) {
     const message = 'this key requires client certificates, which tls.clientCa enables';
     const hint = 'set tls.clientCa to a file with the authorities that issue them';
-    reporter(subject, 'no-client-ca').atValue(path, message, hint);
+    reporter(context, 'no-client-ca').atValue(path, message, hint);
   }
 }
 
@@ -92,15 +110,15 @@ function checkFile(
   path: string,
   file: string | undefined,
   holds: 'certificate' | 'key',
-  subject: Subject,
+  context: ValidationContext,
 ): string | undefined {
-  const { places, pem } = subject;
+  const { places, pem } = context;
   if (file === undefined) return undefined;
   const reading = pem.read(file, holds);
   if ('text' in reading) return reading.text;
 
   const message = `${places.show(path, file)} ${reading.error}`;
-  reporter(subject, 'bad-file').atValue(path, message, reading.hint);
+  reporter(context, 'bad-file').atValue(path, message, reading.hint);
   return undefined;
 }
 
@@ -109,26 +127,26 @@ function checkKeyPair(
   path: string,
   files: { readonly cert: string | undefined; readonly key: string | undefined },
   code: string,
-  subject: Subject,
+  context: ValidationContext,
 ): string | undefined {
-  const cert = checkFile(`${path}/cert`, files.cert, 'certificate', subject);
-  const key = checkFile(`${path}/key`, files.key, 'key', subject);
+  const cert = checkFile(`${path}/cert`, files.cert, 'certificate', context);
+  const key = checkFile(`${path}/key`, files.key, 'key', context);
   if (cert !== undefined && key !== undefined && !belongTogether(cert, key)) {
     const hint = 'use the key of this certificate';
-    reporter(subject, code).atKey(`${path}/key`, 'the key does not match the certificate', hint);
+    reporter(context, code).atKey(`${path}/key`, 'the key does not match the certificate', hint);
   }
   return cert;
 }
 
 /** Checks the `tls` blocks of all upstreams. */
-export function checkUpstreamTls(subject: Subject): void {
-  for (const [name, { servers, tls }] of subject.file.upstreams) {
+export function checkUpstreamTls(context: ValidationContext): void {
+  for (const [name, { servers, tls }] of context.file.upstreams) {
     if (tls === undefined) continue;
     const block = `upstreams/${name}`;
-    checkTlsFiles(block, tls, 'upstream-tls', subject);
+    checkTlsFiles(block, tls, 'upstream-tls', context);
     if (servers.some((server) => server.startsWith('https:'))) continue;
     const message = 'the tls block has no effect: no server uses TLS';
-    reporter(subject, 'upstream-tls').atKey(`${block}/tls`, message, 'use https:// in servers');
+    reporter(context, 'upstream-tls').atKey(`${block}/tls`, message, 'use https:// in servers');
   }
 }
 
@@ -137,11 +155,11 @@ export function checkUser(
   path: string,
   block: Credentials | undefined,
   code: string,
-  subject: Subject,
+  context: ValidationContext,
 ): void {
   if (block?.username === undefined || block.password !== undefined) return;
 
   const message = 'username is set, but password is missing';
   const hint = 'set password; if the user has none, use any value';
-  reporter(subject, code).atKey(`${path}/username`, message, hint);
+  reporter(context, code).atKey(`${path}/username`, message, hint);
 }

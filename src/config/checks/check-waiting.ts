@@ -4,23 +4,23 @@ import { fairKeyOf } from '../config.ts';
 import { formatPart } from '../key-sources.ts';
 import type { FileShape, LimitShape, RouteShape } from '../schema.ts';
 import { checkPresence } from './check-tls.ts';
-import type { Subject } from './subject.ts';
-import { reporter, warner } from './subject.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 /** Checks all limits, plans and routes. */
-export function checkWaiting(subject: Subject): void {
-  const { routes, limits } = subject.file;
+export function checkWaiting(context: ValidationContext): void {
+  const { routes, limits } = context.file;
   const forwarded = limitNamesOf(routes.filter(({ upstream }) => upstream !== undefined));
 
   for (const limit of limits.values()) {
-    checkFair(limit, subject);
-    if (waits(limit)) warnIfUnfair(limit, subject);
-    if (limit.waitMs > 0) warnWhereNobodyWaits(limit, subject);
-    if (limit.follow) warnWhereNobodyFollows(limit, forwarded.has(limit.name), subject);
+    checkFair(limit, context);
+    if (waits(limit)) warnIfUnfair(limit, context);
+    if (limit.waitMs > 0) warnWhereNobodyWaits(limit, context);
+    if (limit.follow) warnWhereNobodyFollows(limit, forwarded.has(limit.name), context);
   }
 
-  checkRoutePriorities(subject);
-  checkPlanPriorities(subject);
+  checkRoutePriorities(context);
+  checkPlanPriorities(context);
 }
 
 /** Whether a limit can delay requests. */
@@ -32,44 +32,47 @@ function limitNamesOf(routes: readonly RouteShape[]): ReadonlySet<string> {
   return new Set(routes.flatMap(({ limits }) => limits.map(({ name }) => name)));
 }
 
-function checkFair(limit: LimitShape, subject: Subject): void {
+function checkFair(limit: LimitShape, context: ValidationContext): void {
   if (limit.fair === undefined) return;
 
   const path = `limits/${limit.name}/fair`;
   if (limit.waitMs === 0) {
     const hint = 'it orders the requests that wait; add wait: 10s, or remove fair';
-    reporter(subject, 'fair-without-wait').atValue(path, 'fair requires wait', hint);
+    reporter(context, 'fair-without-wait').atValue(path, 'fair requires wait', hint);
   }
 
   const fair = fairKeyOf(limit);
   if (fair === undefined) return;
 
-  checkPresence(fair.flat(), path, subject);
+  checkPresence(fair.flat(), path, context);
   const partsOfKey = new Set(['global', ...limit.key.map(formatPart)]);
   if (fair.some((part) => part.length === 0)) {
     const message = 'none cannot be combined with parts of a key';
-    reporter(subject, 'none-joined').atValue(path, message, 'remove none, or the other parts');
+    reporter(context, 'none-joined').atValue(path, message, 'remove none, or the other parts');
   } else if (fair.every((part) => partsOfKey.has(formatPart(part)))) {
     const message = 'fair cannot tell clients apart: all requests of a key count as one client';
     const hint = 'name what differs between the clients of a key, or remove fair';
-    warner(subject, 'idle-fair').atValue(path, message, hint);
+    warner(context, 'idle-fair').atValue(path, message, hint);
   }
 }
 
 /** In order of arrival, the requests of one heavy client fill the queue that all clients share. */
-function warnIfUnfair({ name, key, algorithm, fair }: LimitShape, subject: Subject): void {
+function warnIfUnfair(
+  { name, key, algorithm, fair }: LimitShape,
+  context: ValidationContext,
+): void {
   const isGlobal = key.flat().every(({ kind }) => kind === 'global');
   if (!isGlobal || algorithm !== 'concurrency' || fair !== undefined) return;
 
   const message = 'without fair, one heavy client can fill this queue and delay all others';
   const hint = 'say who a client is, such as fair: ip, or write fair: none if this is intended';
-  warner(subject, 'unfair-queue').atValue(`limits/${name}/wait`, message, hint);
+  warner(context, 'unfair-queue').atValue(`limits/${name}/wait`, message, hint);
 }
 
-function warnWhereNobodyWaits({ name, mode }: LimitShape, subject: Subject): void {
-  const { forwardAuth, rateLimitService } = subject.file;
+function warnWhereNobodyWaits({ name, mode }: LimitShape, context: ValidationContext): void {
+  const { forwardAuth, rateLimitService } = context.file;
   const warn = (message: string, hint: string): void =>
-    warner(subject, 'idle-wait').atValue(`limits/${name}/wait`, message, hint);
+    warner(context, 'idle-wait').atValue(`limits/${name}/wait`, message, hint);
 
   if (mode === 'shadow') {
     warn('shadow limits never wait', 'wait applies with mode: enforce');
@@ -82,10 +85,14 @@ function warnWhereNobodyWaits({ name, mode }: LimitShape, subject: Subject): voi
 }
 
 /** @param isForwarded whether a route with an upstream has the limit */
-function warnWhereNobodyFollows(limit: LimitShape, isForwarded: boolean, subject: Subject): void {
-  const { forwardAuth, rateLimitService } = subject.file;
+function warnWhereNobodyFollows(
+  limit: LimitShape,
+  isForwarded: boolean,
+  context: ValidationContext,
+): void {
+  const { forwardAuth, rateLimitService } = context.file;
   const warn = (message: string, hint: string): void =>
-    warner(subject, 'idle-follow').atValue(`limits/${limit.name}/follow`, message, hint);
+    warner(context, 'idle-follow').atValue(`limits/${limit.name}/follow`, message, hint);
 
   if (limit.mode === 'shadow') {
     warn('shadow limits never pause a key', 'follow applies with mode: enforce');
@@ -104,19 +111,19 @@ function hasQueue(route: RouteShape, { limits }: FileShape): boolean {
   return route.limits.flatMap(({ name }) => limits.get(name) ?? []).some(waits);
 }
 
-function checkRoutePriorities(subject: Subject): void {
-  for (const [i, route] of subject.file.routes.entries()) {
-    if (route.priority === undefined || hasQueue(route, subject.file)) continue;
+function checkRoutePriorities(context: ValidationContext): void {
+  for (const [i, route] of context.file.routes.entries()) {
+    if (route.priority === undefined || hasQueue(route, context.file)) continue;
 
     const message = 'priority has no effect: no request waits on this route';
     const hint = 'add an enforced limit with wait, or remove priority';
-    warner(subject, 'idle-priority').atValue(`routes/${i}/priority`, message, hint);
+    warner(context, 'idle-priority').atValue(`routes/${i}/priority`, message, hint);
   }
 }
 
 /** The priority of a plan applies on the routes of its limit that have a queue and no priority. */
-function checkPlanPriorities(subject: Subject): void {
-  const { file } = subject;
+function checkPlanPriorities(context: ValidationContext): void {
+  const { file } = context;
   const routes = file.routes.filter((each) => each.priority === undefined && hasQueue(each, file));
   const effective = limitNamesOf(routes);
 
@@ -132,7 +139,7 @@ function checkPlanPriorities(subject: Subject): void {
         mode === 'shadow'
           ? 'it applies with mode: enforce'
           : 'a route needs an enforced limit with wait, and no priority of its own';
-      warner(subject, 'idle-priority').atValue(path, message, hint);
+      warner(context, 'idle-priority').atValue(path, message, hint);
     }
   }
 }

@@ -3,8 +3,8 @@
  * reloaded and sent to workers together with the settings. Limits are grouped by domain.
  */
 
-import type { Subject } from '../../config/checks/subject.ts';
-import { reporter } from '../../config/checks/subject.ts';
+import type { ValidationContext } from '../../config/checks/validation-context.ts';
+import { reporter } from '../../config/checks/validation-context.ts';
 import type { Config } from '../../config/config.ts';
 import type { ConfigExtension } from '../../config/extension.ts';
 import { isBug, reasonOf } from '../../core/errors.ts';
@@ -32,24 +32,24 @@ export function withDomains(config: Config, domains: readonly DomainConfig[]): C
   return { ...config, extensionData };
 }
 
-function loadDomains(subject: Subject): readonly DomainConfig[] | undefined {
-  const settings = subject.file.rateLimitService;
+function loadDomains(context: ValidationContext): readonly DomainConfig[] | undefined {
+  const settings = context.file.rateLimitService;
   if (settings?.config === undefined) return undefined;
 
   try {
-    const folder = subject.pem.watchFolder(settings.config);
+    const folder = context.pem.watchFolder(settings.config);
     const domains = readDomainFiles(folder, settings.mergeDomains);
-    if (domains.length === 0) warnAboutEmptyFolder(folder, subject);
+    if (domains.length === 0) warnAboutEmptyFolder(folder, context);
     return domains;
   } catch (error) {
     if (isBug(error)) throw error;
 
-    reporter(subject, 'bad-domains').atValue(FOLDER_SETTING, reasonOf(error));
+    reporter(context, 'bad-domains').atValue(FOLDER_SETTING, reasonOf(error));
     return undefined;
   }
 }
 
-function warnAboutEmptyFolder(folder: string, { warnings, places }: Subject): void {
+function warnAboutEmptyFolder(folder: string, { warnings, places }: ValidationContext): void {
   const message = `there are no limits in ${folder}, so all requests are allowed`;
   warnings.add(places.valueAt(FOLDER_SETTING), FOLDER_SETTING, { code: 'no-domains', message });
 }

@@ -117,7 +117,7 @@ function hasControlCharacter(text: string, at: number): boolean {
  * The index of the request line. Skips empty lines, which some clients send after a request (RFC
  * 9112, 2.2).
  */
-export function startOf(text: string): number {
+export function startOfMessage(text: string): number {
   let start = 0;
   while (text.startsWith(CRLF, start)) start += CRLF.length;
   return start;

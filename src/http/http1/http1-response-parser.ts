@@ -3,7 +3,7 @@
  * makes the end of the body ambiguous.
  */
 import { CRLF, HEAD_END, LF, SPACE } from '../characters.ts';
-import { decimal, fieldValueEnd, listHas } from '../http-syntax.ts';
+import { fieldValueEnd, listHas, parseDecimal } from '../http-syntax.ts';
 import { parseFields, versionAt } from './http1-parser.ts';
 
 /** The `length` of a chunked body. */
@@ -145,7 +145,7 @@ class ConnectionFields {
 
   #add(name: string, value: string): void {
     if (name === 'content-length') {
-      this.#contentLength = this.#contentLength === undefined ? decimal(value) : -1;
+      this.#contentLength = this.#contentLength === undefined ? parseDecimal(value) : -1;
     } else if (name === 'transfer-encoding') this.#addCoding(value.toLowerCase());
     else if (name === 'www-authenticate') this.isPersonal ||= /\b(ntlm|negotiate)\b/i.test(value);
     else if (name === 'connection') this.#connection += `,${value}`;
@@ -181,7 +181,7 @@ function parseStatusLine(text: string, end: number): number | undefined {
   if (end > STATUS_END && text.charCodeAt(STATUS_END) !== SPACE) return undefined;
   if (fieldValueEnd(text, STATUS_END) !== end) return undefined;
 
-  const status = decimal(text.slice(STATUS_AT, STATUS_END));
+  const status = parseDecimal(text.slice(STATUS_AT, STATUS_END));
   return status >= MIN_STATUS ? status : undefined;
 }
 

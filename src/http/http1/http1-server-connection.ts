@@ -23,7 +23,7 @@ import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { UNAUTHORIZED } from '../statuses.ts';
 import { BodyDecoder } from './body-decoder.ts';
 import type { RequestText } from './http1-parser.ts';
-import { parseRequest, requestFraming, startError, startOf } from './http1-parser.ts';
+import { parseRequest, requestFraming, startError, startOfMessage } from './http1-parser.ts';
 import type { ResponseOwner } from './http1-response.ts';
 import { Http1Response } from './http1-response.ts';
 
@@ -296,11 +296,11 @@ export class Http1ServerConnection
   #readHead(bytes: Buffer): boolean {
     const { maxHeadBytes } = this.#owner.limits;
     let text = bytes.toString('latin1', 0, Math.min(bytes.length, USUAL_HEAD_BYTES));
-    let start = startOf(text);
+    let start = startOfMessage(text);
     let end = text.indexOf(HEAD_END, start);
     if (end === -1 && bytes.length > USUAL_HEAD_BYTES) {
       text = bytes.toString('latin1', 0, Math.min(bytes.length, maxHeadBytes + HEAD_END.length));
-      start = startOf(text);
+      start = startOfMessage(text);
       end = text.indexOf(HEAD_END, start);
     }
 

@@ -12,8 +12,8 @@ import { internalError, openSocket } from '../upstream-socket.ts';
 import { ERROR, errorName } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
 import type { HeaderField } from './hpack.ts';
-import type { ResponseFields } from './http2-request.ts';
-import { readResponse, readTrailers } from './http2-request.ts';
+import type { ResponseHeader } from './http2-request.ts';
+import { readResponseHeader, readTrailers } from './http2-request.ts';
 import type { SessionOwner } from './http2-session.ts';
 import { Http2Session, MAX_STREAMS, MAX_UNREAD } from './http2-session.ts';
 import type { HeaderBlock, Http2Stream, StreamHandler } from './http2-stream.ts';
@@ -65,7 +65,7 @@ export class Http2ClientConnection implements SessionOwner {
   /** Requests that have received content in this read. */
   #flowing: Http2ClientRequest[] = [];
   #lastFields: readonly HeaderField[] | undefined = undefined;
-  #lastHeader: ResponseFields | undefined = undefined;
+  #lastHeader: ResponseHeader | undefined = undefined;
   #error: SocketError | undefined = undefined;
   /** A request has ended, so the server may have closed the connection as idle since. */
   hasServed = false;
@@ -181,10 +181,10 @@ export class Http2ClientConnection implements SessionOwner {
   /**
    * Parses a response header. The result is reused, because most headers equal the previous one.
    */
-  readHeader(fields: readonly HeaderField[]): ResponseFields | undefined {
+  readHeader(fields: readonly HeaderField[]): ResponseHeader | undefined {
     if (fields !== this.#lastFields) {
       this.#lastFields = fields;
-      this.#lastHeader = readResponse(fields);
+      this.#lastHeader = readResponseHeader(fields);
     }
     return this.#lastHeader;
   }

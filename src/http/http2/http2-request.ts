@@ -1,7 +1,7 @@
 /** Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. */
 import { isBlank, isUpperCase } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
-import { decimal, fieldValueEnd, isTarget, isToken, TOKEN } from '../http-syntax.ts';
+import { fieldValueEnd, isTarget, isToken, parseDecimal, TOKEN } from '../http-syntax.ts';
 import type { HeaderField } from './hpack.ts';
 
 /** A request header as HTTP/1.1 would send it. */
@@ -44,7 +44,7 @@ const CONNECTION_FIELDS = new Set([
  * Reads the header of a request (RFC 9113, 8.3.1).
  * @returns undefined if it is malformed, or if HTTP/1.1 could not express it unambiguously
  */
-export function readRequest(received: readonly HeaderField[]): RequestHeader | undefined {
+export function readRequestHeader(received: readonly HeaderField[]): RequestHeader | undefined {
   const pseudo: PseudoFields = {
     method: undefined,
     scheme: undefined,
@@ -125,7 +125,7 @@ function requestOf(
 }
 
 /** The header of a response as HTTP/1.1 would send it. */
-export interface ResponseFields {
+export interface ResponseHeader {
   readonly status: number;
   /** Flat. */
   readonly fields: readonly string[];
@@ -133,7 +133,7 @@ export interface ResponseFields {
 }
 
 /** Reads the header of a response (RFC 9113, 8.3.2). Returns `undefined` if it is malformed. */
-export function readResponse(received: readonly HeaderField[]): ResponseFields | undefined {
+export function readResponseHeader(received: readonly HeaderField[]): ResponseHeader | undefined {
   let status = 0;
   let contentLength: number | undefined;
   const fields: string[] = [];
@@ -145,7 +145,7 @@ export function readResponse(received: readonly HeaderField[]): ResponseFields |
     else {
       if (name === 'content-length') {
         if (contentLength !== undefined) return undefined;
-        contentLength = decimal(value);
+        contentLength = parseDecimal(value);
       }
       fields.push(name, value);
     }
@@ -179,7 +179,7 @@ function kindOf(name: string, value: string): number {
     if (TOKEN[code] !== 1 || isUpperCase(code)) return MALFORMED;
   }
   if (name === 'te' && value !== 'trailers') return MALFORMED;
-  if (name === 'content-length' && decimal(value) < 0) return MALFORMED;
+  if (name === 'content-length' && parseDecimal(value) < 0) return MALFORMED;
 
   if (name === 'host') return HOST;
   return name === 'cookie' ? COOKIE : ORDINARY;

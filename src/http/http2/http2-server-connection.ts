@@ -17,12 +17,12 @@ import { ERROR, PREFACE } from './frames.ts';
 import { HeldBytes } from './held-bytes.ts';
 import type { HeaderField } from './hpack.ts';
 import type { RequestHeader } from './http2-request.ts';
-import { readRequest, readTrailers } from './http2-request.ts';
+import { readRequestHeader, readTrailers } from './http2-request.ts';
 import { Http2Response } from './http2-response.ts';
 import type { SessionOwner } from './http2-session.ts';
 import { Http2Session } from './http2-session.ts';
 import type { HeaderBlock, Http2Stream, StreamHandler } from './http2-stream.ts';
-import { IGNORED } from './http2-stream.ts';
+import { NOOP_STREAM_HANDLER } from './http2-stream.ts';
 
 /** How long the client has to close the connection after a GOAWAY frame. */
 const LINGER_MS = 1_000;
@@ -158,7 +158,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
     if (fields !== this.#lastFields) {
       this.#lastFields = fields;
-      this.#lastHeader = readRequest(fields);
+      this.#lastHeader = readRequestHeader(fields);
     }
     const header = this.#lastHeader;
     if (header === undefined) return this.#malformed(stream, fields);
@@ -238,13 +238,13 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     stream.write(Buffer.from(error.body), true);
     stream.ignoreRest();
     this.owner.invalidRequest(this.client, error, startOf(fields));
-    return IGNORED;
+    return NOOP_STREAM_HANDLER;
   }
 
   #malformed(stream: Http2Stream, fields: readonly HeaderField[]): StreamHandler {
     stream.fail(ERROR.protocol);
     this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, startOf(fields));
-    return IGNORED;
+    return NOOP_STREAM_HANDLER;
   }
 }
 

@@ -16,7 +16,7 @@ const NO_DATA = Buffer.alloc(0);
 export const NO_FIELDS: readonly HeaderField[] = [];
 
 /** The handler of streams whose events nobody needs. */
-export const IGNORED: StreamHandler = {
+export const NOOP_STREAM_HANDLER: StreamHandler = {
   data: () => {},
   ended: () => {},
   reset: () => {},
@@ -59,7 +59,7 @@ export interface StreamHandler {
 export class Http2Stream {
   readonly id: number;
   readonly #mux: Multiplexer<Http2Stream>;
-  handler: StreamHandler = IGNORED;
+  handler: StreamHandler = NOOP_STREAM_HANDLER;
   /** The message of the peer is complete. */
   isRemoteEnded: boolean;
   /** The message of the peer has not begun. */
@@ -168,7 +168,7 @@ export class Http2Stream {
    */
   ignoreRest(): void {
     if (this.isClosed || this.#isIgnored) return;
-    this.handler = IGNORED;
+    this.handler = NOOP_STREAM_HANDLER;
     this.consumed(this.#unconsumed + this.#setAside);
     this.#isIgnored = true;
     this.#mux.linger(this);

@@ -2,7 +2,7 @@
 import type { Amount, CostConfig } from '../../config/config.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { Estimates } from './estimates.ts';
-import type { Bound, Gauge, Reading } from './gauge.ts';
+import type { Bound, CostReport, Gauge } from './gauge.ts';
 import type { ObservedResponse } from './observed-response.ts';
 
 /** A response that does not report its cost is assumed to cost as much as an ordinary request. */
@@ -59,7 +59,7 @@ export class AmountGauge implements Gauge {
     return this.certain + estimates.forecast(keyId, bytes);
   }
 
-  read(response: ObservedResponse | undefined): Reading {
+  read(response: ObservedResponse | undefined): CostReport {
     const requestUnits = this.#requestUnits();
     const responseUnits = this.#responseUnits(response);
     if (responseUnits === undefined) {

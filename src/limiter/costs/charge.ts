@@ -3,7 +3,7 @@
  * response, so nothing that another key has done can change it.
  */
 import type { Limit } from '../limit.ts';
-import type { Reading } from './gauge.ts';
+import type { CostReport } from './gauge.ts';
 import { wholeUnits } from './gauge.ts';
 
 /** The final cost of a request, in whole units. */
@@ -19,7 +19,7 @@ export const FREE: Charge = { units: 0, estimatedUnits: 0 };
 
 /** What is known about a request that a server has received, once nothing more will be learned. */
 export interface Outcome {
-  readonly reading: Reading;
+  readonly reading: CostReport;
   /** Whether the response has an error status. */
   readonly isError: boolean;
   /** The units that the request has reserved at its start. */

@@ -22,7 +22,7 @@ export interface Gauge {
    */
   forecast(response: ObservedResponse, held: number): number | undefined;
   /** Reads the cost from this request and its response alone. The response may be missing. */
-  read(response: ObservedResponse | undefined): Reading;
+  read(response: ObservedResponse | undefined): CostReport;
   /** Improves later guesses with a successful response that has reported its final cost. */
   learn(response: ObservedResponse): void;
 }
@@ -35,7 +35,7 @@ export interface Bound {
 }
 
 /** What a request and its response say about their cost. */
-export interface Reading {
+export interface CostReport {
   /** How much of its cost the response has reported. */
   readonly report: 'none' | 'partial' | 'final';
   /** The units that were reported, or are known otherwise. */

@@ -5,7 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import { JsonFields, JsonPaths } from '../../request/body/json-fields.ts';
 import { MAX_COST } from '../demands/request-cost.ts';
-import { BodyDecoder } from './body-decoder.ts';
+import { Decompressor } from './decompressor.ts';
 
 /** Returns the field at a path if it is a single number from 0 to {@link MAX_COST}. */
 export function amountAt(json: JsonFields, path: string): number | undefined {
@@ -23,23 +23,23 @@ export class ResponseFields {
   readonly #names: readonly string[];
   readonly #json: JsonFields;
   readonly #amounts = new Map<string, number>();
-  readonly #decoder: BodyDecoder;
+  readonly #decompressor: Decompressor;
 
   /** @param header of the response, flat */
   constructor(paths: readonly string[], header: readonly string[]) {
     this.#paths = paths;
     this.#names = [...new Set(paths.map((path) => path.slice(path.lastIndexOf('.') + 1)))];
     this.#json = new JsonFields(new JsonPaths(paths), () => this.#keep());
-    this.#decoder = new BodyDecoder(header, (chunk) => this.#read(chunk));
+    this.#decompressor = new Decompressor(header, (chunk) => this.#read(chunk));
   }
 
   write(chunk: Buffer): void {
-    this.#decoder.write(chunk);
+    this.#decompressor.write(chunk);
   }
 
   /** Calls `done` when everything has been read: at once, unless the response is compressed. */
   end(done: () => void): void {
-    this.#decoder.end(() => done());
+    this.#decompressor.end(() => done());
   }
 
   /**

@@ -1,6 +1,6 @@
 /** Measures calls to LLM APIs. It counts tokens, and leaves their worth in units to a price. */
 import type { Estimates } from './estimates.ts';
-import type { Bound, Gauge, Reading } from './gauge.ts';
+import type { Bound, CostReport, Gauge } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
@@ -67,7 +67,7 @@ export class TokenGauge implements Gauge {
     return this.#unitsWithOutput(this.#withinBound(estimates.forecast(keyId, soFar), llm));
   }
 
-  read(response: ObservedResponse | undefined): Reading {
+  read(response: ObservedResponse | undefined): CostReport {
     const { pricing, price: requestedPrice, model: requestedModel } = this.#subject;
     const report = response?.llm?.report;
     const price = pricing.ofResponse(report?.model, requestedPrice);

@@ -16,7 +16,6 @@ import {
   CONTENT_LENGTH,
   connectionOptions,
   DATE,
-  decimal,
   EXPECT,
   FORWARDED,
   FORWARDED_FOR,
@@ -29,6 +28,7 @@ import {
   hasField,
   MAX_FORWARDS,
   PLAIN,
+  parseDecimal,
   TE,
   TRACE_CONTEXT,
   TRAILER,
@@ -196,7 +196,7 @@ export class ForwardedResponseHead implements ResponseHead {
           if (added.length === 0 || !hasField(added, name)) fields.push(name, value);
           break;
         case CONTENT_LENGTH:
-          this.contentLength = decimal(value);
+          this.contentLength = parseDecimal(value);
           break;
         case CONNECTION:
           connection = appended(connection, value);

@@ -2,7 +2,7 @@
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
-import { IGNORED } from '../../http/pooled-call.ts';
+import { NOOP_UPSTREAM_HANDLER } from '../../http/pooled-call.ts';
 import type { UpstreamCall, UpstreamClient, UpstreamFailure } from '../../http/upstream-client.ts';
 import { countsAgainstServer } from './failure-causes.ts';
 import type { ServerHealth } from './server-health.ts';
@@ -80,7 +80,7 @@ export class HealthCheck {
     this.#call = this.#server.client.dispatch(
       request,
       {
-        ...IGNORED,
+        ...NOOP_UPSTREAM_HANDLER,
         onHead: (received) => {
           status = received;
         },

@@ -100,7 +100,7 @@ export function parseJsonLine(line: string): ParsedLine {
   if (!isFields(parsed)) return { error: 'not a JSON object' };
   if (wasRejectedBeforeLimits(parsed)) return 'other';
   // The default fields of Envoy do not include the address of the connection.
-  return parseFields(parsed, { needsClient: !isFromEnvoy(parsed) });
+  return parseLoggedFields(parsed, { needsClient: !isFromEnvoy(parsed) });
 }
 
 /**
@@ -137,7 +137,10 @@ function wasRejectedBeforeLimits({ route, error }: Fields): boolean {
  * Reads a request from the fields of a line. Unless the format `needsClient`, the last address of
  * X-Forwarded-For replaces a missing client address, and the client may remain unknown.
  */
-export function parseFields(logged: Fields, { needsClient }: { needsClient: boolean }): ParsedLine {
+export function parseLoggedFields(
+  logged: Fields,
+  { needsClient }: { needsClient: boolean },
+): ParsedLine {
   // The field `request` is an object in the logs of Caddy, and the request line in those of nginx.
   const { request } = logged;
   const isCaddy = isFields(request);

@@ -3,7 +3,7 @@
  * JSON logs, and are read in the same way.
  */
 import { SluiceError } from '../../core/errors.ts';
-import { parseFields } from './json-format.ts';
+import { parseLoggedFields } from './json-format.ts';
 import type { ParsedLine } from './log-entry.ts';
 
 const GROUPS = [
@@ -40,7 +40,7 @@ export function patternParser(pattern: string): (line: string) => ParsedLine {
   return (line) => {
     const groups = expression.exec(line)?.groups;
     if (groups === undefined) return { error: 'does not match --pattern' };
-    return parseFields({ method: 'GET', ...groups }, { needsClient: 'client' in groups });
+    return parseLoggedFields({ method: 'GET', ...groups }, { needsClient: 'client' in groups });
   };
 }
 

@@ -8,7 +8,7 @@ import type {
 import type { SharingName } from '../../core/types.ts';
 import type { OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
-import type { Reading } from './series.ts';
+import type { ObservedMetric } from './series.ts';
 
 /** Numbers that other parts keep, read at each scrape. */
 export interface Readings {
@@ -67,7 +67,7 @@ export interface GaugeState extends Readings {
 }
 
 /** Returns all gauges. A gauge whose part does not exist in this process has a neutral value. */
-export function gaugesOf(state: GaugeState): Reading[] {
+export function gaugesOf(state: GaugeState): ObservedMetric[] {
   return [
     {
       name: 'sluice_requests_in_flight',

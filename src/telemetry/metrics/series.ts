@@ -117,14 +117,17 @@ export interface Sample {
 }
 
 /** A metric whose value another part keeps. */
-export interface Reading {
+export interface ObservedMetric {
   readonly name: string;
   readonly help: string;
   read(): number | readonly Sample[];
 }
 
 /** Returns a family that reads its value at each scrape. */
-export function readFamily(type: 'counter' | 'gauge', { name, help, read }: Reading): Family {
+export function readFamily(
+  type: 'counter' | 'gauge',
+  { name, help, read }: ObservedMetric,
+): Family {
   return {
     type,
     name,

@@ -6,7 +6,7 @@ import { RequestHead } from '../../../src/http/http-message.ts';
 import { parseRequest, requestFraming } from '../../../src/http/http1/http1-parser.ts';
 import { HeaderField } from '../../../src/http/http2/hpack.ts';
 import type { RequestHeader } from '../../../src/http/http2/http2-request.ts';
-import { readRequest, readTrailers } from '../../../src/http/http2/http2-request.ts';
+import { readRequestHeader, readTrailers } from '../../../src/http/http2/http2-request.ts';
 import { NormalizedRequest } from '../../../src/request/normalized-request.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { GET } from './raw-client.ts';
@@ -19,7 +19,7 @@ function fieldsOf(flat: readonly string[]): HeaderField[] {
 }
 
 function read(...flat: string[]): RequestHeader | undefined {
-  return readRequest(fieldsOf(flat));
+  return readRequestHeader(fieldsOf(flat));
 }
 
 describe('readRequest', () => {
@@ -106,7 +106,7 @@ describe('readRequest', () => {
       [...GET, 'te', 'chunked'],
       ...['', '+1', '1, 1', '0x1', '-1', '1 '].map((length) => [...GET, 'content-length', length]),
     ]) {
-      assert.equal(readRequest(fieldsOf(flat)), undefined, JSON.stringify(flat));
+      assert.equal(readRequestHeader(fieldsOf(flat)), undefined, JSON.stringify(flat));
     }
   });
 

@@ -5,7 +5,7 @@
 import type { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../core/network/http.ts';
 import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
-import { BodyDecoder } from '../body-decoder.ts';
+import { Decompressor } from '../decompressor.ts';
 import {
   AUDIO_EVENTS,
   LAST_EVENTS,
@@ -49,7 +49,7 @@ export class LlmResponse {
   readonly #json = new JsonFields(PATHS, () => this.#readObject());
   readonly #usage = new ReportedUsage();
   /** It is undefined if the body is not searched. */
-  readonly #decoder: BodyDecoder | undefined;
+  readonly #decompressor: Decompressor | undefined;
   #model: string | undefined = undefined;
   /**
    * What the reported numbers are worth. They are `partial` if more must follow, `running` if they
@@ -63,7 +63,8 @@ export class LlmResponse {
     if (this.#usage.tokens() !== undefined) this.#state = 'final';
 
     const isBinary = BINARY_TYPE.test(fieldValue(header, 'content-type') ?? '');
-    if (!isBinary) this.#decoder = new BodyDecoder(header, (chunk) => this.#json.write(chunk));
+    if (!isBinary)
+      this.#decompressor = new Decompressor(header, (chunk) => this.#json.write(chunk));
   }
 
   /** The usage so far. It is undefined if the response has not reported any. */
@@ -83,7 +84,7 @@ export class LlmResponse {
 
   /** Reads the next part of the body. */
   write(chunk: Buffer): void {
-    this.#decoder?.write(chunk);
+    this.#decompressor?.write(chunk);
   }
 
   /**
@@ -92,11 +93,11 @@ export class LlmResponse {
    * @param isComplete false if the response was cut short
    */
   end(done: () => void, isComplete = true): void {
-    if (this.#decoder === undefined) {
+    if (this.#decompressor === undefined) {
       done();
       return;
     }
-    this.#decoder.end((isDecoded) => {
+    this.#decompressor.end((isDecoded) => {
       const isRead = isComplete && isDecoded && this.#json.state === 'start';
       if (isRead && this.#state === 'running') this.#state = 'final';
       done();

@@ -33,7 +33,7 @@ const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
  * Reads access logs, compressed or not, in bounded memory, and sorts their requests by start time:
  * servers log requests in the order in which they end.
  */
-export class AccessLog {
+export class LogReader {
   readonly #files: readonly string[];
   readonly #parseLine: (line: string) => ParsedLine;
   readonly #sorter = new RequestSorter();

@@ -26,12 +26,12 @@ export interface FleetOptions extends VirtualInstanceOptions {
 }
 
 /** The denials with shared counters, and with two ways to do without them. */
-export type FleetReport = ReturnType<Fleet['report']>;
+export type FleetReport = ReturnType<UnsharedFleet['report']>;
 /** The denials of separate counters, and how many decisions differ from shared counters. */
 export type WithoutSharing = FleetReport['none'];
 
 /** Several instances that share no counters, compared with one count for all. */
-export class Fleet {
+export class UnsharedFleet {
   readonly #options: FleetOptions;
   readonly #none: UnsharedInstances;
   readonly #split: UnsharedInstances;

@@ -15,7 +15,7 @@ const DECODERS = new Map<string, (() => Transform) | undefined>([
 const MAX_WAITING = 8_388_608;
 
 /** Passes the plain bytes of a body to a reader. What cannot be decompressed is not passed. */
-export class BodyDecoder {
+export class Decompressor {
   readonly #read: (chunk: Buffer) => void;
   readonly #stream: Transform | undefined;
 

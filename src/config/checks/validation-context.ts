@@ -5,7 +5,7 @@ import type { Places } from '../reading/places.ts';
 import type { FileShape } from '../schema.ts';
 
 /** A configuration to check, whose settings are valid one by one. */
-export interface Subject {
+export interface ValidationContext {
   readonly file: FileShape;
   readonly places: Places;
   readonly errors: ConfigErrorList;
@@ -23,12 +23,12 @@ export interface Reporter {
 }
 
 /** Returns a reporter of errors with the given code. */
-export function reporter({ places, errors }: Subject, code: string): Reporter {
+export function reporter({ places, errors }: ValidationContext, code: string): Reporter {
   return reporterTo(errors, places, code);
 }
 
 /** Returns a reporter of warnings with the given code. */
-export function warner({ places, warnings }: Subject, code: string): Reporter {
+export function warner({ places, warnings }: ValidationContext, code: string): Reporter {
   return reporterTo(warnings, places, code);
 }
 

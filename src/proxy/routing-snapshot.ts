@@ -26,7 +26,7 @@ export interface ProxySnapshot {
  * Routes and upstreams of one configuration. A reload replaces the snapshot; exchanges in progress
  * keep the previous one.
  */
-export class Snapshot {
+export class RoutingSnapshot {
   readonly router: Router;
   readonly ipv6Prefix: number;
   /** Port for redirects to HTTPS. */
@@ -37,7 +37,7 @@ export class Snapshot {
    * Builds router and upstreams. Servers that are unchanged since the `previous` snapshot keep
    * their connections and health.
    */
-  constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: Snapshot | undefined) {
+  constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
     this.router = new Router(options.routes, options.trustedProxies, options.clientIpHeader);
     this.ipv6Prefix = options.ipv6Prefix;
     this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;
@@ -55,7 +55,7 @@ export class Snapshot {
   }
 
   /** Closes the connections to servers that `next` does not contain. */
-  close(next: Snapshot | undefined): void {
+  close(next: RoutingSnapshot | undefined): void {
     const kept = new Set<unknown>();
     for (const upstream of next?.upstreams.values() ?? [])
       for (const entry of upstream.entries) kept.add(entry);
