@@ -102,7 +102,9 @@ function checkRoutesToAdmin({ file, places, warnings }: ValidationContext): void
     warnings.add(places.valueAt(path), path, {
       code: 'route-to-admin',
       message: 'this route leads to the admin listener, which has no token',
-      hint: 'set admin.token; without it, forwarded requests get a 403, except for probes and metrics',
+      hint:
+        'set admin.token; without it, forwarded requests get a 403, ' +
+        'except for probes and metrics',
     });
   }
 }

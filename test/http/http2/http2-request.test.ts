@@ -22,7 +22,7 @@ function read(...flat: string[]): RequestHeader | undefined {
   return readRequestHeader(fieldsOf(flat));
 }
 
-describe('readRequest', () => {
+describe('readRequestHeader', () => {
   test('converts HTTP/2 fields to those of an HTTP/1.1 request', () => {
     const put = read(
       ':method',
