@@ -1,6 +1,9 @@
 /**
  * What a rate limit algorithm implements: one role for each of its users.
  *
+ * A *policy* has the numbers by which a counter is decided, such as 100 units per minute. A *state*
+ * is what the counter of one key remembers, such as the tokens that are left in its bucket.
+ *
  * ```text
  *   role          user                               purpose
  *   configuring   configuration, limiter             turns the numbers of a limit into policies
@@ -20,7 +23,10 @@ import type { Mirroring } from './roles/mirroring.ts';
 /** Any algorithm, with policies of the type `P`. */
 export interface Algorithm<P> extends Configuring<P>, PolicyEncoding<P> {}
 
-/** An algorithm with a counter: a small `State` per key. Only `concurrency` has permits instead. */
+/**
+ * An algorithm with a counter: a small `State` per key. That is every algorithm but `concurrency`,
+ * whose requests each hold a permit while they are in flight.
+ */
 export interface CounterAlgorithm<P, State>
   extends Algorithm<P>,
     Counting<P, State>,

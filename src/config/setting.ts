@@ -1,13 +1,20 @@
 /**
  * Functions that declare settings. schema.ts declares each setting once. Its static type,
  * validation, reload behavior and JSON Schema, and its row in docs/reference/configuration.md,
- * follow from the declaration.
+ * follow from the declaration. For example, this setting is written as `timeout: 2s`, and is read
+ * as the field `timeoutMs: 2000`:
+ *
+ *     timeout: duration({ default: '30s' }, 'The maximum wait for a response.')
  */
 import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';
 import { writtenSchema } from './value-types.ts';
 
+/**
+ * The options that any setting can have. `U` is the type of `unset`. The functions below infer
+ * `never` for it if `unset` is left out, which tells the compiler that the field has a value.
+ */
 export interface Options<U extends string = string> {
-  /** As written in a file. */
+  /** The default as it would be written in a file, such as `30s`. */
   readonly default?: unknown;
   /** For an optional setting without a default: what undefined means, such as `any` or `none`. */
   readonly unset?: U;
@@ -22,8 +29,9 @@ export interface Options<U extends string = string> {
 }
 
 /**
- * A declared setting. `T` is its type after reading, and `F` determines the name of its field, see
- * {@link fieldOf}.
+ * A declared setting. `T` is its type after reading, and `F` determines the name of its field:
+ * `''` keeps the key, `'Ms'` is appended to the key, and any other text replaces the key.
+ * {@link fieldOf} does the same at run time.
  */
 export type Setting<T = unknown, F extends string = string> = Options &
   Shape & {
@@ -46,8 +54,9 @@ type Shape =
       /** Exactly one of these settings is required. */
       readonly oneOf?: readonly string[] | undefined;
       /**
-       * A single value may be written instead of the map: that of this setting, or the name of a
-       * section in the map.
+       * The key of the setting whose value may be written instead of the whole map: with
+       * `short: 'request'`, `cost: 5` means `cost: { request: 5 }`. A value that names an inner
+       * section selects that section with its defaults instead.
        */
       readonly short?: string | undefined;
     }
@@ -71,6 +80,7 @@ export type Settings = Readonly<Record<string, Setting>>;
  */
 export type ValueOf<S> = S extends { readonly inferred?: { readonly value: infer T } } ? T : never;
 
+/** Adds `undefined` to the type of a setting that has `unset`, and nothing to other types. */
 type Absent<U extends string> = [U] extends [never] ? never : undefined;
 
 /** The fields of a section. */
@@ -189,7 +199,7 @@ function listSchema(entry: Setting, options: Options): object {
   };
 }
 
-/** Values by name. */
+/** A map of values whose names the operator chooses. It is read as a plain object. */
 export function record<T>(
   entry: Setting<T>,
   options: Options,
@@ -198,7 +208,7 @@ export function record<T>(
   return declare({ kind: 'map', entry }, options, description, mapSchema(entry));
 }
 
-/** Sections by name. Each gets a field `name`. */
+/** A map of sections whose names the operator chooses. It is read as a `Map`; each gets `name`. */
 export function named<T extends object>(
   entry: Setting<T>,
   options: Options,

@@ -1,9 +1,13 @@
 /**
  * Finds the override in the configuration that applies to a key.
  *
- * A pattern matches the key as written, including the tags of later sources (`ip=10.*`). Otherwise,
- * a pattern for addresses would also match API keys, which clients choose. The scheme `Bearer` may
- * be left out.
+ * A pattern is an exact key, a glob with `*`, or an address block. It may have the hash of a
+ * credential (`sha256=…`) in place of the credential, like the ID of a key, which logs show. The
+ * scheme `Bearer` may be left out.
+ *
+ * A key has parts, joined with `,`. A part that falls back to another source, such as from an API
+ * key to the client address, has a tag: `ip=10.0.0.1`. A pattern must have the tag too (`ip=10.*`).
+ * Otherwise, a pattern for addresses would also match API keys, which clients choose.
  */
 import { isIPv4 } from 'node:net';
 import { BoundedCache } from '../core/bounded-cache.ts';
@@ -38,6 +42,7 @@ const MAX_CACHED_KEY = 128;
  *
  * @param rules the patterns in the order of the configuration, normalized like keys
  * @param otherwise the value if no pattern matches
+ * @param reader knows the parts of the limit's key, and converts a key to its ID
  */
 export function overrideLookup<T>(
   rules: readonly { readonly pattern: string; readonly value: T }[],
@@ -69,15 +74,15 @@ export function overrideLookup<T>(
   const findExact = (key: string): Ranked<T> | undefined =>
     exact.get(hasHashes ? reader.idOf(key) : key);
   const search: OverrideLookup<T> = (key, ip) => {
-    const bare = reader.bare(key);
-    const hasScheme = bare !== key;
-    const hit = findExact(key) ?? (hasScheme ? findExact(bare) : undefined);
+    const withoutBearer = reader.bare(key);
+    const hasScheme = withoutBearer !== key;
+    const exactHit = findExact(key) ?? (hasScheme ? findExact(withoutBearer) : undefined);
     for (const pattern of patterns) {
-      if (hit !== undefined && hit.order < pattern.order) break;
-      if (pattern.matches(key, ip) || (hasScheme && pattern.matches(bare, ip)))
+      if (exactHit !== undefined && exactHit.order < pattern.order) break;
+      if (pattern.matches(key, ip) || (hasScheme && pattern.matches(withoutBearer, ip)))
         return pattern.value;
     }
-    return hit === undefined ? otherwise : hit.value;
+    return exactHit === undefined ? otherwise : exactHit.value;
   };
   return patterns.length < CACHE_FROM_PATTERNS ? search : cached(search, hasAddresses);
 }
@@ -113,7 +118,9 @@ function addressMatcher(
 
 /**
  * Compiles one part of a pattern if it is an IPv6 address or an address block after `tag`. An IPv4
- * address is compiled only if keys have networks, because it equals the key otherwise.
+ * address is compiled only if the limit counts by IPv4 networks. Otherwise it equals the key.
+ *
+ * @param tag precedes an address in this part: `ip=` or ''. It is undefined if the part has none
  */
 function blockMatcher(
   part: string,

@@ -1,8 +1,9 @@
 /**
  * Finds the address of a client behind load balancers and other proxies that the operator trusts.
  *
- * A repeated header counts from the right, like X-Forwarded-For. If it were ignored, a blocked
- * client would only have to send the header, too.
+ * If the header that names the client occurs several times, its values are joined and read from the
+ * right, like X-Forwarded-For. If a repeated header were ignored, a blocked client could hide its
+ * address by sending the header itself.
  */
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import { detached } from '../core/text/detached.ts';

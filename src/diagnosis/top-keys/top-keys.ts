@@ -1,4 +1,8 @@
-/** Has the top keys of all limits of a process, for `GET /v1/top`. */
+/**
+ * Keeps the top keys of each limit of a process, for `GET /v1/top`: the keys with the most
+ * requests, denials, units and time at upstreams in the last one to two minutes. The counts are
+ * estimates in bounded memory.
+ */
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
 import { systemRandom } from '../../core/random.ts';
@@ -26,7 +30,7 @@ export class TopKeys {
     this.#random = random;
   }
 
-  /** Returns the top keys of a limit, in which its requests are counted. */
+  /** Returns the top keys of a limit, created on first use. Callers count requests in them. */
   of(limit: string): LimitTopKeys {
     let keys = this.#byLimit.get(limit);
     if (keys === undefined) {
@@ -36,7 +40,7 @@ export class TopKeys {
     return keys;
   }
 
-  /** Drops the counts of all other limits. */
+  /** Drops the counts of every limit that is not in `limits`. */
   keepOnly(limits: { has(name: string): boolean }): void {
     for (const name of this.#byLimit.keys()) {
       if (!limits.has(name)) this.#byLimit.delete(name);
@@ -53,7 +57,10 @@ export class TopKeys {
     if (units > 0 && this.#rankedByUnits.has(limit)) this.of(limit).countUnits(keyId, units);
   }
 
-  /** Returns the limits whose keys have got upstream time since the last call. */
+  /**
+   * Returns the limits for which time at an upstream was counted since the last call, so that a
+   * worker knows which summaries to report again.
+   */
   takeLimitsWithNewTime(): string[] {
     const changed: string[] = [];
     for (const [limit, keys] of this.#byLimit) {
@@ -74,7 +81,7 @@ export class TopKeys {
     };
   }
 
-  /** Lists the limits in place of keys, with exact counts. */
+  /** Lists the limits as keys. `error` and `floor` are 0, as the list is exact and complete. */
   #limitsBy(kind: 'requested' | 'denied'): KeyCounts {
     const limits = Array.from(this.#byLimit, ([limit, keys]) => {
       return { key: limit, count: keys.total(kind), error: 0 };

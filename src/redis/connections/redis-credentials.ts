@@ -7,8 +7,12 @@ import { PasswordFile } from './password-file.ts';
 type Options = Omit<CredentialsOptions<RedisConfig>, 'store'>;
 
 /**
- * Offers new credentials after a reload, and after a change of the password file. Credentials are a
- * whole `redis` block, whose `password` may come from the file.
+ * Keeps the credentials for Redis up to date. Credentials are a whole `redis` block, whose
+ * `password` may come from the file.
+ *
+ * After a reload or a change of the file, the new credentials are offered to {@link Credentials}.
+ * It tests them with `options.tryOut`, and passes them to `options.use` only when they work, so a
+ * wrong password never replaces a working one. An offer is retried until it is withdrawn.
  */
 export class RedisCredentials {
   readonly #options: Options;
@@ -78,7 +82,8 @@ export class RedisCredentials {
   #offer(): void {
     const { logger } = this.#options;
     if (this.#config.isAddressPending) {
-      // The password may have been meant for the new address, although it arrived first.
+      // A reload has found another address of Redis, which only a restart applies. Stop trying a
+      // password that arrived before that reload, because it may be meant for the new server.
       this.#credentials?.withdraw();
       if (this.#file === undefined) return;
 
@@ -95,6 +100,7 @@ export class RedisCredentials {
     }
   }
 
+  /** Returns the `redis` block, with the password from the file if there is a file. */
   #read(): RedisConfig | { readonly error: string } {
     const reading = this.#file?.read();
     if (reading === undefined) return this.#config;
