@@ -2,9 +2,9 @@
 import type { Clock, Timer } from '../core/clock.ts';
 import type { Random } from '../core/random.ts';
 import { heartbeatIntervalMs, heartbeatWaitMs, registrationTtlMs } from './fleet-timing.ts';
+import type { Marks } from './loss-detection/marks.ts';
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript, runCall } from './lua-script.ts';
-import type { Marks } from './marks/marks.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import type { ResetLog } from './reset-log.ts';
 

@@ -3,9 +3,9 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { HeartbeatOptions } from '../../src/redis/heartbeat.ts';
+import type { MarksOptions } from '../../src/redis/loss-detection/marks.ts';
+import { Marks } from '../../src/redis/loss-detection/marks.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
-import type { MarksOptions } from '../../src/redis/marks/marks.ts';
-import { Marks } from '../../src/redis/marks/marks.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { RedisData } from '../../tools/lab/simulation/redis-data.ts';
 

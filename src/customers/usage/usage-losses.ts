@@ -6,11 +6,11 @@ import { DAY_MS } from '../../core/units.ts';
 import type { FleetSpread } from '../../redis/connections/ioredis-client.ts';
 import { registrationTtlMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
+import type { Marks } from '../../redis/loss-detection/marks.ts';
+import type { Evidence } from '../../redis/loss-detection/verdict.ts';
+import { verdictOf } from '../../redis/loss-detection/verdict.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
-import type { Marks } from '../../redis/marks/marks.ts';
-import type { Evidence } from '../../redis/marks/verdict.ts';
-import { verdictOf } from '../../redis/marks/verdict.ts';
 
 /** What the counting of usage depends on. */
 export type UsageOptions = Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {

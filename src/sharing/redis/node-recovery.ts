@@ -32,7 +32,7 @@
 import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import type { Marks } from '../../redis/marks/marks.ts';
+import type { Marks } from '../../redis/loss-detection/marks.ts';
 import { CHARGE_FRACTION, CHARGE_MS, RESTORE_MS, recoveryMs } from '../../redis/recovery-timing.ts';
 import type { StrategyParts } from '../remote/remote-strategy.ts';
 import type { NodeEvent } from '../remote/store-nodes.ts';

@@ -3,10 +3,10 @@ import { algorithmOf } from '../../algorithms/registry.ts';
 import { firstNumberOn } from '../../core/probe-numbers.ts';
 import { NotExecutedError } from '../../core/store-errors.ts';
 import type { CounterReset } from '../../core/types.ts';
+import type { MarksOptions } from '../../redis/loss-detection/marks.ts';
+import { Marks } from '../../redis/loss-detection/marks.ts';
 import type { ScriptRunner } from '../../redis/lua-script.ts';
 import { loadScript } from '../../redis/lua-script.ts';
-import type { MarksOptions } from '../../redis/marks/marks.ts';
-import { Marks } from '../../redis/marks/marks.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
 import type {
   CheckGroup,

@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/customers/usage/usage-counts.ts';
-import { MARK_LIFETIME_MS } from '../../../src/redis/marks/verdict.ts';
+import { MARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
 import { KEYS, MarkedRedis, marksOn } from '../../redis/marked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';

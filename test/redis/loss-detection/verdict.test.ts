@@ -1,8 +1,8 @@
 /** What a process concludes from its mark. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Evidence, MarkVerdict } from '../../../src/redis/marks/verdict.ts';
-import { MARK_LIFETIME_MS, verdictOf } from '../../../src/redis/marks/verdict.ts';
+import type { Evidence, MarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
+import { MARK_LIFETIME_MS, verdictOf } from '../../../src/redis/loss-detection/verdict.ts';
 
 const AT = 1_000_000;
 const RUN = { id: 'first', hasAof: false };
