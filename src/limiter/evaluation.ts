@@ -97,6 +97,11 @@ export class Evaluation {
   billed: BilledUnits[] | undefined = undefined;
   /** Notifies the waiting room that an allowed request has been settled, or refunded completely. */
   onEnd: (() => void) | undefined = undefined;
+  /**
+   * Asks the waiting room whether a request of another client is queued, in this process, for the
+   * counter of one of the demands. It is set once the request is allowed, and needs `fair`.
+   */
+  isContended: ((demand: Demand) => boolean) | undefined = undefined;
 
   readonly #context: RouteContext;
   readonly #trace: Pick<DecisionTrace, 'roundTrip'> | undefined;

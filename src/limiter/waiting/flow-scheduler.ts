@@ -26,6 +26,8 @@ interface CounterFlows<Entry extends FlowEntry> {
   readonly byName: Map<string, Flow<Entry>>;
   /** The flows that have queued requests, in the order of service. */
   readonly queued: Heap<Flow<Entry>>;
+  /** The number of queued requests of each client that has any, whatever their flows are. */
+  readonly queuedByClient: Map<string, number>;
   /** The entries in the flows of strangers, by their client, who takes them along when known. */
   readonly strangers: Record<EntryState, Map<string, Set<Entry>>>;
 }
@@ -127,6 +129,13 @@ export class FlowScheduler<Entry extends FlowEntry> {
     return this.#counters.get(counter)?.queued.first?.head;
   }
 
+  /** Whether a request of another client is queued for the counter of an entry. */
+  isContended({ counter, client }: Entry): boolean {
+    const clients = this.#counters.get(counter)?.queuedByClient;
+    if (clients === undefined || client === undefined) return false;
+    return clients.size > (clients.has(client) ? 1 : 0);
+  }
+
   /** Returns the request to deny if too many wait: from the longest flow of the lowest priority. */
   victim(): Entry | undefined {
     return this.#evictable.first?.tail;
@@ -189,6 +198,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (state === 'queued') flow.add(entry);
     else flow.inFlight += 1;
     this.#reorder(flows, flow);
+    if (state === 'queued') countClient(flows.queuedByClient, entry, 1);
 
     if (entry.client !== undefined && flow.kind === 'strangers') {
       const entries = flows.strangers[state].get(entry.client) ?? new Set();
@@ -205,6 +215,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (state === 'queued') flow.delete(entry);
     else flow.inFlight -= 1;
     this.#reorder(flows, flow);
+    if (state === 'queued') countClient(flows.queuedByClient, entry, -1);
 
     if (entry.client !== undefined && flow.kind === 'strangers') {
       const entries = flows.strangers[state].get(entry.client);
@@ -234,6 +245,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     const flows: CounterFlows<Entry> = {
       byName: new Map(),
       queued: new Heap<Flow<Entry>>(byService),
+      queuedByClient: new Map(),
       strangers: { queued: new Map(), inFlight: new Map() },
     };
     this.#counters.set(counter, flows);
@@ -257,6 +269,14 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (client === undefined) return 'everybody';
     return this.#knownClients.get(client) === undefined ? 'strangers' : 'client';
   }
+}
+
+function countClient(counts: Map<string, number>, { client }: FlowEntry, change: number): void {
+  if (client === undefined) return;
+
+  const count = (counts.get(client) ?? 0) + change;
+  if (count > 0) counts.set(client, count);
+  else counts.delete(client);
 }
 
 function flowNameOf({ priority, client }: FlowEntry, kind: FlowKind): string {

@@ -383,6 +383,10 @@ export class WaitingRoom {
       evaluation.onEnd = undefined;
       for (const end of ends) end();
     };
+    evaluation.isContended = (demand) => {
+      const entry = request.entryFor(demand);
+      return entry !== undefined && this.#queuesOf(entry).scheduler.isContended(entry);
+    };
     this.#finish(request, evaluation, 'decided', startedAt);
     head?.queue.allowed(furtherRequestsAfter(evaluation));
   }

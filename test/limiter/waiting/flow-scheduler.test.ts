@@ -153,6 +153,21 @@ describe('a request in flight', () => {
     assert.throws(() => desk.scheduler.admit(entry), /in flight/);
     assert.ok(desk.scheduler.isIdle);
   });
+
+  it('is contended only while another client is queued for its counter', () => {
+    const desk = new Desk();
+    const entry = desk.admit(desk.entry('a'));
+    desk.join('a', 2);
+    desk.join('b', 1, { counter: 'other' });
+    assert.equal(desk.scheduler.isContended(entry), false);
+
+    const [other] = desk.join('b');
+    assert.ok(other);
+    assert.equal(desk.scheduler.isContended(entry), true);
+
+    desk.scheduler.remove(other);
+    assert.equal(desk.scheduler.isContended(entry), false);
+  });
 });
 
 describe('the permits that a request leaves free', () => {
