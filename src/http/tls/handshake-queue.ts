@@ -7,9 +7,22 @@ const MIN_TURN_MS = 2;
 const MAX_TURN_MS = 10;
 /** Handshakes pause for at most this long while connections arrive in every turn. */
 const MAX_PAUSE_MS = 10;
+/**
+ * An address may have this many unfinished handshakes. Their later messages can take 5 ms each. A
+ * much smaller number would let a few stalled phones block all others behind their NAT.
+ */
+export const MAX_UNFINISHED = 32;
 
 /** Lets OpenSSL answer a ClientHello before the next `process.nextTick`. It never throws. */
 type BeginHandshake = () => void;
+
+/** The handshakes of one address. */
+interface AddressHandshakes {
+  /** These are in the queue or have begun. There are at most {@link MAX_UNFINISHED}. */
+  readonly admitted: Set<BeginHandshake>;
+  /** These join the queue, oldest first, when admitted handshakes end. */
+  readonly deferred: Set<BeginHandshake>;
+}
 
 /**
  * Spreads the beginnings of TLS handshakes over the turns of the event loop. Answering a
@@ -19,13 +32,16 @@ type BeginHandshake = () => void;
  * within bounds. Requests on a quiet gateway therefore hardly wait, and a busy gateway still admits
  * new clients. Addresses take turns, so a flood from one address delays mostly its own handshakes.
  *
- * The number of handshakes in progress is not limited, because stalled clients would take all
- * places. Later messages of a handshake are not queued: Node.js reads them without JavaScript.
+ * Later messages of a handshake are not queued: Node.js reads them without JavaScript. After a
+ * HelloRetryRequest they cause all the work, so the unfinished handshakes of each address are
+ * bounded. Their total is not, because stalled clients would take all places.
  */
 export class HandshakeQueue {
   readonly #clock: Clock;
   /** The address that is next comes first. No set is empty. */
   readonly #waiting = new Map<string, Set<BeginHandshake>>();
+  /** The addresses that have unfinished handshakes, except for proxies. */
+  readonly #unfinished = new Map<string, AddressHandshakes>();
   #isScheduled = false;
   #hasNewConnection = false;
 
@@ -43,22 +59,66 @@ export class HandshakeQueue {
     if (!this.#isScheduled) this.#schedule();
   }
 
-  /** Calls `begin` when it is the turn of `address`, which is at once if the queue is idle. */
-  add(address: string, begin: BeginHandshake): void {
-    if (this.#isScheduled) {
-      const handshakes = this.#waiting.get(address) ?? new Set();
-      this.#waiting.set(address, handshakes.add(begin));
-    } else {
+  /**
+   * Calls `begin` when it is the turn of `address`, which is at once if the queue is idle. The
+   * handshake is unfinished until {@link remove} is called.
+   *
+   * @param isProxy whether the address stands for many clients, so that it has no bound
+   */
+  add(address: string, begin: BeginHandshake, isProxy = false): void {
+    if (!isProxy && !this.#admit(address, begin)) return;
+
+    if (this.#isScheduled) this.#enqueue(address, begin);
+    else {
       this.#schedule();
       begin();
     }
   }
 
-  /** Abandons a handshake, if it is waiting. */
+  /** Forgets a handshake that has ended or is abandoned. Further calls have no effect. */
   remove(address: string, begin: BeginHandshake): void {
     const handshakes = this.#waiting.get(address);
     handshakes?.delete(begin);
     if (handshakes?.size === 0) this.#waiting.delete(address);
+    this.#release(address, begin);
+  }
+
+  /** Returns whether a handshake has got a place now. If its address has none left, it waits. */
+  #admit(address: string, begin: BeginHandshake): boolean {
+    const unfinished = this.#unfinished.get(address) ?? {
+      admitted: new Set(),
+      deferred: new Set(),
+    };
+    this.#unfinished.set(address, unfinished);
+    const { admitted, deferred } = unfinished;
+    if (admitted.has(begin)) return false;
+
+    const hasRoom = admitted.size < MAX_UNFINISHED;
+    (hasRoom ? admitted : deferred).add(begin);
+    return hasRoom;
+  }
+
+  /** Passes the place of a handshake on to the oldest deferred handshake of its address. */
+  #release(address: string, begin: BeginHandshake): void {
+    const unfinished = this.#unfinished.get(address);
+    if (unfinished === undefined) return;
+
+    const { admitted, deferred } = unfinished;
+    deferred.delete(begin);
+    if (!admitted.delete(begin)) return;
+
+    const [next] = deferred;
+    if (next !== undefined) {
+      deferred.delete(next);
+      admitted.add(next);
+      this.#enqueue(address, next);
+    } else if (admitted.size === 0) this.#unfinished.delete(address);
+  }
+
+  #enqueue(address: string, begin: BeginHandshake): void {
+    const handshakes = this.#waiting.get(address) ?? new Set();
+    this.#waiting.set(address, handshakes.add(begin));
+    if (!this.#isScheduled) this.#schedule();
   }
 
   /** @param pausedAt the monotonic time since which no handshake has had a turn */

@@ -28,19 +28,21 @@ export class PendingHello implements ConnectionProtocol {
   /**
    * Becomes the protocol of a connection.
    * @param beginHandshake called on the client's turn, with all received bytes back in the socket
+   * @returns a function to call when the handshake has ended, which frees its place in the queue
    */
   static read(
     client: ClientConnection,
     owner: ConnectionOwner,
     handshake: NextStage,
     beginHandshake: () => void,
-  ): void {
+  ): () => void {
     const pending = new PendingHello(client, owner, handshake, beginHandshake);
     client.protocol = pending;
     owner.handshakes.connectionAccepted();
     client.socket.on('readable', pending.#readable);
     // Bytes may have arrived together with a PROXY header.
     if (client.socket.readableLength > 0) pending.#readable();
+    return () => pending.closed();
   }
 
   private constructor(
@@ -83,8 +85,10 @@ export class PendingHello implements ConnectionProtocol {
     if (chunk === null) return;
 
     const state = this.#hello.add(chunk);
-    if (state === 'complete') this.#owner.handshakes.add(this.#address, this.#begin);
-    else if (state === 'not-tls') {
+    if (state === 'complete') {
+      const isProxy = this.#client.registration.client === undefined;
+      this.#owner.handshakes.add(this.#address, this.#begin, isProxy);
+    } else if (state === 'not-tls') {
       socket.off('readable', this.#readable);
       this.#client.reject(HTTP_ERRORS.plainHttp, this.#owner);
     } else if (state === 'invalid') {

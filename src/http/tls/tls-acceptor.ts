@@ -91,10 +91,11 @@ export class TlsAcceptor {
     const addresses = addressesOf(socket);
     const handshake = new TlsHandshake(client, owner, startHttp1, () => {
       if (this.#handshakes.get(addresses) === handshake) this.#handshakes.delete(addresses);
+      leaveQueue();
     });
     // Close the connection if the client disconnects during the handshake.
     socket.allowHalfOpen = false;
-    PendingHello.read(client, owner, handshake, () => {
+    const leaveQueue = PendingHello.read(client, owner, handshake, () => {
       client.protocol = handshake;
       this.#handshakes.set(addresses, handshake);
       this.#server.emit('connection', socket);

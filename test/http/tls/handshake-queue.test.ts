@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { createConnection } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
@@ -8,7 +10,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema.ts';
-import { HandshakeQueue } from '../../../src/http/tls/handshake-queue.ts';
+import { HandshakeQueue, MAX_UNFINISHED } from '../../../src/http/tls/handshake-queue.ts';
 import type { GatewayOptions } from '../../proxy/helpers.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
 import type { Certificates } from '../../support/certificates.ts';
@@ -79,6 +81,23 @@ describe('HandshakeQueue', () => {
     queue.add('a', () => begun.push('later'));
     assert.deepEqual(begun, ['first', 'later']);
   });
+
+  it('keeps the handshakes of an address waiting while too many are unfinished', async () => {
+    const queue = new HandshakeQueue(stoppedClock().clock);
+    const begun: number[] = [];
+    const handshakes = Array.from({ length: MAX_UNFINISHED + 3 }, (_, i) => () => begun.push(i));
+    for (const begin of [...handshakes, ...handshakes]) queue.add('a', begin);
+    queue.add('b', () => begun.push(-1));
+    await nextTurn();
+    assert.equal(begun.length, MAX_UNFINISHED + 1);
+    assert.ok(begun.includes(-1));
+
+    // One that leaves while it waits frees no place, and one that ends twice frees one place.
+    begun.length = 0;
+    for (const i of [MAX_UNFINISHED, 0, 0]) queue.remove('a', handshakes[i] ?? assert.fail());
+    await nextTurn();
+    assert.deepEqual(begun, [MAX_UNFINISHED + 1]);
+  });
 });
 
 describe('a burst of TLS handshakes', () => {
@@ -100,6 +119,15 @@ describe('a burst of TLS handshakes', () => {
     return { ...running, queued: () => add.mock.calls.map((call) => call.arguments[0]) };
   }
 
+  /** Opens a connection that stays silent once its hello is answered. */
+  async function stall(t: TestContext, port: number, localAddress = '127.0.0.1'): Promise<Socket> {
+    const socket = createConnection({ host: '127.0.0.1', port, localAddress });
+    t.after(() => socket.destroy());
+    socket.on('error', () => {}).write(hello);
+    await once(socket, 'data');
+    return socket;
+  }
+
   it('queues only complete hellos, so that stalled clients hold up nobody', async (t) => {
     const { port, queued } = await start(t);
     const clients = await Promise.all(Array.from({ length: 20 }, () => RawClient.open(t, port)));
@@ -113,6 +141,30 @@ describe('a burst of TLS handshakes', () => {
     for (const { socket } of clients) socket.write(hello.subarray(-1));
     for (const client of clients) await client.until((text) => text.startsWith('\x16\x03\x03'));
     assert.equal(queued().length, 1 + clients.length);
+  });
+
+  it('answers more hellos of an address only as its handshakes end', async (t) => {
+    const { port, queued } = await start(t);
+    const stalled: Socket[] = [];
+    for (let i = 0; i < MAX_UNFINISHED; i++) stalled.push(await stall(t, port));
+
+    const options = { host: '127.0.0.1', port, ca: readFileSync(files.ca) };
+    const waiting = [connect(options), connect(options)];
+    for (const socket of waiting) t.after(() => socket.destroy());
+    await until(() => queued().length === MAX_UNFINISHED + waiting.length, 'all hellos');
+    await stall(t, port, '127.0.0.2');
+    assert.ok(waiting.every(({ bytesRead, authorized }) => bytesRead === 0 && !authorized));
+
+    // The first takes the place of a closed connection, and the second that of the first.
+    stalled[0]?.destroy();
+    await Promise.all(waiting.map((socket) => once(socket, 'secureConnect')));
+  });
+
+  it('does not bound the unfinished handshakes of a trusted proxy', async (t) => {
+    const { port } = await start(t, { trustedProxies: ['127.0.0.1/32'] });
+    const stalled: Socket[] = [];
+    for (let i = 0; i <= MAX_UNFINISHED; i++) stalled.push(await stall(t, port));
+    assert.ok(stalled.every(({ readableEnded }) => !readableEnded));
   });
 
   it('takes turns by the network in the PROXY header', async (t) => {
