@@ -156,7 +156,7 @@ export class JwtVerifier {
       clockTolerance: TOLERANCE_S,
       currentDate: new Date(now),
     });
-    const claims = new Claims(payload, issuer.nameInIds);
+    const claims = new Claims(exactPayloadOf(jwt), issuer.nameInIds);
 
     assert(payload.exp !== undefined, 'jose has accepted a JWT without the required claim exp');
     const expiresAt = (payload.exp + TOLERANCE_S) * 1_000;
@@ -164,6 +164,19 @@ export class JwtVerifier {
     this.#verified.set(id, { claims, until });
     return { claims };
   }
+}
+
+/**
+ * Parses the payload of a verified JWT. Numbers beyond 2^53, such as Snowflake IDs, become the text
+ * that the issuer has written. jose rounds them, which would give neighboring users one identity.
+ */
+function exactPayloadOf(jwt: string): Record<string, unknown> {
+  const [, payload = ''] = jwt.split('.', 2);
+  const json = Buffer.from(payload, 'base64url').toString();
+  return JSON.parse(json, (_name, value: unknown, context?: { readonly source?: string }) => {
+    const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+    return isRounded ? context?.source : value;
+  });
 }
 
 /** Returns the claim `iss`, if the second part of the text is a payload. Verifies nothing. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { decodeJwt, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from 'jose';
+import { CompactSign, decodeJwt, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from 'jose';
 import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { JwtResult } from '../../src/customers/jwt-verifier.ts';
@@ -33,6 +33,20 @@ async function start(t: TestContext, works = true) {
   const isValid = async (jwt: string): Promise<boolean> => 'claims' in Object(await read(jwt));
   return { clock, issuer, tokens, read, isValid, logged };
 }
+
+test('numbers beyond 2^53 keep all their digits', async (t) => {
+  const { issuer, read } = await start(t);
+  const id = '9007199254740993';
+  const payload = JSON.stringify(decodeJwt(await issuer.sign({ id: 'ID', org: { ids: ['ID'] } })));
+  const jwt = await new CompactSign(Buffer.from(payload.replaceAll('"ID"', id)))
+    .setProtectedHeader({ alg: 'ES256', kid: 'first' })
+    .sign(issuer.key.privateKey);
+
+  const token = await read(jwt);
+  assert.ok(typeof token === 'object' && 'claims' in token);
+  assert.equal(token.claims.text('id'), id);
+  assert.deepEqual(token.claims.list('org.ids'), [id]);
+});
 
 test('valid claims are strings, numbers and booleans, by their literal names or paths', async (t) => {
   const { issuer, tokens } = await start(t);
