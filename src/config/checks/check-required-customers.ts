@@ -2,11 +2,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
 import type { KeySource } from '../config.ts';
-import { customersOf } from '../config.ts';
+import { customersOf, fairKeyOf } from '../config.ts';
 import { formatPart, identifiesClient } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
 import type { ValidationContext } from './validation-context.ts';
-import { reporter } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
 
 type Part = readonly KeySource[];
 
@@ -31,7 +31,10 @@ export function checkRequiredCustomers(context: ValidationContext): void {
   if (customers === undefined || whyNobodyIsKnown(customers) !== undefined) return;
   for (const name of limitNames) {
     const limit = file.limits.get(name);
-    if (limit?.mode === 'enforce') checkKey(limit, customers, context);
+    if (limit?.mode !== 'enforce') continue;
+
+    checkKey(limit, customers, context);
+    checkFairKey(limit, customers, context);
   }
 }
 
@@ -51,23 +54,53 @@ function checkKey(
   customers: Part,
   context: ValidationContext,
 ): void {
+  if (followsCustomers(key, customers, whenMissing === 'deny')) return;
+
+  const message = 'customers can evade this limit: it counts by another credential than theirs';
+  reporter(context, 'other-credential').atValue(`limits/${name}/key`, message, hintFor(customers));
+}
+
+/**
+ * Reports a `fair` under which a customer could invent any number of shares. If it only lacks later
+ * credentials, all requests with those have one share together, which gets a warning.
+ */
+function checkFairKey(limit: LimitShape, customers: Part, context: ValidationContext): void {
+  const fair = fairKeyOf(limit);
+  if (fair === undefined || followsCustomers(fair, customers, false)) return;
+
+  const path = `limits/${limit.name}/fair`;
+  if (followsCustomers(fair, customers, true)) {
+    const message = 'customers can get a second share: fair lacks one of their credentials';
+    warner(context, 'second-share').atValue(path, message, hintFor(customers));
+  } else {
+    const message = 'customers can get more shares: fair names another credential than theirs';
+    reporter(context, 'other-credential').atValue(path, message, hintFor(customers));
+  }
+}
+
+/**
+ * Returns whether each part of a key that has a credential reads it in the order of `customers`.
+ *
+ * @param mayEndEarly whether a part may omit the last sources of `customers`
+ */
+function followsCustomers(key: readonly Part[], customers: Part, mayEndEarly: boolean): boolean {
   const isOfCustomer = (source: KeySource): boolean =>
     customers.some((each) => isDeepStrictEqual(each, source));
   const isCredential = (source: KeySource): boolean =>
     isSentByClient(source) && (CREDENTIAL_NAMES.includes(source.name) || isOfCustomer(source));
 
-  const followsCustomers = (part: Part): boolean => {
+  return key.every((part) => {
+    if (!part.some(isCredential)) return true;
+
     // All members of a team count together, whatever else they send.
     const sources = part.filter(({ kind }) => kind !== 'customer');
-    const length = whenMissing === 'deny' ? sources.length : customers.length;
-    const expected = customers.slice(0, length);
+    const expected = customers.slice(0, mayEndEarly ? sources.length : customers.length);
     return isDeepStrictEqual(sources.slice(0, expected.length), expected);
-  };
-  if (key.every((part) => !part.some(isCredential) || followsCustomers(part))) return;
+  });
+}
 
-  const message = 'customers can evade this limit: it counts by another credential than theirs';
-  const hint = `use ${formatPart(customers)}, as in customers`;
-  reporter(context, 'other-credential').atValue(`limits/${name}/key`, message, hint);
+function hintFor(customers: Part): string {
+  return `use ${formatPart(customers)}, as in customers`;
 }
 
 function isSentByClient(source: KeySource): source is KeySource & { readonly name: string } {
