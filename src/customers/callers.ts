@@ -73,6 +73,8 @@ export interface CallerNeeds {
   readonly enforcesCustomer: boolean;
   /** Callers without the record of a customer are turned away. */
   readonly requiresCustomer: boolean;
+  /** An enforced limit counts `Authorization: abc` apart from `Authorization: Bearer abc`. */
+  readonly countsScheme?: boolean;
 }
 
 export interface CallersDeps {
@@ -91,8 +93,8 @@ export class Callers {
    * credential for its plan.
    */
   readonly #customer: ClientReader;
-  /** Whether limits would count the credential of a request apart from its customer. */
-  readonly #hasOtherSpelling: (request: LimitedRequest) => boolean;
+  /** Whether a request spells the credential of its customer in a way that is not accepted. */
+  readonly #hasOtherSpelling: SpellingTest;
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
   /** Whether a claim of the token can identify a customer. */
@@ -211,7 +213,7 @@ export class Callers {
 
     const isExempt = this.#isListed('exemption', exempt, request, identity);
     const isStranger =
-      needs.requiresCustomer && (customer === undefined || this.#hasOtherSpelling(request));
+      needs.requiresCustomer && (customer === undefined || this.#hasOtherSpelling(request, needs));
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     return { claims, customer, isUnverified, isExempt, refusal };
   }
@@ -280,21 +282,24 @@ export function customerWith(
   return 'value' in client ? records.ofClient('customer', client.value) : undefined;
 }
 
-/**
- * Creates a test for `X-Api-Key: Bearer abc` and `Authorization: abc`. Both find the record of
- * `abc`, but a limit with only one credential counts each spelling as a key with its own quota.
- */
-function otherSpellingDetector(
-  sources: readonly KeySource[],
-): (request: LimitedRequest) => boolean {
-  const [only, ...others] = sources.filter(isCredential);
-  if (only === undefined || others.length > 0) return () => false;
+type SpellingTest = (request: LimitedRequest, needs: CallerNeeds) => boolean;
 
-  const read = readerOf(only, 0);
-  return (request) => {
+/**
+ * Creates a test for `X-Api-Key: Bearer abc` and `Authorization: abc`, which both find the record
+ * of `abc`. They are accepted only if customers have several credentials, and no limit gives the
+ * spelling its own quota. A limit can count by a single credential only if that is the first one.
+ */
+function otherSpellingDetector(sources: readonly KeySource[]): SpellingTest {
+  const [first, ...others] = sources.filter(isCredential);
+  if (first === undefined) return () => false;
+
+  const read = readerOf(first, 0);
+  return (request, { countsScheme }) => {
+    if (others.length > 0 && !countsScheme) return false;
+
     const value = read(request);
     if (value === undefined) return false;
-    if (isAuthorization(only)) return parseAuthorization(value).scheme === '';
+    if (isAuthorization(first)) return parseAuthorization(value).scheme === '';
     return withoutBearer(value) !== value;
   };
 }

@@ -42,6 +42,11 @@ export interface LimitSet {
   readonly body?: NeededBody | undefined;
   /** Whether an enforced limit has `wait`. Otherwise, {@link Waiting} has no effect. */
   readonly mayWait: boolean;
+  /**
+   * Whether the client may see only the header of the response to an allowed request. This applies
+   * to the preflight of an unknown client on a route that requires a customer.
+   */
+  withholdsBody(request: LimitedRequest, caller: Caller): boolean;
   /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
   identify(request: LimitedRequest): Caller | Promise<Caller>;
   /**

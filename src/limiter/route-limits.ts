@@ -165,6 +165,10 @@ export class RouteLimits implements LimitSet {
     return { ...needs, requiresCustomer: false };
   }
 
+  withholdsBody(request: LimitedRequest, { customer }: Caller): boolean {
+    return this.#callerNeeds.requiresCustomer && customer === undefined && isPreflight(request);
+  }
+
   /** After an unexpected error in the search for the caller, the client may be a blocked one. */
   #refuseUnidentified(error: unknown): Caller {
     this.#deps.errors.report('limiter', error);

@@ -493,7 +493,9 @@ export class Exchange
     if (redirect !== undefined) {
       this.#redirect(redirect.status, redirectLocation(this.downstream.request, route));
     } else if (respond !== undefined) {
-      const { status, body = '' } = respond;
+      const { request, caller } = this.downstream;
+      const { status } = respond;
+      const body = route.limits.withholdsBody(request, caller) ? '' : (respond.body ?? '');
       const hasBody = status !== NO_CONTENT && status !== NOT_MODIFIED;
       const detail = STATUS_CODES[status] ?? '';
       const contentType = withCharset(respond.contentType);

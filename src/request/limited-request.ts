@@ -31,6 +31,11 @@ export interface LimitedRequest {
   readonly certificate?: string | undefined;
   /** The body, if the request has one that a limit of the route reads. */
   readonly body?: RequestFields | undefined;
+  /**
+   * Whether the body has no announced length. Over HTTP/2, no header shows this. It is not set for
+   * requests that the gateway did not receive itself.
+   */
+  readonly isChunked?: boolean;
   /** The size of the body. Without a Content-Length, it is the part that has arrived so far. */
   readonly bodyBytes?: number;
   /**

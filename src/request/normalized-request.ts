@@ -1,7 +1,7 @@
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
-import type { HttpVersion } from '../http/http-message.ts';
+import type { BodyFraming, HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
 import { isReadAs } from '../http/http-syntax.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
@@ -37,6 +37,8 @@ export interface ReceivedRequest {
   readonly target: string;
   readonly version: HttpVersion;
   readonly head: RequestHead;
+  /** How the body is delimited, if the connection shows it. */
+  readonly framing?: BodyFraming;
   /** Bytes of the body received so far. */
   readonly received?: number;
 }
@@ -126,6 +128,11 @@ export class NormalizedRequest implements LimitedRequest {
   /** The announced size of the body, or else the bytes received so far. */
   get bodyBytes(): number {
     return this.head.contentLength ?? this.#received.received ?? 0;
+  }
+
+  /** Whether the connection delivers a body without an announced length. */
+  get isChunked(): boolean {
+    return this.#received.framing === 'chunked';
   }
 
   /** The path as a key for limits. */

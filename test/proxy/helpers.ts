@@ -53,6 +53,7 @@ export function limitSet(
     credentials: undefined,
     mayWait: false,
     decide,
+    withholdsBody: () => false,
     decideOnHeader: decide,
     decideWith: async (request) => decide(request),
     and: (other) => other,

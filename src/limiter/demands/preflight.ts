@@ -16,7 +16,7 @@ const MAX_PREFLIGHTS = 2 ** 32 - 1;
 
 /**
  * Whether the request is a CORS preflight (Fetch standard, 4.8). Browsers send preflights without
- * credentials and without a body. A request with either is not treated as a preflight: otherwise
+ * credentials, body or upgrade. A request with any of them is not treated as a preflight: otherwise
  * clients could bypass limits if an application ignores the method.
  */
 export function isPreflight(request: LimitedRequest): boolean {
@@ -28,6 +28,7 @@ export function isPreflight(request: LimitedRequest): boolean {
       hasHeader(request, 'origin') &&
       !hasHeader(request, 'authorization') &&
       !hasHeader(request, 'cookie') &&
+      !hasHeader(request, 'upgrade') &&
       !hasBody(request)
     );
   } catch (error) {
@@ -41,7 +42,7 @@ function hasHeader(request: LimitedRequest, name: string): boolean {
 }
 
 function hasBody(request: LimitedRequest): boolean {
-  if (hasHeader(request, 'transfer-encoding')) return true;
+  if (request.isChunked || hasHeader(request, 'transfer-encoding')) return true;
   return hasHeader(request, 'content-length') && request.header('content-length') !== '0';
 }
 

@@ -85,6 +85,8 @@ const ABOUT_BODY = new Set([
   'accept-encoding',
 ]);
 
+const ABOUT_WITHHELD_BODY = new Set([...ABOUT_BODY, 'content-encoding']);
+
 /** The errors by which a client can end its request at a time of its choice. */
 const CAUSED_BY_CLIENT: ReadonlySet<HttpError> = new Set([
   HTTP_ERRORS.clientDisconnected,
@@ -141,6 +143,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #decision: RequestDecision;
   /** Follows the response if limits charge for it. It may replace the request body. */
   readonly #meter: Meter | undefined;
+  /** Whether the body of the response is dropped, because the client must not see it. */
+  readonly #withholdsBody: boolean;
   #phase: Phase = 'collecting';
   /** Header fields for the upstream, flat. */
   #fields: readonly string[] = [];
@@ -200,6 +204,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#response = downstream.response;
     this.#decision = decision;
     this.#meter = decision.charges?.meter;
+    this.#withholdsBody = route.limits.withholdsBody(downstream.request, downstream.caller);
     this.#lastMovedAt = context.coarseNow;
   }
 
@@ -566,17 +571,22 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     if (isStream && !this.#isLlmCall) this.work.end(this.#context.clock.monotonic());
 
     const via = VIA[this.#upstream.options.http2 ? '2' : '1.1'];
-    const received = this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
     this.#meter?.begin(status, fields);
     this.#response.begin(
       new ForwardedResponseHead(
         status,
-        received,
+        this.#fieldsForClient(fields),
         status === TOO_MANY_REQUESTS ? this.#throttled(fields) : this.#decision.headers,
         via,
         this.#route.responseHeaders,
       ),
     );
+  }
+
+  /** Returns the fields of the response without those that describe a body that has changed. */
+  #fieldsForClient(fields: readonly string[]): readonly string[] {
+    if (this.#withholdsBody) return without(fields, ABOUT_WITHHELD_BODY);
+    return this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
   }
 
   get #isLlmCall(): boolean {
@@ -611,6 +621,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   onData(chunk: Buffer): void {
     if (this.#phase !== 'streaming') return;
     this.#lastMovedAt = this.#context.coarseNow;
+    if (this.#withholdsBody) return;
+
     const bytes = this.#meter === undefined ? chunk : this.#meter.data(chunk);
     this.#bytesOut += bytes.length;
     if (bytes.length > 0 && !this.#response.data(bytes)) this.#awaitClient();

@@ -25,8 +25,13 @@ interface Alternative {
    * clients choose where they send their credential.
    */
   readonly tag: string;
-  /** Whether this is one of several credentials of a part. They are compared without `Bearer`. */
+  /** Whether this is one of several credentials of a part, which share their counters. */
   readonly isShared: boolean;
+  /**
+   * Whether values are compared without `Bearer`, as in the records of customers. This holds for all
+   * credentials, except for an `Authorization` that is the only credential of its part.
+   */
+  readonly isBare: boolean;
 }
 
 /** The sources of one part of the key. The first source with a value counts. */
@@ -63,9 +68,10 @@ const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
 export class KeyReader {
   /** Whether keys can have a name. */
   readonly hasNames: boolean;
+  /** Whether `Authorization: abc` has another key than `Authorization: Bearer abc`. */
+  readonly hasSchemes: boolean;
   readonly #parts: readonly Part[];
   readonly #hasCredentials: boolean;
-  readonly #hasSchemes: boolean;
   readonly #prefixes: AddressPrefixes;
   readonly #shownSources: ReadonlySet<KeySource>;
 
@@ -83,7 +89,7 @@ export class KeyReader {
     this.#prefixes = { ipv4: ipv4Prefix, ipv6: ipv6Prefix };
     this.#parts = parts.map((sources) => partOf(sources, this.#prefixes, isRequired));
     this.#hasCredentials = parts.flat().some(isSecret);
-    this.#hasSchemes = this.#parts.flat().some(keepsScheme);
+    this.hasSchemes = this.#parts.flat().some(keepsScheme);
 
     const declared = [USER_AGENT, ...showKey.flat()];
     const shown = parts.flat().filter((source) => declared.some((each) => isAlike(each, source)));
@@ -143,7 +149,7 @@ export class KeyReader {
     const first = this.#parts[index]?.[0];
     assert(first !== undefined, 'each part of a key has a source');
 
-    const { source, isShared } = first;
+    const { source, isBare } = first;
     if (source.kind === 'global') return source.kind;
     if (source.kind === 'ip') {
       const clientIp = canonicalIp(value);
@@ -152,7 +158,7 @@ export class KeyReader {
     }
 
     const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;
-    return escapeValue(isShared ? withoutBearer(canonical) : canonical);
+    return escapeValue(isBare ? withoutBearer(canonical) : canonical);
   }
 
   /** Names the first missing part of the key, such as `header x-api-key`, if there is one. */
@@ -201,12 +207,12 @@ export class KeyReader {
    * the scheme in their names, but operators and the records of customers name the bare credential.
    */
   bare(key: string): string {
-    return this.#hasSchemes ? this.#mapParts(key, barePart) : key;
+    return this.hasSchemes ? this.#mapParts(key, barePart) : key;
   }
 
   /** Returns the text of a key with `Bearer` before each bare credential of `Authorization`. */
   withBearer(key: string): string {
-    return this.#hasSchemes ? this.#mapParts(key, partWithBearer) : key;
+    return this.hasSchemes ? this.#mapParts(key, partWithBearer) : key;
   }
 
   /**
@@ -271,7 +277,8 @@ function partOf(
 
     const isOptional = !isRequired && i === sources.length - 1;
     const read = keyReaderOf(source, prefixes, isOptional);
-    return { source, read, writtenTag, tag, isShared };
+    const isBare = isShared || (isCredential(source) && !isAuthorization(source));
+    return { source, read, writtenTag, tag, isShared, isBare };
   });
 }
 
@@ -282,9 +289,9 @@ function tagOf(source: KeySource): string {
 }
 
 function readPart(part: Part, request: LimitedRequest, identity?: Identity): string | undefined {
-  for (const { read, tag, isShared } of part) {
+  for (const { read, tag, isBare } of part) {
     const value = read(request, identity);
-    if (value) return tag + escapeValue(isShared ? withoutBearer(value) : value);
+    if (value) return tag + escapeValue(isBare ? withoutBearer(value) : value);
   }
   return undefined;
 }
@@ -338,7 +345,7 @@ function normalizePart(text: string, part: Part): string {
 
   const candidates = alternative.isShared ? part : [alternative];
   if (candidates.some(({ source }) => isAuthorization(source))) value = withCanonicalScheme(value);
-  if (alternative.isShared) value = withoutBearer(value);
+  if (alternative.isBare) value = withoutBearer(value);
   if (used === undefined) return value;
 
   if (used.source.kind === 'body') {

@@ -1,5 +1,7 @@
 /** Routes with `requireCustomer`, through a running gateway. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:http2';
 import { test } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp, startAppWithForwardAuth } from '../../support/app.ts';
@@ -8,6 +10,7 @@ import { startIssuer } from '../../support/issuer.ts';
 
 type Fields = Record<string, string>;
 
+const PREFLIGHT = { origin: 'https://a', 'access-control-request-method': 'POST' };
 const REQUIRED = { respond: {}, requireCustomer: true };
 
 function admin(app: RunningApp, method: string, path: string, body: object) {
@@ -66,14 +69,70 @@ test('a key in Authorization has no second quota without its scheme', async () =
   assert.deepEqual(statuses, [200, 429, 401]);
 });
 
+for (const [first, second, spellings, expected] of [
+  ['x-api-key', 'authorization', ['abc', 'Bearer abc', 'bearer   abc'], [200, 429, 429]],
+  ['authorization', 'x-api-key', ['Bearer abc', 'bearer   abc', 'abc'], [200, 429, 401]],
+] as const) {
+  test(`a limit by ${first} has one quota for a customer with two credentials`, async () => {
+    await using app = await startApp({
+      customers: `header:${first}|header:${second}`,
+      limits: { budget: { key: `header:${first}`, whenMissing: 'deny', rate: '1/1h' } },
+      routes: [{ ...REQUIRED, limits: ['budget'] }],
+    });
+    await admin(app, 'PUT', '/v1/customers/header:x-api-key=abc', {});
+
+    const statuses: number[] = [];
+    for (const spelling of spellings) statuses.push(await statusOf(app, { [first]: spelling }));
+    assert.deepEqual(statuses, expected);
+  });
+}
+
+test('a preflight of an unknown client neither sends nor gets a body', async (t) => {
+  await using upstream = await startUpstream((_request, response) => {
+    response.setHeader('Access-Control-Allow-Origin', '*').end('private');
+  });
+  await using app = await startApp({
+    customers: 'header:x-api-key',
+    upstreams: { api: { servers: [upstream.url] } },
+    routes: [
+      { match: { path: '/own' }, respond: { body: 'private' }, requireCustomer: true },
+      { match: { path: '/open' }, upstream: 'api' },
+      { upstream: 'api', requireCustomer: true },
+    ],
+  });
+  await admin(app, 'PUT', '/v1/customers/header:x-api-key=abc', {});
+  const preflight = (path: string, more: Fields = {}) =>
+    request({ port: app.port, method: 'OPTIONS', path, headers: { ...PREFLIGHT, ...more } });
+
+  const forwarded = await preflight('/');
+  assert.deepEqual([forwarded.status, forwarded.text()], [200, '']);
+  assert.equal(forwarded.header('access-control-allow-origin'), '*');
+  assert.equal((await preflight('/own')).text(), '');
+  assert.equal((await preflight('/open')).text(), 'private');
+  assert.equal((await preflight('/', { 'x-api-key': 'abc' })).text(), 'private');
+  assert.equal((await preflight('/', { upgrade: 'websocket' })).status, 401);
+
+  const session = connect(`http://127.0.0.1:${app.port}`);
+  t.after(() => session.destroy());
+  const statuses: unknown[] = [];
+  for (const endStream of [true, false]) {
+    const stream = session.request({ ':method': 'OPTIONS', ...PREFLIGHT }, { endStream });
+    if (!endStream) stream.end('{}');
+    const [fields] = await once(stream.resume(), 'response');
+    statuses.push(fields[':status']);
+  }
+  session.close();
+  assert.deepEqual(statuses, [200, 401]);
+});
+
 test('preflights pass, and guesses use up the quota of their address', async () => {
   await using app = await startApp({
     customers: 'header:x-api-key',
     limits: { address: { key: 'ip', rate: '1/1h' } },
     routes: [{ ...REQUIRED, limits: ['address'] }],
   });
-  const headers = { Origin: 'https://a', 'Access-Control-Request-Method': 'POST' };
-  assert.equal((await request({ port: app.port, method: 'OPTIONS', headers })).status, 200);
+  const preflight = await request({ port: app.port, method: 'OPTIONS', headers: PREFLIGHT });
+  assert.equal(preflight.status, 200);
   assert.equal(await statusOf(app, { 'x-api-key': 'a' }), 401);
   assert.equal(await statusOf(app, { 'x-api-key': 'b' }), 429);
 });
