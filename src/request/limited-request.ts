@@ -38,6 +38,8 @@ export interface LimitedRequest {
   readonly isChunked?: boolean;
   /** The size of the body. Without a Content-Length, it is the part that has arrived so far. */
   readonly bodyBytes?: number;
+  /** The bytes that have arrived, as long as a part of the body is missing. */
+  readonly incompleteBodyBytes?: number | undefined;
   /**
    * Returns the normalized value of the header with this name in lower case.
    *

@@ -41,6 +41,8 @@ export interface ReceivedRequest {
   readonly framing?: BodyFraming;
   /** Bytes of the body received so far. */
   readonly received?: number;
+  /** It is false while the end of the body has not been received. */
+  readonly complete?: boolean;
 }
 
 /**
@@ -133,6 +135,13 @@ export class NormalizedRequest implements LimitedRequest {
   /** Whether the connection delivers a body without an announced length. */
   get isChunked(): boolean {
     return this.#received.framing === 'chunked';
+  }
+
+  /** The bytes received so far, or `undefined` if the body is complete. */
+  get incompleteBodyBytes(): number | undefined {
+    const { received, complete } = this.#received;
+    // A server can start its work after the last announced byte, even if an HTTP/2 stream is open.
+    return complete === false && received !== this.head.contentLength ? received : undefined;
   }
 
   /** The path as a key for limits. */

@@ -78,10 +78,11 @@ export class AmountGauge implements Gauge {
     estimates.learnSize(keyId, units);
   }
 
-  /** The size of an upload without a Content-Length is only known when it has passed. */
+  /** An upload costs the bytes that have arrived, whatever its Content-Length has announced. */
   #requestUnits(): number {
     const { request, cost, requestUnits } = this.#subject;
-    return cost.request === 'bytes' ? (request.bodyBytes ?? 0) : requestUnits;
+    if (cost.request !== 'bytes') return requestUnits;
+    return request.incompleteBodyBytes ?? request.bodyBytes ?? 0;
   }
 
   #responseUnits(response: ObservedResponse | undefined): number | undefined {

@@ -2,6 +2,7 @@
  * The charge: what a request finally takes from its limit. It depends only on the request and its
  * response, so nothing that another key has done can change it.
  */
+import type { Demand } from '../demands/demands.ts';
 import type { Limit } from '../limit.ts';
 import type { CostReport } from './gauge.ts';
 import { wholeUnits } from './gauge.ts';
@@ -22,22 +23,35 @@ export interface Outcome {
   readonly reading: CostReport;
   /** Whether the response has an error status. */
   readonly isError: boolean;
-  /** The units that the request has reserved at its start. */
-  readonly reserved: number;
+  /** Whether a response has begun. */
+  readonly hasResponse: boolean;
+  /** Whether the whole body of the request has arrived. */
+  readonly isBodyComplete: boolean;
 }
 
 /** Determines the charge of a request that a server has received. */
-export function chargeOf({ reserve }: Limit, { reading, isError, reserved }: Outcome): Charge {
+export function chargeOf(demand: Demand, outcome: Outcome): Charge {
+  const { reading, isError } = outcome;
   const { report, model } = reading;
   if (isError && report === 'none') return FREE;
 
   const known = wholeUnits(reading.known);
   if (report === 'final') return { units: known, estimatedUnits: 0, model };
 
-  // The reservation of `max` follows from the request alone. That of `auto` is a learned guess.
-  const assumed = reserve === 'max' ? reserved : wholeUnits(reading.likely);
-  const units = Math.max(known, assumed);
+  const { ceiling = Number.POSITIVE_INFINITY } = demand;
+  const units = Math.max(known, Math.min(assumedUnits(demand, outcome), ceiling));
   return { units, estimatedUnits: units - known, model };
+}
+
+/** Estimates the whole cost of a request whose response has not reported it. */
+function assumedUnits({ limit, cost: reserved }: Demand, outcome: Outcome): number {
+  const { reading, hasResponse, isBodyComplete } = outcome;
+  // Only a response shows that a server has worked on a part of a request. The reservation would
+  // include the part that was merely announced.
+  if (!isBodyComplete) return hasResponse ? wholeUnits(reading.likely) : 0;
+
+  // The reservation of `max` follows from the request alone. That of `auto` is a learned guess.
+  return limit.reserve === 'max' ? reserved : wholeUnits(reading.likely);
 }
 
 /** Whether a limit charges responses with this status. Without `charge`, it charges all. */

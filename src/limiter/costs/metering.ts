@@ -43,7 +43,7 @@ export class Metering implements Meter, Charges {
   readonly #request: LimitedRequest;
   readonly #context: MeteringContext;
   readonly #maxOutput: number | undefined;
-  readonly #gauges = new Map<Demand, Gauge>();
+  readonly #gauges = new Map<Limit, Gauge>();
   /** The request as a call to an LLM API. It is undefined unless a limit counts such calls. */
   #call: LlmRequest | undefined = undefined;
   /** The same call if an enforced limit counts it. Shadow limits never change a request. */
@@ -84,9 +84,8 @@ export class Metering implements Meter, Charges {
     const reservation = reservationOf(limit, gauge, smallestCapacity(rates));
     if ('kind' in reservation) return reservation;
 
-    const demand = { ...unread, ...reservation };
-    this.#gauges.set(demand, gauge);
-    return demand;
+    this.#gauges.set(limit, gauge);
+    return { ...unread, ...reservation };
   }
 
   /** Returns the demand of a limit whose cost is in an unread body. It asks for any unit left. */
@@ -121,7 +120,8 @@ export class Metering implements Meter, Charges {
     if ('kind' in price) return price;
 
     const { maxOutput } = cost.llmTokens;
-    return new TokenGauge({ call, model, price, pricing, maxOutput, keyId, estimates });
+    const isShared = limit.clientRank === 0;
+    return new TokenGauge({ isShared, call, model, price, pricing, maxOutput, keyId, estimates });
   }
 
   #memoryOf({ name }: Limit): LimitMemory {
@@ -143,11 +143,13 @@ export class Metering implements Meter, Charges {
     this.#evaluation = evaluation;
     const { telemetry } = this.#context;
     for (const applied of evaluation.limits) {
-      const gauge = this.#gauges.get(applied.demand);
+      const gauge = this.#gauges.get(applied.demand.limit);
       if (gauge === undefined) continue;
 
       const memory = this.#memoryOf(applied.demand.limit);
-      this.#open.add(new OpenCost(applied, { gauge, memory, evaluation, telemetry }));
+      this.#open.add(
+        new OpenCost(applied, { request: this.#request, gauge, memory, evaluation, telemetry }),
+      );
     }
     return this;
   }

@@ -1,5 +1,6 @@
 /** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';
@@ -12,6 +13,7 @@ import type { ObservedResponse } from './observed-response.ts';
 
 /** What an {@link OpenCost} works with. */
 export interface OpenCostDeps {
+  readonly request: LimitedRequest;
   readonly gauge: Gauge;
   readonly memory: LimitMemory;
   readonly evaluation: Evaluation;
@@ -45,16 +47,19 @@ export class OpenCost {
     const { gauge, memory, evaluation } = this.#deps;
     const held = this.#applied.units;
     const forecast = gauge.forecast(response, held);
-    if (forecast === undefined || forecast <= held) return;
+    if (forecast === undefined) return;
 
-    const units = wholeUnits(forecast);
-    memory.addHeld(this.#applied.demand.keyId, units - held);
+    const { keyId, ceiling = Number.POSITIVE_INFINITY } = this.#applied.demand;
+    const units = Math.min(wholeUnits(forecast), ceiling);
+    if (units <= held) return;
+
+    memory.addHeld(keyId, units - held);
     evaluation.correct(this.#applied, units);
   }
 
   /** Charges a request that a server has received. Its response may be missing or cut short. */
   close(response: ObservedResponse | undefined): void {
-    const { gauge, telemetry } = this.#deps;
+    const { request, gauge, telemetry } = this.#deps;
     const reading = gauge.read(response);
     const isError = response?.isError === true;
 
@@ -64,8 +69,10 @@ export class OpenCost {
       else telemetry.costUnknown(this.limit.name);
     }
 
-    const reserved = this.#applied.demand.cost;
-    this.#replaceReservation(chargeOf(this.limit, { reading, isError, reserved }));
+    const hasResponse = response !== undefined;
+    const isBodyComplete = request.incompleteBodyBytes === undefined;
+    const outcome = { reading, isError, hasResponse, isBodyComplete };
+    this.#replaceReservation(chargeOf(this.#applied.demand, outcome));
   }
 
   /** Gives the reservation back, and charges nothing. */

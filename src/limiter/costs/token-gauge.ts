@@ -16,6 +16,8 @@ const NO_TOKENS: Tokens = { input: 0, cacheRead: 0, cacheWrite: 0, output: 0 };
 
 /** What a {@link TokenGauge} measures. */
 export interface TokenSubject {
+  /** Whether clients share the key of the limit. */
+  readonly isShared: boolean;
   readonly call: LlmRequest;
   /** The model that the request names, and its price. */
   readonly model: string | undefined;
@@ -39,7 +41,9 @@ export class TokenGauge implements Gauge {
   constructor(subject: TokenSubject) {
     this.#subject = subject;
 
-    const tokens = this.#estimatedInput();
+    // What a client only announces must not hold the tokens of others.
+    const { call, isShared } = subject;
+    const tokens = this.#tokensIn(isShared ? call.arrivedInput : call.input);
     const cacheRead = tokens * subject.estimates.cachedShare(subject.keyId);
     this.#guessedInput = { ...NO_TOKENS, input: tokens - cacheRead, cacheRead };
   }
@@ -68,7 +72,7 @@ export class TokenGauge implements Gauge {
   }
 
   read(response: ObservedResponse | undefined): CostReport {
-    const { pricing, price: requestedPrice, model: requestedModel } = this.#subject;
+    const { call, pricing, price: requestedPrice, model: requestedModel } = this.#subject;
     const report = response?.llm?.report;
     const price = pricing.ofResponse(report?.model, requestedPrice);
     const model = report?.model ?? requestedModel;
@@ -77,7 +81,7 @@ export class TokenGauge implements Gauge {
     const known = price.unitsOf(reported);
     if (report?.isFinal) return { report: 'final', known, likely: known, model };
 
-    const input = inputOf(reported) > 0 ? reported.input : this.#estimatedInput();
+    const input = inputOf(reported) > 0 ? reported.input : this.#tokensIn(call.arrivedInput);
     const output = Math.max(reported.output, this.#estimatedOutput(response));
     const likely = price.unitsOf({ ...reported, input, output });
     return { report: report === undefined ? 'none' : 'partial', known, likely, model };
@@ -98,9 +102,8 @@ export class TokenGauge implements Gauge {
   }
 
   /** A body that cannot be read, such as a compressed one, can have a token in each byte. */
-  #estimatedInput(): number {
-    const { input, isInputText } = this.#subject.call;
-    return isInputText ? input / BYTES_PER_TOKEN : input;
+  #tokensIn(inputBytes: number): number {
+    return this.#subject.call.isInputText ? inputBytes / BYTES_PER_TOKEN : inputBytes;
   }
 
   #estimatedOutput(response: ObservedResponse | undefined): number {

@@ -24,6 +24,8 @@ export interface Demand {
   readonly cost: number;
   /** The units that each rate must have left, if they differ from the cost. See `Check.needs`. */
   readonly needs?: number | undefined;
+  /** The most units to reserve or estimate, if the limit is shared. See ceilings.ts. */
+  readonly ceiling?: number | undefined;
   /** Who counts the units for invoices: the evaluation when it is settled, a meter, or nobody. */
   readonly billedBy: 'evaluation' | 'meter' | 'nobody';
   /** Returns the units that other requests of the key have reserved, and may soon give back. */

@@ -7,6 +7,7 @@ import type { MeteringContext } from '../costs/metering.ts';
 import { Metering } from '../costs/metering.ts';
 import type { Limit } from '../limit.ts';
 import type { PlannedRate } from '../plan.ts';
+import { withCeiling } from './ceilings.ts';
 import type { Demand, Refusal } from './demands.ts';
 import { Demands } from './demands.ts';
 import { hasCostInBody, MAX_COST, readCost, sourceOf } from './request-cost.ts';
@@ -50,6 +51,14 @@ export class RequestDemands extends Demands {
         this.addFailure(limit);
       }
     }
+  }
+
+  /** Caps what shared limits reserve. Call it when all limits have been asked. */
+  applyCeilings(): void {
+    if (this.meter === undefined) return;
+
+    const { list } = this;
+    for (const [i, demand] of list.entries()) list[i] = withCeiling(demand, list);
   }
 
   #find(limit: Limit): Demand | Refusal | undefined {
@@ -134,6 +143,7 @@ export function demandsOf(
     demands.ask(limit);
     if (demands.refusal !== undefined) break;
   }
+  demands.applyCeilings();
   return demands;
 }
 

@@ -1,6 +1,7 @@
 /** A guess holds units while a request runs. It never becomes a charge, a denial or an invoice. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
+import { connect } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import { startApp } from '../../support/app.ts';
@@ -55,10 +56,13 @@ function generate(call: Call, response: ServerResponse): number {
 
 /** Starts a server and a new instance with the limit `tokens`. */
 async function start(stack: AsyncDisposableStack, limit: object, settings: Settings = {}) {
-  const server = { generated: 0, waiting: 0 };
+  const server = { requests: 0, generated: 0, waiting: 0 };
   const released = Promise.withResolvers<void>();
   const upstream = await startUpstream(async (message, response) => {
-    const call = (await json(message)) as Call;
+    server.requests += 1;
+    const call = (await json(message).catch(() => undefined)) as Call | undefined;
+    if (call === undefined) return;
+
     if (call.waits) {
       server.waiting += 1;
       await released.promise;
@@ -80,6 +84,7 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
     (await request({ port: app.adminPort, path: `/v1/limits/tokens/${path}` })).json();
   return {
     server,
+    port: app.port,
     release: released.resolve,
     async chat(key: string, call: Call = {}): Promise<number> {
       const body = JSON.stringify({ model: 'm', messages: [{ content: 'Hello' }], ...call });
@@ -115,6 +120,24 @@ describe('charges of LLM calls', { concurrency: true }, () => {
       'the estimate is charged',
       async () => (await gateway.charged('a')) === row.estimatedUnits,
     );
+  });
+
+  it('a body that is only announced is reserved, but not charged', async () => {
+    await using stack = new AsyncDisposableStack();
+    const gateway = await start(stack, { rate: '50000/1mo' });
+    const client = stack.adopt(
+      connect(gateway.port, '127.0.0.1'),
+      (socket) => void socket.destroy(),
+    );
+    client.write(
+      'POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\nX-Api-Key: a\r\n' +
+        'Content-Length: 2000000000\r\n\r\n{',
+    );
+    await eventually('the server has the header', () => gateway.server.requests === 1);
+    assert.equal(await gateway.charged('a'), 50_000);
+
+    client.destroy();
+    await eventually('the quota has returned', async () => (await gateway.charged('a')) === 0);
   });
 
   it('a guess holds the rest of a quota at every instance, until its call ends', async () => {

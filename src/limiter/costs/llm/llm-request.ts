@@ -123,6 +123,11 @@ export class LlmRequest {
     return this.#textBytes ?? this.#request.bodyBytes ?? 0;
   }
 
+  /** Like {@link input}, but without the part of the body that has only been announced. */
+  get arrivedInput(): number {
+    return this.#textBytes ?? this.#request.incompleteBodyBytes ?? this.input;
+  }
+
   /** Whether {@link input} measures plain text. A compressed body has more tokens in a byte. */
   get isInputText(): boolean {
     return this.#textBytes !== undefined;
