@@ -7,6 +7,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../core/clock.ts';
+import { countedAddress } from '../core/network/counted-address.ts';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
@@ -30,6 +31,7 @@ export interface AwaitedBodyContext {
   readonly coarseNow: number;
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
+  readonly snapshot: { readonly ipv6Prefix: number };
 }
 
 /** Learns how the wait for a body has ended. */
@@ -51,6 +53,8 @@ export class AwaitedBody implements BodyReader {
   readonly #route: Route;
   readonly #needed: NeededBody;
   readonly #format: BodyFormat;
+  /** The address in whose turns a large body is read. */
+  readonly #address: string;
   /** Reads the fields once the body is complete. It is undefined until then. */
   #steps: Steps<void> | undefined = undefined;
   /** The check without the body. It is undefined in the turn in which the request begins. */
@@ -73,6 +77,7 @@ export class AwaitedBody implements BodyReader {
     this.#route = route;
     this.#needed = needed;
     this.#format = format;
+    this.#address = countedAddress(downstream.request.clientIp, context.snapshot.ipv6Prefix);
     this.movedAt = context.coarseNow;
   }
 
@@ -88,7 +93,7 @@ export class AwaitedBody implements BodyReader {
   /** Abandons the reading of fields. The handler gets no further calls. */
   stop(): void {
     this.#isStopped = true;
-    if (this.#steps !== undefined) this.#context.bodySteps.remove(this.#steps);
+    if (this.#steps !== undefined) this.#context.bodySteps.remove(this.#address, this.#steps);
   }
 
   /** Notes that a part of the body has arrived. */
@@ -102,7 +107,7 @@ export class AwaitedBody implements BodyReader {
 
     this.#steps = this.#readFields(content);
     if (content.length <= STEP_BYTES) runAtOnce(this.#steps);
-    else this.#context.bodySteps.add(this.#steps);
+    else this.#context.bodySteps.add(this.#address, this.#steps);
   }
 
   /** Gives up on a body that has grown beyond {@link MAX_READ_BYTES}. */

@@ -3,6 +3,7 @@
  * arrived. Reading each chunk on arrival would not be enough, because one turn of the event loop
  * can deliver megabytes from each connection.
  */
+import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
 
 /** Time after which the queue lets the event loop continue, in milliseconds. */
@@ -10,13 +11,14 @@ const TURN_MS = 4;
 
 /**
  * Runs long computations, such as reading large request bodies, between the turns of the event
- * loop. All computations share one budget of time and take turns, so neither their size nor their
- * number delays other requests.
+ * loop. All computations share one budget of time, so neither their size nor their number delays
+ * other requests. Client addresses take turns, and so do the computations of each address: many
+ * bodies from one address delay another address no more than one body does.
  */
 export class StepQueue {
   readonly #clock: Clock;
-  /** The computation that is next comes first. */
-  readonly #waiting = new Set<Iterator<void>>();
+  /** The computations by address. What is next comes first, and no set is empty. */
+  readonly #waiting = new Map<string, Set<Iterator<void>>>();
   #isScheduled = false;
 
   constructor(clock: Clock) {
@@ -26,16 +28,21 @@ export class StepQueue {
   /**
    * Runs a computation to its end, beginning after this turn.
    *
+   * @param address the client address, as `countedAddress` returns it
    * @param steps yields after a few milliseconds at most, and never throws
    */
-  add(steps: Iterator<void>): void {
-    this.#waiting.add(steps);
+  add(address: string, steps: Iterator<void>): void {
+    const computations = this.#waiting.get(address) ?? new Set();
+    computations.add(steps);
+    this.#waiting.set(address, computations);
     this.#schedule();
   }
 
   /** Abandons a computation, unless it has ended. */
-  remove(steps: Iterator<void>): void {
-    this.#waiting.delete(steps);
+  remove(address: string, steps: Iterator<void>): void {
+    const computations = this.#waiting.get(address);
+    computations?.delete(steps);
+    if (computations?.size === 0) this.#waiting.delete(address);
   }
 
   #schedule(): void {
@@ -47,13 +54,25 @@ export class StepQueue {
   #run(): void {
     this.#isScheduled = false;
     const deadline = this.#clock.monotonic() + TURN_MS;
-    for (const steps of this.#waiting) {
-      const { done } = steps.next();
-      // The step itself may have removed its computation.
-      const isWanted = this.#waiting.delete(steps);
-      if (isWanted && !done) this.#waiting.add(steps);
+    for (const [address, computations] of this.#waiting) {
+      this.#step(address, computations);
       if (this.#clock.monotonic() >= deadline) break;
     }
     this.#schedule();
+  }
+
+  /** Runs one step of an address, and moves both the computation and the address to the back. */
+  #step(address: string, computations: Set<Iterator<void>>): void {
+    const [steps] = computations;
+    assert(steps !== undefined, 'an address waits only while it has a computation');
+
+    const { done } = steps.next();
+    // The step itself may have removed its computation, or added others.
+    if (done) this.remove(address, steps);
+    else if (computations.delete(steps)) computations.add(steps);
+
+    const remaining = this.#waiting.get(address);
+    this.#waiting.delete(address);
+    if (remaining !== undefined) this.#waiting.set(address, remaining);
   }
 }

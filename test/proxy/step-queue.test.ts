@@ -1,31 +1,45 @@
 /** Tests that long computations take turns, and let the event loop continue. */
 import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Steps } from '../../src/core/steps.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { StepQueue } from '../../src/proxy/step-queue.ts';
 
-test('computations take turns, share the time of a turn, and can be abandoned', (t) => {
+/** A queue in which each step takes one millisecond, and adds its name to `ran`. */
+function startQueue(t: TestContext) {
   const clock = new VirtualClock();
   const turns: (() => void)[] = [];
   let ran = '';
-  // Each step takes one millisecond.
   t.mock.method(clock, 'monotonic', () => ran.length);
   t.mock.method(clock, 'endOfTurn', (run: () => void) => void turns.push(run));
+
   function* count(name: string): Steps<void> {
     for (let i = 0; i < 3; i++) {
       ran += name;
       yield;
     }
   }
+  return { queue: new StepQueue(clock), turns, count, ran: () => ran };
+}
 
-  const queue = new StepQueue(clock);
+test('computations take turns, share the time of a turn, and can be abandoned', (t) => {
+  const { queue, turns, count, ran } = startQueue(t);
   const abandoned = count('c');
-  for (const steps of [count('a'), count('b'), abandoned]) queue.add(steps);
+  for (const steps of [count('a'), count('b'), abandoned]) queue.add('192.0.2.1', steps);
   turns.shift()?.();
-  assert.equal(ran, 'abca');
+  assert.equal(ran(), 'abca');
 
-  queue.remove(abandoned);
+  queue.remove('192.0.2.1', abandoned);
   while (turns.length > 0) turns.shift()?.();
-  assert.equal(ran, 'abcabab');
+  assert.equal(ran(), 'abcabab');
+});
+
+test('an address gets every second step, however many computations another one has', (t) => {
+  const { queue, turns, count, ran } = startQueue(t);
+  for (const name of 'abc') queue.add('192.0.2.1', count(name));
+  queue.add('192.0.2.2', count('X'));
+
+  while (turns.length > 0) turns.shift()?.();
+  assert.equal(ran(), 'aXbXcXabcabc');
 });
