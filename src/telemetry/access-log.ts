@@ -12,11 +12,14 @@ import { DenialSampler } from './denial-sampler.ts';
 /** The message of the line that counts the denials without a line of their own. */
 export const DENIALS_LEFT_OUT = 'denials left out';
 
+/** The statuses with which a route refuses the key, the cost or the body of a request. */
+const REFUSAL_STATUSES: ReadonlySet<number> = new Set([400, 413, 415]);
+
 /** The settings and dependencies of {@link createAccessLog}. */
 export interface AccessLogOptions {
-  /** `off`, or the fraction of allowed requests to log. Failed requests are always logged. */
+  /** `off`, or the fraction of allowed requests to log. It does not apply to failed requests. */
   readonly access: number | 'off';
-  /** The maximum number of denials to log per second. Denials with billed usage do not count. */
+  /** The most denials and refusals to log per second. Those with billed usage do not count. */
   readonly denials: number | 'all';
   readonly keys: 'hashed' | 'plain' | 'none';
   /** Takes one line with its newline. It is undefined if the log is silent. */
@@ -59,7 +62,7 @@ export function createAccessLog(options: AccessLogOptions): AccessLog | undefine
 
   return {
     record(event) {
-      if (sampler !== undefined && isUnbilledDenial(event)) {
+      if (sampler !== undefined && isSampled(event)) {
         sampler.add(event);
         return;
       }
@@ -72,9 +75,12 @@ export function createAccessLog(options: AccessLogOptions): AccessLog | undefine
   };
 }
 
-/** Invoices are checked against the log, so a denial with usage must keep its line. */
-function isUnbilledDenial({ outcome, usage }: RequestEvent): boolean {
-  return outcome === 'denied' && (usage === undefined || usage.length === 0);
+/** Whether the request is a denial or a refusal, which clients can cause at any rate. */
+function isSampled({ outcome, status, route, upstream, usage }: RequestEvent): boolean {
+  // Invoices are checked against the log, so a request with usage must keep its line.
+  if (usage !== undefined && usage.length > 0) return false;
+  if (outcome !== 'error') return outcome === 'denied';
+  return route !== '' && upstream === undefined && REFUSAL_STATUSES.has(status);
 }
 
 /** Returns the line that counts the denials without a line. `sluice replay` reads it. */

@@ -124,3 +124,17 @@ it('logs or counts each denial once, and fills but never exceeds a second', () =
   });
   fc.assert(property);
 });
+
+it('samples the refusals of a route like denials, but not the errors of an upstream', () => {
+  const log = startLog(1);
+  const refusal = { outcome: 'error', violated: [], keys: [], upstream: undefined } as const;
+  for (const status of [400, 413, 415]) log.deny('a', 10, { ...refusal, status });
+  log.deny('a', 3, { ...refusal, status: 502, upstream: 'shop' });
+  log.clock.advance(5_000);
+
+  assert.deepEqual(
+    log.requests().map(({ status }) => status),
+    [400, 502, 502, 502],
+  );
+  assert.equal(log.summaries()[0]?.leftOut, 29);
+});
