@@ -23,6 +23,11 @@ export function clientRankOf(parts: readonly (readonly KeySource[])[]): number {
   return isAddress ? RANKS.address : RANKS.shared;
 }
 
+/** Whether different clients have the same value of this source, as they have of `global`. */
+export function isSharedSource(source: KeySource): boolean {
+  return source.kind !== 'ip' && !namesClient(source);
+}
+
 function namesClient(source: KeySource): boolean {
   return 'name' in source ? !ABOUT_REQUEST.test(source.name) : source.kind === 'certificate';
 }

@@ -4,7 +4,7 @@ import { AmbiguousField } from '../request/limited-request.ts';
 import { isPreflight } from './demands/preflight.ts';
 import { readCost, sourceOf } from './demands/request-cost.ts';
 import type { Subject } from './demands/subject.ts';
-import { findPlan } from './demands/subject.ts';
+import { findPlan, preflightRatesOf } from './demands/subject.ts';
 import type { Limit } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
 import type { LimitExplanation } from './request-decision.ts';
@@ -42,7 +42,7 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
   const preflight = isPreflight(request);
   const { key, plan } = findPlan(limit, subject, preflight) ?? {};
   const cost = preflight ? 1 : readCost(limit.cost.request, request);
-  const rates = caller.isExempt ? [] : ratesOf(plan, preflight);
+  const rates = caller.isExempt ? [] : ratesOf(limit, plan, subject);
   const name = key === undefined ? undefined : limit.key.nameOf(key);
 
   return {
@@ -78,8 +78,9 @@ function explainWaiting(
   };
 }
 
-function ratesOf(plan: Plan | undefined, preflight: boolean): readonly PlannedRate[] {
-  const rates = preflight ? plan?.preflightRates : plan?.rates;
+function ratesOf(limit: Limit, plan: Plan | undefined, subject: Subject): readonly PlannedRate[] {
+  if (plan === undefined) return [];
+  const rates = isPreflight(subject.request) ? preflightRatesOf(limit, plan, subject) : plan.rates;
   return rates ?? [];
 }
 

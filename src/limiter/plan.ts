@@ -18,7 +18,7 @@ import { isReplicated } from '../core/sharings.ts';
 import type { Priority } from '../core/types.ts';
 import { hashLong } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
-import { preflightPolicy } from './demands/preflight.ts';
+import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from './demands/preflight.ts';
 import type { PolicyItem } from './responses/rate-limit-headers.ts';
 import { asMoneyItem, policyItem } from './responses/rate-limit-headers.ts';
 import { totalName, usageUnitOf } from './usage-periods.ts';
@@ -33,6 +33,8 @@ export interface Plan {
   readonly rates: readonly PlannedRate[] | undefined;
   /** The rates for CORS preflights, which have separate counters. */
   readonly preflightRates: readonly PlannedRate[] | undefined;
+  /** The part of `preflightRates` that one address may use, if clients share the key. */
+  readonly preflightShares: readonly PlannedRate[];
   /** All policies of the plan, in the format of RateLimit-Policy. */
   readonly policyField: string;
   /** The name under which usage is counted for invoices. Only limits with a calendar have it. */
@@ -63,6 +65,13 @@ export type PlanAt = (firstDay?: number) => Plan;
 interface DatedPlan extends Period {
   readonly plan: Plan;
 }
+
+/** What a rate counts, with the texts that tell its counters and its description from others. */
+const COUNTED = {
+  requests: { prefix: '', label: '' },
+  preflights: { prefix: 'preflight.', label: 'CORS preflights: ' },
+  share: { prefix: 'share.', label: 'CORS preflights of one address: ' },
+} as const;
 
 const DEFAULT_CALENDAR = { timeZone: 'UTC', firstDay: 1 };
 
@@ -113,6 +122,7 @@ function planOf(
       block,
       rates: undefined,
       preflightRates: undefined,
+      preflightShares: [],
       policyField: '',
       total,
       priority,
@@ -122,14 +132,17 @@ function planOf(
   const policies = policiesOf(config, numbers, ratePeriods);
   const rates = policies.map((policy) => {
     const item = policyItem(config.name, policy, policies.length > 1);
-    const rate = plannedRate(config, policy, item, false);
+    const rate = plannedRate(config, policy, item, COUNTED.requests);
     return countsMoney(config) ? asBudget(rate) : rate;
   });
   const preflightRates = rates.map(({ policy, item }) =>
-    plannedRate(config, preflightPolicy(policy), item, true),
+    plannedRate(config, preflightPolicy(policy), item, COUNTED.preflights),
+  );
+  const preflightShares = rates.map(({ policy, item }) =>
+    plannedRate(config, preflightPolicy(policy, PREFLIGHT_SHARE_FACTOR), item, COUNTED.share),
   );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
-  return { name, block, rates, preflightRates, policyField, total, priority };
+  return { name, block, rates, preflightRates, preflightShares, policyField, total, priority };
 }
 
 /** A budget has its own counters, so that a limit that has counted tokens starts at $0. */
@@ -171,7 +184,7 @@ function plannedRate(
   { name, sharing }: LimitConfig,
   policy: Policy,
   item: PolicyItem,
-  isPreflight: boolean,
+  { prefix, label }: (typeof COUNTED)[keyof typeof COUNTED],
 ): PlannedRate {
   const algorithm = algorithmOf(policy);
   // Names of counters are printable ASCII without spaces, and `:` separates their parts.
@@ -180,8 +193,8 @@ function plannedRate(
   return {
     policy,
     capacity: algorithm.capacity(policy),
-    counterPrefix: `${limit}:${isPreflight ? 'preflight.' : ''}${algorithm.stateId(policy)}:`,
+    counterPrefix: `${limit}:${prefix}${algorithm.stateId(policy)}:`,
     item,
-    description: isPreflight ? `CORS preflights: ${description}` : description,
+    description: label + description,
   };
 }

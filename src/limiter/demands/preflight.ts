@@ -11,6 +11,12 @@ import { AmbiguousField } from '../../request/limited-request.ts';
  */
 const PREFLIGHT_FACTOR = 10;
 
+/**
+ * If clients share the key of a limit, one address may send only this many times the limit in
+ * preflights. That leaves most of them to others, and still lets a page read its first 429s.
+ */
+export const PREFLIGHT_SHARE_FACTOR = 2;
+
 /** The largest limit that every strategy counts exactly. No limit is multiplied beyond it. */
 const MAX_PREFLIGHTS = 2 ** 32 - 1;
 
@@ -47,9 +53,9 @@ function hasBody(request: LimitedRequest): boolean {
 }
 
 /** Returns the policy for the preflights of requests to which `policy` applies. */
-export function preflightPolicy(policy: Policy): Policy {
+export function preflightPolicy(policy: Policy, factor = PREFLIGHT_FACTOR): Policy {
   const algorithm = algorithmOf(policy);
-  const scaled = algorithm.scale(policy, (units) => units * PREFLIGHT_FACTOR);
+  const scaled = algorithm.scale(policy, (units) => units * factor);
   if (!('windowMs' in scaled)) return scaled;
 
   const most = Math.max(scaled.limit, algorithm.capacity(scaled));

@@ -12,7 +12,7 @@ import type { Demand, Refusal } from './demands.ts';
 import { Demands } from './demands.ts';
 import { hasCostInBody, MAX_COST, readCost, sourceOf } from './request-cost.ts';
 import type { KeyAndPlan, Subject } from './subject.ts';
-import { findPlan } from './subject.ts';
+import { findPlan, preflightRatesOf } from './subject.ts';
 
 /** A request is complete, or a CORS preflight, or its body has not been read yet. */
 export type RequestStage = 'complete' | 'preflight' | 'before-body';
@@ -71,7 +71,7 @@ export class RequestDemands extends Demands {
     const { key, plan } = found;
     this.addPriority(limit, plan);
     if (plan.block !== undefined && !isExempt) return { kind: plan.block, limit, key };
-    if (isPreflight) return isExempt ? undefined : preflightDemand(limit, found);
+    if (isPreflight) return isExempt ? undefined : preflightDemand(limit, found, this.#subject);
 
     const rates = isExempt ? undefined : plan.rates;
     if (rates !== undefined) return this.#price(limit, found, rates);
@@ -148,8 +148,12 @@ export function demandsOf(
 }
 
 /** A preflight costs one unit of separate counters, and does not use the client's quota. */
-function preflightDemand(limit: Limit, { key, plan }: KeyAndPlan): Demand | undefined {
-  const rates = plan.preflightRates;
+function preflightDemand(
+  limit: Limit,
+  { key, plan }: KeyAndPlan,
+  subject: Subject,
+): Demand | undefined {
+  const rates = preflightRatesOf(limit, plan, subject);
   if (rates === undefined) return undefined;
   return { limit, plan, key, keyId: limit.key.idOf(key), rates, cost: 1, billedBy: 'nobody' };
 }

@@ -1,8 +1,11 @@
 /** Finds the key and the plan by which a limit counts an HTTP request. */
 import type { Caller } from '../../customers/callers.ts';
+import { hashLong } from '../../request/keys/key-hash.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
+import { isSharedSource } from '../client-rank.ts';
 import type { Limit } from '../limit.ts';
-import type { Plan } from '../plan.ts';
+import type { Plan, PlannedRate } from '../plan.ts';
 import type { GivenSender } from '../request-decision.ts';
 
 /** A request together with what is known about its sender. */
@@ -39,6 +42,30 @@ export function findPlan(
     return { key: addressKey(limit, request), plan: limit.plans.own() };
   }
   return undefined;
+}
+
+/**
+ * Returns the rates that count a preflight. If clients share its key, they include the share of its
+ * address, so that one address cannot get the preflights of all others denied.
+ */
+export function preflightRatesOf(
+  limit: Limit,
+  { preflightRates, preflightShares }: Plan,
+  { request, caller, keys }: Subject,
+): readonly PlannedRate[] | undefined {
+  if (preflightRates === undefined || keys !== undefined) return preflightRates;
+
+  // The request decides, because all preflights fall back to `global` in `header:x-key|global`.
+  const sources = limit.key.sourcesOf(request, caller);
+  const isShared = sources.every((source) => source !== undefined && isSharedSource(source));
+  if (!isShared) return preflightRates;
+
+  const address = hashLong(escapeValue(limit.key.countedAddress(request.clientIp)));
+  const shares = preflightShares.map((share) => ({
+    ...share,
+    counterPrefix: `${share.counterPrefix}${address},`,
+  }));
+  return [...shares, ...preflightRates];
 }
 
 function addressKey(limit: Limit, request: LimitedRequest): string {

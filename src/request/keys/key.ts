@@ -173,9 +173,17 @@ export class KeyReader {
 
   /** Returns whether the request's key contains its address, so that no other client shares it. */
   hasAddress(request: LimitedRequest, identity?: Identity): boolean {
-    return this.#parts.some(
-      (part) => part.find(({ read }) => read(request, identity))?.source.kind === 'ip',
-    );
+    return this.#parts.some((part) => sourceUsed(part, request, identity)?.kind === 'ip');
+  }
+
+  /**
+   * Returns the source that supplies each part of the request's key, or `undefined` for a part that
+   * the request lacks.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
+  sourcesOf(request: LimitedRequest, identity?: Identity): (KeySource | undefined)[] {
+    return this.#parts.map((part) => sourceUsed(part, request, identity));
   }
 
   /** Returns the ID of a key, which may be given as its text or as its ID. */
@@ -373,4 +381,13 @@ function isAlike(a: KeySource, b: KeySource): boolean {
 
 function isKeyValue(value: unknown): boolean {
   return typeof value === 'string' || typeof value === 'bigint' || Number.isSafeInteger(value);
+}
+
+/** Returns the first source of a part for which the request has a value. */
+function sourceUsed(
+  part: Part,
+  request: LimitedRequest,
+  identity: Identity | undefined,
+): KeySource | undefined {
+  return part.find(({ read }) => read(request, identity))?.source;
 }

@@ -41,6 +41,33 @@ describe('a preflight', () => {
     assert.deepEqual(explained?.policies, ['CORS preflights: 10/1m sliding-window, 36 buckets']);
   });
 
+  const SHARED_KEYS: Record<string, LimitConfig['key']> = {
+    global: [[{ kind: 'global' }]],
+    route: [[{ kind: 'route' }]],
+    'header:x-api-key|global': [[API_KEY, { kind: 'global' }]],
+  };
+  for (const [name, key] of Object.entries(SHARED_KEYS)) {
+    it(`uses only the share of its address under the key ${name}`, async () => {
+      const { set } = bench([limit({ ...ONCE, key })]);
+      const allowedByAddress: number[] = [];
+      for (let host = 1; host <= 6; host++) {
+        let allowed = 0;
+        for (let i = 0; i < 20; i++) {
+          const { response } = await set.decide(preflight({ ip: `192.0.2.${host}` }));
+          if (response === undefined) allowed += 1;
+        }
+        allowedByAddress.push(allowed);
+      }
+      assert.deepEqual(allowedByAddress, [2, 2, 2, 2, 2, 0]);
+      assert.equal(set.explain(preflight())[0]?.counters.length, 2);
+    });
+  }
+
+  it('has no smaller share under a key with its address', async () => {
+    const { set } = bench([limit({ ...ONCE, key: [[{ kind: 'ip' }], [{ kind: 'route' }]] })]);
+    for (let i = 0; i < 10; i++) assert.equal((await set.decide(preflight())).response, undefined);
+  });
+
   it('is denied if the client is blocked', async () => {
     const { set } = bench([limit({ overrides: [{ ...OVERRIDE, key: '192.0.2.1', deny: true }] })]);
     assert.equal((await set.decide(preflight())).response?.status, 403);
