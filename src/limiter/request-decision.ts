@@ -79,9 +79,20 @@ export interface LimitSet {
   /**
    * Finds a denial that no body can change, for a caller who is not refused. Resolves with
    * `undefined` if this instance knows of none, so that the request needs `decide`. Charges
-   * nothing, and never rejects.
+   * only an invalid request, as `chargeAddress` does, and never rejects.
    */
   deniesWithoutBody(request: LimitedRequest, caller: Caller): Promise<RequestDecision | undefined>;
+  /**
+   * Charges a refused request to the limits that count by address, unless its caller is exempt.
+   * The methods that decide do this for their own refusals. Never throws or rejects.
+   *
+   * @returns a 429 if one of these limits is used up, or else `refused` with their headers
+   */
+  chargeAddress(
+    refused: RequestDecision,
+    subject: { readonly request: LimitedRequest; readonly caller: Caller },
+    trace?: DecisionTrace,
+  ): RequestDecision | Promise<RequestDecision>;
   /**
    * Returns a set with these limits and the limits of another route, each limit once. It requires a
    * known customer if either route does.

@@ -9,6 +9,7 @@
  * Each phase returns its result. A promise is only created if a phase needs I/O or waits, because
  * it would cost more than a whole decision in memory.
  */
+import assert from 'node:assert/strict';
 import type { HeaderStyle } from '../config/config.ts';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
 import type { DecisionTrace } from '../core/telemetry.ts';
@@ -43,7 +44,7 @@ import type {
 import { UNLIMITED } from './request-decision.ts';
 import { forLlmClients } from './responses/llm-errors.ts';
 import { quotaResponse } from './responses/quota.ts';
-import { responseTo, responseToCaller } from './responses/response.ts';
+import { responseTo, responseToCaller, responseToRefusal } from './responses/response.ts';
 import {
   callerNeedsOf,
   credentialsOf,
@@ -213,9 +214,9 @@ export class RouteLimits implements LimitSet {
     if (caller.refusal !== undefined) {
       const refused = this.#forClients(responseToCaller(caller.refusal));
       const { kind } = caller.refusal;
-      const isUnauthorized = kind === 'invalid-token' || kind === 'unknown-customer';
-      const isCharged = isUnauthorized && !caller.isExempt;
-      return isCharged ? this.#chargeUnauthorized(refused, subject, trace) : refused;
+      const isInvalid =
+        kind === 'invalid-token' || kind === 'unknown-customer' || kind === 'ambiguous';
+      return isInvalid ? this.chargeAddress(refused, subject, trace) : refused;
     }
 
     try {
@@ -228,6 +229,7 @@ export class RouteLimits implements LimitSet {
       const demands = demandsOf(limits, subject, stage, this.#demandContext);
       if (demands.isEmpty) return UNLIMITED;
       this.#deps.reporter.reportRefusals(demands, trace);
+      if (demands.isInvalid) return this.#refuseInvalid(demands, subject, trace);
 
       // Preflights do not use the client's quota, so their responses do not report it.
       const style = stage === 'preflight' ? 'none' : this.#deps.headers;
@@ -255,8 +257,8 @@ export class RouteLimits implements LimitSet {
   #wait(subject: Subject, waiting: Waiting, trace: DecisionTrace | undefined): Decided {
     const options = new RouteWaitOptions<RouteLimits>(this, subject, waiting, trace);
     // After a reload, the limits that have admitted the request also respond to it.
-    const respond = (result: WaitResult<RequestDemands>): RequestDecision =>
-      options.route.#respondAfterWait(result, subject.request, trace);
+    const respond = (result: WaitResult<RequestDemands>): Decided =>
+      options.route.#respondAfterWait(result, subject, trace);
 
     const result = this.#deps.room.enter(options);
     return result instanceof Promise ? result.then(respond) : respond(result);
@@ -276,15 +278,18 @@ export class RouteLimits implements LimitSet {
 
   #respondAfterWait(
     { evaluation, demands, waitedMs, end }: WaitResult<RequestDemands>,
-    request: LimitedRequest,
+    subject: Subject,
     trace: DecisionTrace | undefined,
-  ): RequestDecision {
+  ): Decided {
     // No limit has decided on a request whose client has left, so there is nothing to report.
     if (end === 'aborted') return { ...responseTo(evaluation, 'none'), waitedMs };
 
     let decision = UNLIMITED;
     if (!demands.isEmpty) {
       this.#deps.reporter.reportRefusals(demands, trace);
+      if (demands.isInvalid) return this.#refuseInvalid(demands, subject, trace);
+
+      const { request } = subject;
       decision = this.#respond(evaluation, request, this.#deps.headers, trace, demands.meter);
     }
     return waitedMs > 0 ? { ...decision, waitedMs } : decision;
@@ -315,24 +320,30 @@ export class RouteLimits implements LimitSet {
     return this.#hasLlmClients ? forLlmClients(decision) : decision;
   }
 
-  /** Charges the client address. The 401 becomes a 429 when one of its limits is used up. */
-  async #chargeUnauthorized(
-    unauthorized: RequestDecision,
-    subject: Subject,
-    trace: DecisionTrace | undefined,
-  ): Promise<RequestDecision> {
-    try {
-      const demands = demandsOfAddress(this.#limits, subject);
-      const evaluation = await evaluate(demands, this.#routeContext, trace);
-      const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
+  /** Creates the 400 for a request whose key or cost is not acceptable, and charges its address. */
+  #refuseInvalid({ refusal }: Demands, subject: Subject, trace?: DecisionTrace): Decided {
+    assert(refusal !== undefined, 'invalid demands have a refusal');
+    return this.chargeAddress(this.#forClients(responseToRefusal(refusal)), subject, trace);
+  }
 
+  chargeAddress(refused: RequestDecision, subject: Subject, trace?: DecisionTrace): Decided {
+    if (subject.caller.isExempt) return refused;
+
+    const respond = (evaluation: Evaluation): RequestDecision => {
+      const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
       if (decision.response?.status === 429) return decision;
       // The 503 of `onFailure: deny` would suggest that a retry can succeed.
-      if (decision.response !== undefined) return unauthorized;
-      return { ...unauthorized, headers: [...unauthorized.headers, ...decision.headers] };
+      if (decision.response !== undefined) return refused;
+      return { ...refused, headers: [...refused.headers, ...decision.headers] };
+    };
+
+    try {
+      const demands = demandsOfAddress(this.#limits, subject);
+      const evaluation = evaluate(demands, this.#routeContext, trace);
+      return evaluation instanceof Promise ? evaluation.then(respond) : respond(evaluation);
     } catch (error) {
       this.#deps.errors.report('limiter', error);
-      return unauthorized;
+      return refused;
     }
   }
 
@@ -347,6 +358,7 @@ export class RouteLimits implements LimitSet {
       const demands = demandsOf(this.#earlyLimits, subject, 'before-body', this.#demandContext);
       demands.dropWaiting();
       this.#deps.reporter.reportRefusals(demands);
+      if (demands.isInvalid) return await this.#refuseInvalid(demands, subject);
       if (demands.refusal === undefined && !(await expectsDenial(demands))) return undefined;
 
       // Only a real check has the numbers for the response. The check can still allow the request,

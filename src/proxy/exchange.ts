@@ -46,6 +46,7 @@ import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import { READ_BYTES } from '../http/read-buffer.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
+import { UNLIMITED } from '../limiter/request-decision.ts';
 import { withCharset } from '../limiter/responses/problem.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
@@ -280,8 +281,21 @@ export class Exchange
     this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt - this.waitedMs;
     // A request that ends before its decision reports the wait instead.
     this.#decisionMs = this.#bodyWaitMs;
-    if (error !== undefined && route.limits.body?.isRequired === true) this.respondWithError(error);
+    const isRefused = error !== undefined && route.limits.body?.isRequired === true;
+    if (isRefused) void this.#refuseBody(route, error);
     else this.#decide(route);
+  }
+
+  /** Charges the client address, and responds with `error` unless that address gets a 429. */
+  async #refuseBody(route: Route, error: HttpError): Promise<void> {
+    const { request, response, caller, trace } = this.downstream;
+    const decision = await route.limits.chargeAddress(UNLIMITED, { request, caller }, trace);
+    if (this.#isOver || response.started) return;
+
+    if (decision.response === undefined) {
+      this.#decision = decision;
+      this.respondWithError(error);
+    } else this.#decided(route, decision);
   }
 
   /** Ends the wait for the body with the denial of a limit that does not need the body. */

@@ -197,9 +197,9 @@ describe('the cost of a request', () => {
     assert.equal(local.total, 5);
   });
 
-  it('causes a 400 without charges if it is invalid', () => {
-    const other = limit({ name: 'other' });
-    const { set, local, events } = bench([other, costly]);
+  it('causes a 400 without charges to other keys than the address if it is invalid', () => {
+    const key = [[{ kind: 'global' }]] as const;
+    const { set, local, events } = bench([limit({ name: 'other', key }), { ...costly, key }]);
     for (const text of [
       '',
       '0',

@@ -60,6 +60,7 @@ export function limitSet(
     explain: () => [],
     identify: () => ANONYMOUS,
     deniesWithoutBody: async () => undefined,
+    chargeAddress: async (refused) => refused,
     quota: async () => ({ status: 200, detail: '', body: '' }),
   };
 }

@@ -1,4 +1,4 @@
-/** Finds what limits demand of a request with an invalid token or of an unknown customer. */
+/** Finds what limits demand of a request that is refused for its credentials, cost or body. */
 import { AmbiguousField } from '../../request/limited-request.ts';
 import type { Limit } from '../limit.ts';
 import { needsOnlyHeader } from '../limit.ts';
@@ -7,9 +7,9 @@ import type { KeyAndPlan, Subject } from './subject.ts';
 import { findPlan } from './subject.ts';
 
 /**
- * Demands one unit for each limit that counts the request by its client address. The sender of an
- * invalid token is unknown, so the request must not use up a quota that other clients share, or a
- * quota that measures work of the upstream.
+ * Demands one unit for each limit that counts the request by its client address. The sender of a
+ * refused request may be unknown, and the upstream never sees it. It must therefore not use up a
+ * quota that other clients share, or a quota that measures work of the upstream.
  */
 export function demandsOfAddress(limits: readonly Limit[], subject: Subject): Demands {
   const demands = new Demands();

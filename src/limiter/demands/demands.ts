@@ -59,7 +59,7 @@ export interface InvalidRequest {
 /** What the limits of a route demand of one request. */
 export class Demands {
   readonly list: Demand[] = [];
-  /** The refusal of an enforced limit. It ends the search, and nothing is charged. */
+  /** The refusal of an enforced limit. It ends the search, and `list` is not charged. */
   refusal: Refusal | undefined = undefined;
   /** The limits in shadow mode that would have denied the request by a rule. */
   readonly shadowRefusals: Limit[] = [];
@@ -72,6 +72,11 @@ export class Demands {
   get isEmpty(): boolean {
     const findings = this.list.length + this.shadowRefusals.length + this.failed.length;
     return findings === 0 && this.refusal === undefined;
+  }
+
+  /** Whether an enforced limit does not accept the key or the cost of the request. */
+  get isInvalid(): boolean {
+    return this.refusal?.kind === 'invalid';
   }
 
   /** Adds what a limit has found. A limit in shadow mode never refuses a request. */

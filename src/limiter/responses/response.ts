@@ -76,7 +76,8 @@ export function responseToCaller(refusal: CallerRefusal): RequestDecision {
   }
 }
 
-function responseToRefusal(refusal: Refusal): RequestDecision {
+/** Creates the response to a request that a limit rejects whatever its counters say. */
+export function responseToRefusal(refusal: Refusal): RequestDecision {
   if (refusal.kind === 'invalid') {
     return { ...UNLIMITED, response: badRequest(refusal.code, refusal.detail) };
   }

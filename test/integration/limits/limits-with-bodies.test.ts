@@ -9,6 +9,7 @@ import { KeyReader } from '../../../src/request/keys/key.ts';
 import { RawClient } from '../../proxy/helpers.ts';
 import type { ForwardAuthApp } from '../../support/app.ts';
 import { startAppWithForwardAuth } from '../../support/app.ts';
+import type { RequestOptions } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startIssuer } from '../../support/issuer.ts';
 
@@ -64,6 +65,41 @@ async function announce(
 function bug(): never {
   throw new RangeError('Maximum call stack size exceeded');
 }
+
+const JSON_TYPE = { 'Content-Type': 'application/json' };
+const PRICED = { key: 'global', rate: '$5/1d', cost: 'llm-price' };
+/** Each way to a refusal: its name, its status, the limit that refuses, and the request. */
+const REFUSALS: readonly [string, number, object, Partial<RequestOptions>][] = [
+  ['a model without a price', 400, PRICED, { body: '{"model":"unknown"}' }],
+  ['the same under `wait`', 400, { ...PRICED, wait: '1s' }, { body: '{"model":"unknown"}' }],
+  [
+    'an ambiguous key, before the body has arrived',
+    400,
+    { key: 'header:x-api-key', rate: '100/1h' },
+    { headers: { ...JSON_TYPE, 'X-Api-Key': 'a', 'x-api-key': 'b', 'Content-Length': '10' } },
+  ],
+  ['invalid JSON', 400, USER, { body: '{' }],
+  ['a large body', 413, USER, { headers: { ...JSON_TYPE, 'Content-Length': '9000000' } }],
+  ['an image', 415, USER, { headers: { 'Content-Type': 'image/png' }, body: 'x' }],
+];
+
+for (const [name, status, refusing, options] of REFUSALS) {
+  test(`a refusal costs its address one unit: ${name}`, async (t) => {
+    const app = await start(t, { refusing, user: USER, address: { key: 'ip', rate: '2/1h' } });
+    const refused = { port: app.port, method: 'POST', path: PATH, headers: JSON_TYPE, ...options };
+
+    const statuses: number[] = [];
+    for (let i = 0; i < 3; i++) statuses.push((await request(refused)).status);
+    assert.deepEqual(statuses, [status, status, 429]);
+  });
+}
+
+test('a refusal costs nothing of a limit that clients share', async (t) => {
+  const app = await start(t, { user: USER, total: { key: 'global', rate: '1/1h' } });
+  const invalid = { port: app.port, method: 'POST', headers: JSON_TYPE, body: '{' };
+  assert.equal((await request(invalid)).status, 400);
+  assert.equal(await post(app, { username: 'ann' }), 200);
+});
 
 test('a large file in an LLM request is allowed while quota is left, and no longer', async (t) => {
   const app = await start(t, {
