@@ -1,3 +1,7 @@
+/**
+ * Protects all routes of the admin API: authenticates each request by its token, and checks that
+ * the token has a scope (a permission such as `read`) that the route accepts.
+ */
 import type { FastifyContextConfig, FastifyInstance, FastifyRequest } from 'fastify';
 import type { AdminScope } from '../core/admin-scopes.ts';
 import type { Logger } from '../core/logger.ts';

@@ -1,4 +1,10 @@
-/** The schema of `GET /v1/snapshot`: the contract between an instance and its dashboard. */
+/**
+ * The schema of `GET /v1/snapshot`: the contract between an instance and its dashboard. A snapshot
+ * is all that the dashboard shows at one moment. `snapshot.ts` builds it.
+ *
+ * The constants are TypeBox schemas of its parts, from which both the OpenAPI document and the
+ * static types follow. `fleet` stands for all instances together, and `top` for the busiest keys.
+ */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { ADMIN_SCOPES } from '../core/admin-scopes.ts';

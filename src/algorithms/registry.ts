@@ -1,3 +1,7 @@
+/**
+ * The table of all rate limiting algorithms, through which other code works with any of them. A
+ * policy is the name of an algorithm with the numbers of one rate, such as 100 units per minute.
+ */
 import type { Algorithm, CounterAlgorithm } from './algorithm.ts';
 import { calendarWindow } from './calendar-window.ts';
 import { concurrency } from './concurrency.ts';

@@ -1,4 +1,8 @@
-/** Turns a checked file into a `Config`: applies dependent defaults, and inserts the PEM files. */
+/**
+ * The last step of loading a configuration: turns the settings, which have been read and checked
+ * (`FileShape`), into the frozen `Config` that the rest of Sluice uses. It applies the defaults
+ * that depend on other settings, and inserts the contents of certificate and key files (PEM).
+ */
 import assert from 'node:assert';
 import type { Priority, Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';

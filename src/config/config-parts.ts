@@ -1,3 +1,7 @@
+/**
+ * Divides a large configuration into parts that can be copied one at a time, for example between
+ * threads at a reload, and joins the parts again.
+ */
 import type { Config } from './config.ts';
 
 /** Copying this number of routes and limits takes about 5 ms. */
@@ -16,6 +20,7 @@ export function* partsOf({ routes, limits, ...others }: Config): Generator<Parti
   }
 }
 
+/** Rebuilds a configuration from all parts of {@link partsOf}, in their order. */
 export function joinParts([others, ...parts]: readonly Partial<Config>[]): Config {
   const routes = parts.flatMap((part) => part.routes ?? []);
   return {

@@ -1,7 +1,13 @@
 /**
  * Declares every setting of the configuration file. `sluice schema` prints it, and
- * `npm run reference` writes the tables of docs/reference/configuration.md from it, so
- * descriptions mark code as Markdown does.
+ * `npm run reference` writes the tables of docs/reference/configuration.md from it, so descriptions
+ * mark code as Markdown does.
+ *
+ * Each call of `section`, `value`, `duration` and the other functions of `setting.ts` declares one
+ * setting, with its options and its description. Among the options, `unset` says what it means to
+ * leave out a setting that has no default, and `reload: 'restart'` that a change needs a restart.
+ * `fileSettings`, near the end, is the whole file. The `…Shape` types after it are its parts after
+ * reading.
  */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 

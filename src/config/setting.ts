@@ -83,11 +83,12 @@ export type ValueOf<S> = S extends { readonly inferred?: { readonly value: infer
 /** Adds `undefined` to the type of a setting that has `unset`, and nothing to other types. */
 type Absent<U extends string> = [U] extends [never] ? never : undefined;
 
-/** The fields of a section. */
+/** The fields of a section after reading, for its settings `P`. */
 export type ValuesOf<P extends Settings> = {
   readonly [K in keyof P & string as FieldOf<K, P[K]>]: ValueOf<P[K]>;
 };
 
+/** The name of the field for the setting `S` with the key `K`, as {@link fieldOf} returns it. */
 type FieldOf<K extends string, S> =
   S extends Setting<unknown, infer F> ? (F extends '' ? K : F extends 'Ms' ? `${K}Ms` : F) : never;
 
@@ -95,6 +96,7 @@ type FieldOf<K extends string, S> =
 type Choice<V, K extends string> = [K] extends [never]
   ? V
   : Omit<V, K> & OneOf<Pick<V, K & keyof V>>;
+/** A union with a member for each field `C` of `V`, in which only that field has a value. */
 type OneOf<V> = {
   [C in keyof V]: { readonly [P in keyof V]: P extends C ? Exclude<V[P], undefined> : undefined };
 }[keyof V];
@@ -111,6 +113,7 @@ export function readAs<T, const F extends string>(field: F, setting: Setting<T>)
   return { ...(setting as Setting<T, F>), field };
 }
 
+/** Builds a setting, and adds its description, examples and default to its JSON Schema. */
 function declare<T, F extends string = ''>(
   shape: Shape,
   options: Options,
@@ -136,6 +139,7 @@ export function value<N extends ValueType, U extends string = never>(
   return declare({ kind: 'value', type, rule }, options, description, writtenSchema(type, rule));
 }
 
+/** Returns {@link value} for one type, so that declarations need not name the type. */
 const valueOfType =
   <N extends ValueType>(type: N) =>
   <U extends string = never>(options: Parameters<typeof value<N, U>>[1], description: string) =>

@@ -1,6 +1,10 @@
 /**
  * The types of values in a configuration: their names, validation, errors and JSON Schema. Values
  * are converted to milliseconds, bytes, and parsed rates and addresses.
+ *
+ * Each setting in `schema.ts` that is a single value names one entry of the table `TYPES`, such as
+ * `duration`. {@link readValue} converts what the operator has written by that entry, or returns an
+ * error with a hint.
  */
 import ipaddr from 'ipaddr.js';
 import { isForwardable, KNOWN_METHODS } from '../core/network/http.ts';
@@ -56,6 +60,7 @@ export interface Given {
   readonly fromEnv: boolean;
 }
 
+/** One entry of `TYPES`. `T` is the value after reading, such as `number` for a duration. */
 interface TypeDefinition<T> {
   /** The name of the type with its article, such as `a duration`. */
   readonly noun: string;
@@ -70,7 +75,7 @@ interface TypeDefinition<T> {
 
 /** The name of a type, such as `duration`. */
 export type ValueType = keyof typeof TYPES;
-/** The type of the value after reading. */
+/** What a value of the type named `N` is after reading: `ValueOfType<'size'>` is `number`. */
 export type ValueOfType<N extends ValueType> = Extract<
   ReturnType<(typeof TYPES)[N]['read']>,
   { readonly value: unknown }

@@ -1,3 +1,5 @@
+/** Time and timers for all of Sluice, behind an interface that tests can replace. */
+
 /** A scheduled callback. */
 export interface Timer {
   cancel(): void;

@@ -1,4 +1,8 @@
-/** A key reaches a given node of a store if it has a number that puts it in one of its slots. */
+/**
+ * Finds a key that lands on a given node of a store, so that a probe can test that node. A hash of
+ * the key chooses its slot, and the slot its node. So the key contains a number, and numbers are
+ * tried until one fits.
+ */
 
 /**
  * The number of test counters that are tried to find one on a given node. With 100 nodes, the

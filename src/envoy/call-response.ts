@@ -1,4 +1,8 @@
-/** The last step of a call: turns the counts of its descriptors into a response and metrics. */
+/**
+ * The last step of a call from Envoy to the rate limit service: turns the counts of its descriptors
+ * (the keys and values that describe a request) into a response and metrics. `prepared-call.ts` is
+ * the first step.
+ */
 import assert from 'node:assert/strict';
 import type { RateLimitSettings } from '../config/config.ts';
 import type { Counted } from './counting/hit-counters.ts';

@@ -1,4 +1,8 @@
-/** The first step of a call: finds the limit, the counter and the cost of each descriptor. */
+/**
+ * The first step of a call from Envoy to the rate limit service. Envoy describes a request by
+ * descriptors, which are lists of keys and values. This step finds the limit, the counter and the
+ * cost of each. The counters are then charged, and `call-response.ts` builds the response.
+ */
 import assert from 'node:assert/strict';
 import type { RateLimitSettings } from '../config/config.ts';
 import { hashIfLong } from '../core/text/long-text.ts';

@@ -1,4 +1,10 @@
-/** The state of a request to an upstream, from waiting for a connection to its end. */
+/**
+ * The state of a request to an upstream, from waiting for a connection to its end.
+ *
+ * Each server has a limited number of slots: connections, or streams of HTTP/2. The owner of a call
+ * (`proxy/upstreams/fair-shares.ts`) divides them among clients. Once the call has a slot, it gets
+ * a carrier, to which it passes the body. The handler receives the response.
+ */
 import type { Buffer } from 'node:buffer';
 import type {
   FailureKind,
@@ -60,6 +66,7 @@ export class PooledCall implements UpstreamCall {
   isSent = false;
   /** For the owner: whether the call counts as a WebSocket or event stream. */
   isStream = false;
+  /** Whether the call has ended. */
   over = false;
 
   constructor(

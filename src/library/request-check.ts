@@ -1,4 +1,8 @@
-/** Decides on the requests of an adapter, whatever their framework is. */
+/**
+ * The rate limiting middleware of the library, without the parts that depend on a web framework. An
+ * adapter, such as that for Express, describes its request as an `AdaptedExchange`. This file finds
+ * the keys, asks the limiter, and returns the denial if there is one.
+ */
 
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';

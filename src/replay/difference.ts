@@ -1,4 +1,7 @@
-/** `sluice replay --against`: finds the requests on which two configurations disagree. */
+/**
+ * `sluice replay --against` runs one access log through two configurations. This file finds the
+ * requests that only one of them denies, so that operators see whom a change would affect.
+ */
 import { SpaceSaving } from '../diagnosis/counting/space-saving.ts';
 import type { TimedRequest } from './logs/request-sorter.ts';
 import type { ReplayDecision } from './virtual-instance.ts';

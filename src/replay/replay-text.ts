@@ -1,4 +1,11 @@
-/** Formats the result of a replay as text for a terminal, one paragraph for each part of it. */
+/**
+ * Formats the report of `sluice replay` for a terminal. A replay runs an access log through a
+ * configuration, to show which requests its limits would have throttled.
+ *
+ * The report has a paragraph for the logs, for the configuration, for a second configuration
+ * (`against`) and their difference, for several instances that do not share counters (`fleet`), and
+ * for notes. Each `…Lines` function returns the lines of one part.
+ */
 import type { DelayReport } from './delays.ts';
 import type { DifferenceReport, SideReport } from './difference.ts';
 import type { GapReport } from './limit-gaps.ts';

@@ -1,6 +1,7 @@
 /**
- * The statistics of a replay: totals for each route and limit, the busiest keys, peaks and a
- * timeline. Their memory does not grow with the length of the log.
+ * The statistics of `sluice replay`, which runs an access log through a configuration: totals for
+ * each route and limit, the busiest keys, peaks and a timeline. Their memory does not grow with the
+ * length of the log.
  */
 import type { Config } from '../config/config.ts';
 import type { Mode } from '../core/types.ts';

@@ -1,4 +1,8 @@
-/** An instance without listeners or upstreams, which decides on logged requests in virtual time. */
+/**
+ * An instance without listeners or upstreams, which decides on logged requests in virtual time.
+ * `sluice replay` uses it to find out what a configuration would have done with an access log,
+ * without waiting for the time between the requests.
+ */
 import type { Config, LimitConfig } from '../config/config.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import { silentTelemetry } from '../core/telemetry.ts';

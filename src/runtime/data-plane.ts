@@ -1,5 +1,7 @@
 /**
  * The part of an instance that serves clients: the limiter, the gateway, traces, and their metrics.
+ * This file creates these parts from a configuration, and starts, reloads and stops them together.
+ * An instance is one process, or a supervisor with worker processes that serve the clients.
  */
 
 import type { Address, Config, RedisConfig } from '../config/config.ts';

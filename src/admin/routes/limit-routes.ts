@@ -1,4 +1,8 @@
-/** The routes that show the limits, read and reset the counters of a key, and explain a request. */
+/**
+ * The routes of the admin API for limits. Operators use them to list the limits, to read and reset
+ * the counters of one key, and to explain a request: to see which route, limits and keys it would
+ * get. The routes validate and format; the running instance does the work, through `AdminDeps`.
+ */
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
 import type { Config } from '../../config/config.ts';

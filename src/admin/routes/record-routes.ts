@@ -1,6 +1,7 @@
 /**
- * Routes for what operators change at run time: customers, overrides, and blocked and exempt
- * clients.
+ * The routes of the admin API for records, which are what operators change at run time: customers,
+ * overrides of a limit for one key, and blocked and exempt clients. A `Resource` describes each
+ * kind, so that all kinds share the code that gets, sets and deletes one record.
  */
 import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';

@@ -1,3 +1,4 @@
+/** The route of the admin API that makes a running instance read its configuration again. */
 import { Type } from 'typebox';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';

@@ -1,4 +1,8 @@
-/** `GET /v1/top`: the busiest and the most throttled keys of a limit. */
+/**
+ * `GET /v1/top` of the admin API: the busiest and the most throttled keys of a limit, on this
+ * instance or on all instances (the fleet). The counts are estimates from bounded memory, so each
+ * comes with its maximum error.
+ */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { customerWith } from '../../customers/callers.ts';

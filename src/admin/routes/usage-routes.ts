@@ -1,4 +1,8 @@
-/** Exports how many units each key of a limit has used in a period, for example for billing. */
+/**
+ * The routes of the admin API that export how many units each key of a limit has used in a period,
+ * for example for billing. A list is JSON or CSV. It is written a page at a time, so that many
+ * customers do not block the event loop.
+ */
 import { Readable } from 'node:stream';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';

@@ -1,4 +1,8 @@
-/** Spreads changes of the membership to all peers. */
+/**
+ * Spreads changes of the membership to all peers. The membership is the list of instances with
+ * their states, such as alive or suspect. An instance that is wrongly suspected refutes this by
+ * announcing itself with a higher refutation number.
+ */
 import type { Channel, Peer } from '../cluster.ts';
 import type { Writer } from '../wire/binary.ts';
 import type { MemberList } from './member-list.ts';

@@ -1,4 +1,7 @@
-/** The messages of the membership protocol SWIM, and their binary encoding. */
+/**
+ * The messages of SWIM, the protocol by which instances find out which of their peers are alive,
+ * and their binary encoding. An incarnation is one run of an instance, from its start to its end.
+ */
 import { WireError } from '../../core/errors.ts';
 import type { MemberState, Peer } from '../cluster.ts';
 import { Reader, Writer } from '../wire/binary.ts';

@@ -1,4 +1,7 @@
-/** The transport between peers over TCP. */
+/**
+ * Carries bytes between instances (peers) over TCP: messages, which get no response, and requests,
+ * which get one. It does not know what the bytes mean. `transport.ts` documents the methods.
+ */
 
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { createServer } from 'node:net';

@@ -1,4 +1,8 @@
-/** The transport between peers over UDP. */
+/**
+ * Carries bytes between instances (peers). Messages, which get no response and may be lost, travel
+ * over UDP. Requests need a response and may be large, so they use TCP. `transport.ts` documents
+ * the methods.
+ */
 import type { Socket } from 'node:dgram';
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';

@@ -1,4 +1,8 @@
-/** Gives each part of Sluice an authenticated channel to its peers. */
+/**
+ * Gives each part of Sluice an authenticated channel to its peers. The parts, such as membership,
+ * records and the sharing strategies, share one transport, so each message names its part: the
+ * subject. The envelope around a message has its sender and its signature.
+ */
 import type { Clock } from '../../core/clock.ts';
 import { PeerError, WireError } from '../../core/errors.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';

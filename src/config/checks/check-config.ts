@@ -1,4 +1,8 @@
-/** Checks that involve several settings. They run once each setting is valid. */
+/**
+ * Finds the mistakes in a configuration that involve several settings, such as a route that names
+ * an unknown limit. The checks run once each setting is valid by itself. {@link checkSemantics}
+ * calls the checks in this folder; those without a file of their own follow it here.
+ */
 import { didYouMean } from '../../core/text/suggest.ts';
 import type { KeySource } from '../config.ts';
 import type { LimitShape } from '../schema.ts';

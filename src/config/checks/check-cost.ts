@@ -1,4 +1,8 @@
-/** Checks what requests cost, by the limits and by the routes that charge them differently. */
+/**
+ * Part of the validation of a configuration: checks the settings `cost`, which say how many units
+ * of a limit a request uses. A limit has a cost, and a route can replace it. A cost that depends on
+ * the response, such as the tokens of an LLM, is corrected after the request was allowed.
+ */
 import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { formatRate } from '../../core/units.ts';
 import type { LimitShape } from '../schema.ts';

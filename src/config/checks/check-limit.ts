@@ -1,4 +1,8 @@
-/** Finds settings of a limit that contradict each other or have no effect. */
+/**
+ * Part of the validation of a configuration: finds settings of a limit that contradict each other
+ * or have no effect, such as `burst` with an algorithm that has none. Each finding has a position
+ * in the file, a code, a message and a hint.
+ */
 
 import type { WindowedPolicy } from '../../algorithms/policy.ts';
 import type { AlgorithmName } from '../../algorithms/registry.ts';

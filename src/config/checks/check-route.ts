@@ -1,4 +1,7 @@
-/** Checks what a route does with its requests: forwards them, or responds itself. */
+/**
+ * Part of the validation of a configuration: checks what a route does with its requests. It
+ * forwards them, perhaps with other headers or another path, or responds itself.
+ */
 
 import type { RouteShape } from '../schema.ts';
 import { checkBody } from './check-response.ts';

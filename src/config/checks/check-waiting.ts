@@ -1,4 +1,9 @@
-/** Checks `wait`, `follow`, `fair` and `priority`, and reports where they have no effect. */
+/**
+ * Part of the validation of a configuration: reports the settings for queues where they have no
+ * effect. With `wait`, a request over its limit waits in a queue instead of being denied. `fair`
+ * says who takes turns in that queue, and `priority` who goes first. With `follow`, a 429 of the
+ * upstream pauses the key.
+ */
 
 import { fairKeyOf } from '../config.ts';
 import { formatPart } from '../key-sources.ts';

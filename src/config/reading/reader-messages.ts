@@ -1,4 +1,8 @@
-/** Words the errors that the reader finds in the structure of a configuration. */
+/**
+ * The error messages for a configuration file with a wrong structure: unknown, missing or
+ * conflicting keys, and values of the wrong kind. `config-reader.ts` finds these errors and their
+ * positions; each function here returns the code, the message and the hint for one of them.
+ */
 import type { Node } from 'yaml';
 import { isMap, isScalar, isSeq } from 'yaml';
 import type { ErrorDescription } from '../config-errors.ts';

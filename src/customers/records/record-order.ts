@@ -1,4 +1,9 @@
-/** Decides which version of a record wins, and summarizes sets of records for comparisons. */
+/**
+ * Decides which version of a record wins, and summarizes sets of records for comparisons. A record
+ * is what an operator changes at run time, such as a customer or a blocked client. Each instance
+ * has a copy of all records, and all must pick the same winner of concurrent changes. Equal digests
+ * (sums of hashes) show that two copies agree.
+ */
 import { hash } from 'node:crypto';
 import type { RecordVersion } from './record-format.ts';
 

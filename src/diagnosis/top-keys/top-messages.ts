@@ -1,4 +1,8 @@
-/** The text in which an instance sends its busiest keys to other instances. */
+/**
+ * The text in which an instance sends its busiest keys to other instances, so that the dashboard
+ * can show them for all instances together. The floor of a list is the highest count that a key
+ * outside the list can have. The crowd is the summary of all recent clients.
+ */
 import {
   amount,
   anything,

@@ -1,5 +1,8 @@
-/** The limits of Envoy's service: a tree of descriptors for each domain, in which the entries of a
- * request are looked up level by level. */
+/**
+ * The limits of the rate limit service that Envoy calls. Envoy describes a request by entries,
+ * which are pairs of a key and a value, and names a domain, which is a group of limits. Each domain
+ * has a tree of descriptors (rules), in which the entries are looked up level by level.
+ */
 import assert from 'node:assert/strict';
 import { SluiceError } from '../../core/errors.ts';
 import { cutIfLong, hashIfLong } from '../../core/text/long-text.ts';

@@ -1,4 +1,8 @@
-/** Converts between the messages of `xds.proto` and the configuration of limits. */
+/**
+ * Converts between the messages of `xds.proto` and the configuration of limits. xDS is the protocol
+ * by which a control plane, such as Envoy Gateway, pushes configuration. The rate limit service
+ * subscribes to its limits, and accepts or rejects each response.
+ */
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { reasonOf } from '../../core/errors.ts';
 import type {

@@ -1,4 +1,9 @@
-/** The counters of Envoy's service in Redis, which `lua/count.lua` increments. */
+/**
+ * The counters of Envoy's service in Redis, which `lua/count.lua` increments. Envoy asks this rate
+ * limit service about each request, which it describes by descriptors: lists of keys and values.
+ * Each descriptor that matches a limit adds units, which Envoy calls hits, to the counter of a
+ * fixed window.
+ */
 
 import type { RateLimitSettings } from '../../config/config.ts';
 import { Deadlines } from '../../core/clock.ts';

@@ -1,4 +1,10 @@
-/** Reads the requests of a client's HTTP/1.x connection, and passes them to the gateway. */
+/**
+ * Reads the requests of a client's HTTP/1.x connection, and passes them to the gateway.
+ *
+ * The connection parses a header, lets its `owner` (the gateway) start an exchange, and feeds the
+ * body to that exchange, its `user`. It also enforces the timeouts of slow clients, and bounds the
+ * input that it buffers.
+ */
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';

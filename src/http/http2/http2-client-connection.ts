@@ -1,4 +1,10 @@
-/** Sends requests to an upstream over HTTP/2 (RFC 9113), and reads their responses. */
+/**
+ * Sends requests to an upstream over HTTP/2 (RFC 9113), and reads their responses.
+ *
+ * `Http2Session` reads and checks the frames. This file opens the socket, gives each request (a
+ * `PooledCall`) a stream, and tells the pool of connections when this one has room again or accepts
+ * no more requests.
+ */
 
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
@@ -26,6 +32,7 @@ const MAX_HEADER_BYTES = 65_536;
 const SMALL_BYTES = 1_024;
 /** The time that a closing connection has to send its last frames. */
 const LINGER_MS = 1_000;
+/** A server that sends nothing for this long after a request may have lost the connection. */
 const SILENT_MS = 10_000;
 /** The time that a server has to end its stream after a response is complete for the client. */
 const LATE_END_MS = 300_000;

@@ -1,4 +1,8 @@
-/** Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. */
+/**
+ * Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. The
+ * rest of the proxy knows only that form. HTTP/2 has no request line or status line: it sends the
+ * method, the path and the status as pseudo-fields, such as `:method`.
+ */
 import { isBlank, isUpperCase } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
 import { fieldValueEnd, isTarget, isToken, parseDecimal, TOKEN } from '../http-syntax.ts';

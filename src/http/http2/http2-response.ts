@@ -1,4 +1,9 @@
-/** Writes responses to clients that use HTTP/2. */
+/**
+ * Writes responses to clients that use HTTP/2. It implements `ClientResponse`, which documents the
+ * methods, so the proxy need not know the HTTP version. `send` writes a whole response. `begin`,
+ * `data` and `end` stream one, whose header is held back at first, so that an early failure of the
+ * upstream can still replace it.
+ */
 
 import { Buffer } from 'node:buffer';
 import type {
@@ -26,6 +31,7 @@ export class Http2Response implements ClientResponse {
   /** The header while it is held back, together with the chunks of the body that have arrived. */
   #head: ResponseHead | undefined = undefined;
   #heldChunks: Buffer[] = [];
+  /** Whether the stream still refers to a chunk, so that its buffer must not be reused. */
   #takesBuffer = false;
   #onDrained: (() => void) | undefined = undefined;
   #onFlushed: (() => void) | undefined = undefined;

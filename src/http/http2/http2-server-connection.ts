@@ -1,4 +1,10 @@
-/** Turns the streams of a client's HTTP/2 connection into requests for the gateway. */
+/**
+ * Turns the streams of a client's HTTP/2 connection into requests for the gateway.
+ *
+ * `Http2Session` reads and checks the frames. This file starts a request for each new stream, and
+ * decides when the connection ends: at a timeout, a shutdown, or a lack of memory. The `owner` is
+ * the gateway. The preface is the fixed text with which a client begins HTTP/2.
+ */
 import { Buffer } from 'node:buffer';
 import { isForwardable } from '../../core/network/http.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';

@@ -1,4 +1,10 @@
-/** One stream of an HTTP/2 connection: its state (RFC 9113, 5.1) and its flow control (5.2). */
+/**
+ * One stream of an HTTP/2 connection: its state (RFC 9113, 5.1) and its flow control (5.2).
+ *
+ * A stream carries one request and its response. A window is the number of bytes that a side may
+ * still send; the receiver raises it with WINDOW_UPDATE frames. The peer is the other end of the
+ * connection: a client or an upstream.
+ */
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { SMALL_FRAME_BYTES } from './flood-guard.ts';

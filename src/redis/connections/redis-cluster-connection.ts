@@ -1,4 +1,8 @@
-/** The connections to the nodes of a Redis Cluster. */
+/**
+ * Runs the Lua scripts of Sluice on a Redis Cluster, through ioredis. Each key belongs to a hash
+ * slot, and the slot map says which node has each slot. This file keeps that map current, sends
+ * each call to its node, and reports nodes that fail or return.
+ */
 import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
 import { Cluster } from 'ioredis';

@@ -1,4 +1,7 @@
-/** The connection to a Redis that is not a cluster. */
+/**
+ * Runs the Lua scripts of Sluice on a Redis that is not a cluster, through ioredis. It keeps the
+ * connection alive, and turns its failures into errors that name the cause.
+ */
 import { Redis } from 'ioredis';
 import { formatAddress, socketPath } from '../../config/addresses.ts';
 import type { Address } from '../../config/config.ts';

@@ -1,4 +1,8 @@
-/** The mark of this process in one key of Redis. */
+/**
+ * The mark of this process in one key of Redis. A mark is a timestamp that the process renews
+ * regularly. If Redis later returns an older mark or none, it has lost data, for example in a
+ * restart or a failover. This file collects the evidence, and `verdict.ts` draws the conclusion.
+ */
 import type { Clock } from '../../core/clock.ts';
 import { RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
 import type { ScriptCall } from '../lua-script.ts';

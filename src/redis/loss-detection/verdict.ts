@@ -1,4 +1,8 @@
-/** Concludes from the mark of a process whether a node of Redis has lost data. */
+/**
+ * Concludes from the mark of a process whether a node of Redis has lost data. A mark is a timestamp
+ * that each process writes to the node regularly, and compares with what it finds there later. AOF
+ * is the append-only file, in which Redis can log each write.
+ */
 import { DAY_MS } from '../../core/units.ts';
 
 /**

@@ -1,4 +1,9 @@
-/** Lets workers use the counters of their supervisor. This file has both ends of the calls. */
+/**
+ * Lets workers, the processes that serve clients, use the counters of their supervisor, the process
+ * that started them. This file has both ends of the calls: the strategy in a worker sends its
+ * checks, and the supervisor decides them. The `Sent…` types are the compact forms in which checks
+ * and decisions travel between the processes.
+ */
 import type { Policy } from '../../algorithms/policy.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';
 import type {

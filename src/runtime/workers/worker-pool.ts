@@ -1,4 +1,9 @@
-/** The supervisor's side of an instance with several processes. */
+/**
+ * The supervisor's side of an instance with several processes. The supervisor is the first process.
+ * It starts the workers, which serve the clients, passes reloads on to them, and collects their
+ * metrics and busiest keys, so that operators see one instance. A `Link` carries the calls between
+ * the supervisor and one worker.
+ */
 import assert from 'node:assert/strict';
 import type { Worker } from 'node:cluster';
 import cluster from 'node:cluster';

@@ -1,4 +1,7 @@
-/** Makes a partition wait longer after each claim that has failed. */
+/**
+ * Spaces out the attempts of this instance to become the leader of a partition, which is one of 64
+ * parts of the keys. After each attempt (claim) that has failed, the next one waits longer.
+ */
 
 import type { Backoff } from '../../core/backoff.ts';
 import { backoffDelay } from '../../core/backoff.ts';

@@ -1,4 +1,8 @@
-/** Sends the requests of claims, with one message for all partitions that are wanted of a peer. */
+/**
+ * Sends the requests of claims, with one message for all partitions that are wanted of a peer. With
+ * a claim, this instance asks to become the leader of a partition, which is one of 64 parts of the
+ * keys. `claim.ts` interprets the answers.
+ */
 import { sleep } from '../../core/clock.ts';
 import { PeerError, UnsentRequestError, WireError } from '../../core/errors.ts';
 import type { LeaderContext } from './partition.ts';

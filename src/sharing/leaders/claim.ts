@@ -1,4 +1,8 @@
-/** One attempt of this instance to get a partition and its counters from its peers. */
+/**
+ * One attempt of this instance to get a partition and its counters from its peers. A partition is
+ * one of 64 parts of the keys. Its leader decides on these keys for all instances, so a new leader
+ * must first get the counts.
+ */
 
 import type { Backoff } from '../../core/backoff.ts';
 import { backoffDelay } from '../../core/backoff.ts';

@@ -1,4 +1,8 @@
-/** With `leader`, stops a leader from deciding soon after a network partition has cut it off. */
+/**
+ * With `leader`, stops a leader from deciding soon after a network partition has cut it off. A
+ * leader counts for a part of the keys on behalf of all instances. Its backup has a copy of the
+ * counters, and candidates are the instances that may lead.
+ */
 import { noResponseOf } from './claim-requests.ts';
 import type { LeaderContext, Leading } from './partition.ts';
 

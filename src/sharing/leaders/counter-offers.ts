@@ -1,4 +1,9 @@
-/** Brings counters back to a leader that lacks them: from data files, and from returning peers. */
+/**
+ * Brings counters back to a leader that lacks them: from data files, and from returning peers. A
+ * leader is the instance that counts for one partition (part) of the keys. An offer is a page of
+ * counters that another source sends to it, so that a restart or an outage does not give clients a
+ * new quota.
+ */
 import { sleep } from '../../core/clock.ts';
 import type { SavedCounter } from '../counters-file.ts';
 import { partitionOf } from './ledger.ts';

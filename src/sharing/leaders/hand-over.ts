@@ -1,4 +1,8 @@
-/** Answers the claims of peers, and sends them counters page by page. */
+/**
+ * The giving side of a change of leaders. Each partition (part) of the keys has one leader, which
+ * has its counters. A peer that wants to lead sends a claim (`claim.ts`). This file answers claims,
+ * and sends the counters page by page.
+ */
 import type { Peer } from '../../cluster/cluster.ts';
 import { WireError } from '../../core/errors.ts';
 import type { SavedCounter } from '../counters-file.ts';

@@ -1,4 +1,9 @@
-/** Creates the strategies `leader` and `random-leaders`, and connects them to the peers. */
+/**
+ * Creates the strategies `leader` and `random-leaders`, and connects them to the peers. With both,
+ * the keys are divided into partitions, and one instance, the leader, counts for each. Candidates
+ * are the instances that may lead. To host a strategy means to start and stop it together with what
+ * it needs, such as the file in which its counters survive a restart.
+ */
 import assert from 'node:assert/strict';
 import type { LeaderStats } from '../../core/telemetry.ts';
 import type { LeaderSharingName } from '../../core/types.ts';

@@ -1,4 +1,7 @@
-/** Decides which partitions this instance leads, and knows the leaders of the others. */
+/**
+ * Decides which partitions this instance leads, and knows the leaders of the others. A partition is
+ * one of 64 parts of the keys; its leader has their counters, and decides for all instances.
+ */
 import assert from 'node:assert/strict';
 import type { Member, Membership, Peer } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../core/clock.ts';

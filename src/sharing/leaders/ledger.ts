@@ -1,4 +1,9 @@
-/** The counters in the memory of one instance, when leaders decide. */
+/**
+ * The counters in the memory of one instance, with the strategies `leader` and `random-leaders`.
+ * These need no Redis: the keys are divided into 64 partitions, and one instance, the leader of a
+ * partition, decides on all of its keys. The ledger does for a leader what the Lua scripts do in
+ * Redis. Who leads is decided elsewhere, in `leadership.ts`.
+ */
 import assert from 'node:assert/strict';
 import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';

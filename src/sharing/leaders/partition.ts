@@ -1,4 +1,10 @@
-/** What an instance knows about each partition, and what the parts of the protocol share. */
+/**
+ * What an instance knows about each partition, and what the parts of the protocol share.
+ *
+ * With the strategies `leader` and `random-leaders`, the keys are divided into 64 partitions. For
+ * each, one instance (the leader) decides on all requests, and a second one (the backup) has a copy
+ * of the counters. For each partition, an instance is following, claiming, leading or handing over.
+ */
 import assert from 'node:assert/strict';
 import type { Membership } from '../../cluster/cluster.ts';
 import type { Clock } from '../../core/clock.ts';

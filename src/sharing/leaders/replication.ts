@@ -1,4 +1,8 @@
-/** Keeps a copy of the counters of each partition on a second instance, the backup. */
+/**
+ * Keeps a copy of the counters of each partition on a second instance, the backup. A partition is
+ * one of 64 parts of the keys, and only its leader counts for it, so without the copy a crash would
+ * give these keys a new quota. A tick is one run of the periodic work of the leaders.
+ */
 
 import type { LeaderContext, Leading, Partition } from './partition.ts';
 import type { Replicate, Responses } from './wire/messages.ts';

@@ -1,4 +1,8 @@
-/** Reports to peers what this instance leads, and learns what they lead. */
+/**
+ * Reports to peers what this instance leads, and learns what they lead. The keys are divided into
+ * partitions, each with one leader that decides on them, so every instance must know where to send
+ * its checks. A tick is one run of the periodic work of the leaders.
+ */
 import type { Member, Peer } from '../../cluster/cluster.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import { FOLLOWING } from './partition.ts';

@@ -1,4 +1,9 @@
-/** The phase of each node of Redis, and the changes that the model allows. */
+/**
+ * Records how far each node of Redis has recovered from a failure (its phase), and asserts that
+ * phases change only in the order that `node-recovery.ts` draws. A healthy node is `serving`. After
+ * it was `down`, this process is `asking` whether data was lost, `restoring` lost counters, and
+ * `charging` the units that it has allowed meanwhile.
+ */
 import assert from 'node:assert/strict';
 import type { Phase } from '../remote/counter-store.ts';
 

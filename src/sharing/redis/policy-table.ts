@@ -1,4 +1,8 @@
-/** Encodes policies for `read_policies` in the Lua scripts. */
+/**
+ * Encodes policies for `read_policies` in the Lua scripts. A policy is the algorithm and the
+ * numbers of a limit, such as 100 units per minute. One script call has many checks, which refer to
+ * their policies by index.
+ */
 import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 

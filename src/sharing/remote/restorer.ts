@@ -1,4 +1,8 @@
-/** Sends what the store lacks after an outage or a loss of data. */
+/**
+ * Brings the store (Redis or a leader) up to date after an outage or a loss of data. The source is
+ * the accounts, in which this instance remembers each counter that it has used. A slot is a group
+ * of counters that are always on the same node of the store.
+ */
 import assert from 'node:assert/strict';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { pagesOf } from '../../core/pages.ts';

@@ -1,4 +1,8 @@
-/** The health and the clock of one node of a store. */
+/**
+ * The health and the clock of one node of a store: a server of Redis, or a peer that leads keys.
+ * After several failures in a row, its circuit breaker opens, and limits decide by `onFailure`
+ * without waiting for the node. A probe, which is a test charge, finds out when it works again.
+ */
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';

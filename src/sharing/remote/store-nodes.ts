@@ -1,4 +1,8 @@
-/** The nodes of a store that this instance knows, and what they can do for each slot. */
+/**
+ * The nodes of a store that this instance knows, and what they can do for each slot. The store has
+ * the shared counters. Its nodes are the servers of Redis, or the peers that lead keys. A slot is a
+ * group of counters that are always on the same node.
+ */
 
 import { firstNumberOn, PROBE_NUMBERS } from '../../core/probe-numbers.ts';
 import type { Phase } from './counter-store.ts';

@@ -1,4 +1,7 @@
-/** Encodes and decodes the messages with which replicas exchange their counts. */
+/**
+ * Encodes and decodes the messages with which replicas exchange their counts. A replica is the copy
+ * of all counters that each instance has with the strategies `mesh` and `gossip`.
+ */
 import { Reader, sizeOfNumber, Writer } from '../../cluster/wire/binary.ts';
 import { WireError } from '../../core/errors.ts';
 import type {

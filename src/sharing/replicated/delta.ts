@@ -1,4 +1,9 @@
-/** Selects the counts of a replica that go into a message to a peer. */
+/**
+ * Selects the counts of a replica that go into a message to a peer. A replica is the copy of all
+ * counters that each instance has with the strategies `mesh` and `gossip`. An origin is the
+ * instance whose counts these are, or a subtree: a group of instances with one total
+ * (`subtrees.ts`).
+ */
 import type { Peer } from '../../cluster/cluster.ts';
 import type { BucketCounts, CounterMessage, Counts, OriginCounts } from './counter-message.ts';
 import { addTo, ReplicaPeer } from './peer-counts.ts';

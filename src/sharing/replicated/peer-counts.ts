@@ -1,4 +1,12 @@
-/** Stores the counts that a replica has received from its peers. */
+/**
+ * Stores the counts that a replica has received from its peers.
+ *
+ * With the strategies `mesh` and `gossip`, each instance has a replica: its own copy of all
+ * counters. For each bucket of time, it keeps the units that each peer has charged, refunded and
+ * requested. Gossip relays a change for some rounds of messages, and stops early after enough
+ * echoes: peers that send the same counts back. It can also send one total for a subtree, which is
+ * a group of peers (`subtrees.ts`).
+ */
 import assert from 'node:assert/strict';
 import type { Peer } from '../../cluster/cluster.ts';
 import type { Counts } from './counter-message.ts';

@@ -1,4 +1,11 @@
-/** One counter of a replica, with the counts of all instances in buckets of time. */
+/**
+ * One counter of a replica, with the counts of all instances in buckets of time.
+ *
+ * With the strategies `mesh` and `gossip`, each instance has a replica: its own copy of all
+ * counters, from which it decides. It sends its changes to peers once per round. A counter adds up
+ * the buckets of its window, and each bucket has the counts of this instance and of each peer.
+ * "Net" units are those that were charged and not refunded.
+ */
 import type { CounterEntry } from '../counter-map.ts';
 import type { BucketId, Counts } from './counter-message.ts';
 import { MAX_LEVEL } from './counter-message.ts';

@@ -1,4 +1,8 @@
-/** Decides checks from the counts that a replica knows, without waiting for peers. */
+/**
+ * Decides checks from the counts that a replica knows, without waiting for peers. A replica is the
+ * copy of all counters that each instance has with the strategies `mesh` and `gossip`, and a check
+ * asks whether a key may spend units.
+ */
 import type { WindowedPolicy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token-bucket.ts';

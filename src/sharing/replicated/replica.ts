@@ -1,4 +1,7 @@
-/** One instance's copy of the counters of all instances. */
+/**
+ * One instance's copy of the counters of all instances. The strategies `mesh` and `gossip` decide
+ * from this copy, without a central store, and exchange their counts in the background.
+ */
 
 import type { Peer } from '../../cluster/cluster.ts';
 import { MAX_CLOCK_GAP_MS } from '../../cluster/wire/replay-guard.ts';

@@ -1,4 +1,9 @@
-/** The series whose labels come from the configuration: routes, limits and upstreams. */
+/**
+ * The series of metrics whose labels come from the configuration: routes, limits and upstreams. A
+ * series is a metric with one combination of label values. Each class keeps the series of one
+ * route, limit or upstream, so that a request need not look them up by their labels. Only names
+ * that the configuration declares become labels, which bounds the number of series.
+ */
 import type { LimitDecision, RequestEvent, WaitOutcome } from '../../core/telemetry.ts';
 import { WAIT_OUTCOMES } from '../../core/telemetry.ts';
 import type { FailurePolicy, SharingName } from '../../core/types.ts';

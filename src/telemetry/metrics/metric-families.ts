@@ -1,4 +1,8 @@
-/** The names, descriptions, labels and buckets of the counters and histograms. */
+/**
+ * Declares the counters and histograms that Prometheus scrapes, with their names, descriptions,
+ * labels and buckets. A family is one metric with all combinations of its labels. `metrics.ts`
+ * updates the families, and `gauges.ts` has the gauges.
+ */
 import { CounterFamily, HistogramFamily } from './series.ts';
 
 /**

@@ -1,4 +1,7 @@
-/** A card for each busy limit, with its busiest keys, and a table of the others. */
+/**
+ * The section of the dashboard for limits: a card for each busy limit, with its busiest keys, and a
+ * table of the other limits.
+ */
 import { KeyButton } from './client.js';
 import { byId, el, Rows, rebuild, setText, th } from './dom.js';
 import { amount, count, isBudget, money, percent, plural } from './format.js';
@@ -8,6 +11,9 @@ import { UpstreamTimes } from './upstream-time.js';
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /**
+ * One row of a card. `checked` is the requests or units of the key, if it is among the busiest.
+ * `most` is the highest count on the card, for which the bar has its full width.
+ *
  * @typedef {{ readonly limit: Limit, readonly key: string, readonly label?: string,
  *   readonly name?: string,
  *   readonly checked: number | undefined, readonly denied: number, readonly most: number }} Key

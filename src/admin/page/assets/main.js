@@ -1,4 +1,7 @@
-/** The dashboard. Shows `GET /v1/snapshot`. */
+/**
+ * The entry point of the dashboard, in the browser. It polls `GET /v1/snapshot`, and passes each
+ * snapshot to the parts of the page, which draw one section each.
+ */
 import { callApi } from './api.js';
 import { clientDialog } from './client.js';
 import { Clients } from './clients.js';

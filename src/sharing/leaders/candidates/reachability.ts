@@ -1,4 +1,8 @@
-/** Finds out whether this instance should stop leading, because peers cannot reach it. */
+/**
+ * Finds out whether this instance should stop leading, because peers cannot reach it. A leader
+ * decides on a part of the keys for all instances, so each of them needs a working link to it.
+ * Candidates are the instances that may lead; one with broken links withdraws.
+ */
 
 import type { LeaderContext } from '../partition.ts';
 import type { Report } from '../wire/messages.ts';

@@ -1,4 +1,7 @@
-/** Divides counters into pages, each of which fits into one request or response. */
+/**
+ * Divides counters into pages, each of which fits into one request or response. Instances send many
+ * counters at once when a leader hands its keys over or copies them to its backup.
+ */
 import type { SavedCounter } from '../../counters-file.ts';
 
 /**

@@ -1,4 +1,8 @@
-/** Sends calls to peers, and matches their answers. It does not know what the calls mean. */
+/**
+ * Sends calls to peers, and matches their answers. It does not know what the calls mean. An
+ * instance makes a call when another instance leads a key, for example to have a request checked
+ * against the counter there.
+ */
 import type { Membership, Peer } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
 import { StoreError, WireError } from '../../../core/errors.ts';

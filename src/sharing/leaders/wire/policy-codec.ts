@@ -1,4 +1,8 @@
-/** Writes policies and states of counters for peers and data files, and validates what is read. */
+/**
+ * Writes policies and states of counters for peers and data files, and validates what is read. A
+ * policy is the algorithm and the numbers of a limit, such as 100 units per minute, and a state is
+ * what one key has used of it. Both have the same fields here as in the Lua scripts for Redis.
+ */
 
 import type { Policy, WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf, policyOf } from '../../../algorithms/registry.ts';

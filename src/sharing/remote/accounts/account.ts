@@ -1,4 +1,8 @@
-/** All that an instance knows about one counter of a store. `accounts.ts` decides by it. */
+/**
+ * All that an instance knows about one counter of a store (Redis or a leader). `accounts.ts` uses
+ * it to decide without a round trip or during an outage, and to restore a counter that the store
+ * has lost. A policy is the algorithm and the numbers of a limit, such as 100 units per minute.
+ */
 import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { CounterEntry } from '../../counter-map.ts';

@@ -1,4 +1,12 @@
-/** Corrects the charge of a request to what it has used, wherever its units are by then. */
+/**
+ * Corrects the charge of a request to what it has really used. A request is charged before it is
+ * forwarded, but its cost may be known only from the response. The difference is a refund or a
+ * further charge.
+ *
+ * A correction must follow the units of the request. They may be in the store (Redis or a leader),
+ * come from a lease (units taken from the store in advance), or be in a delivery: units that this
+ * instance has allowed during an outage (a fallback), and that go to the store together afterwards.
+ */
 import type { WindowedPolicy } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';

@@ -1,4 +1,8 @@
-/** Decides with `onFailure: local` while the store is unavailable. */
+/**
+ * Decides with `onFailure: local` while the store (Redis or a leader) is unavailable. Each counter
+ * that is used meanwhile gets a `Fallback`: a local estimate that starts from the account, which is
+ * what this instance last knew about the counter.
+ */
 import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';

@@ -1,4 +1,11 @@
-/** Updates the accounts by the replies of the store, and notices counters that it has lost. */
+/**
+ * Keeps the accounts up to date with the replies of the store. The store (Redis or a leader) has
+ * the real counters; an account is what this instance remembers about one of them.
+ *
+ * A reply with more remaining units than the account expects can mean that the store has lost the
+ * counter, for example in a restart. The account then decides instead of the reply, and is marked
+ * as lost, so that its count is written back to the store.
+ */
 import assert from 'node:assert/strict';
 import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';

@@ -1,4 +1,9 @@
-/** What one account sends to the store after an outage or a loss, and what becomes of it. */
+/**
+ * One request that brings a counter in the store (Redis or a leader) up to date after an outage or
+ * a loss of data, and the handling of its result. It is built from the account, which is what this
+ * instance knows about the counter. It carries the last known state, and perhaps a delivery: the
+ * units that this instance has allowed without the store.
+ */
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { Telemetry } from '../../../core/telemetry.ts';
 import type { RestoredCounter, RestoreRequest } from '../counter-store.ts';
