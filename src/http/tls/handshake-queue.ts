@@ -11,7 +11,7 @@ const MAX_PAUSE_MS = 10;
  * An address may have this many unfinished handshakes. Their later messages can take 5 ms each. A
  * much smaller number would let a few stalled phones block all others behind their NAT.
  */
-export const MAX_UNFINISHED = 32;
+export const MAX_UNFINISHED = 24;
 
 /** Lets OpenSSL answer a ClientHello before the next `process.nextTick`. It never throws. */
 type BeginHandshake = () => void;
