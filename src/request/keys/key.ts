@@ -28,8 +28,8 @@ interface Alternative {
   /** Whether this is one of several credentials of a part, which share their counters. */
   readonly isShared: boolean;
   /**
-   * Whether values are compared without `Bearer`, as in the records of customers. This holds for all
-   * credentials, except for an `Authorization` that is the only credential of its part.
+   * Whether values are compared without `Bearer`, as in the records of customers. This holds for
+   * all credentials, except for an `Authorization` that is the only credential of its part.
    */
   readonly isBare: boolean;
 }
