@@ -5,6 +5,7 @@ import { detached } from '../../core/text/detached.ts';
 import type { FlowEntry, FlowKind } from './flow.ts';
 import { byEviction, byService, Flow, stepsBelow } from './flow.ts';
 import { Heap } from './heap.ts';
+import { VirtualTime } from './virtual-time.ts';
 
 /** While this many strangers are queued for a counter, none of them becomes known. */
 const FLOOD_OF_STRANGERS = 8;
@@ -18,7 +19,7 @@ type EntryState = 'queued' | 'inFlight';
 
 /** What outlasts the flows of a client, or of all strangers. New flows start with it. */
 interface ClientHistory {
-  virtualTime: number;
+  nextStart: number;
 }
 
 /** The flows of one counter. They exist while they have a request, queued or in flight. */
@@ -39,8 +40,11 @@ interface CounterFlows<Entry extends FlowEntry> {
  *                   └─▶ remove
  *
  * The highest priority goes first, then the flow with the fewest permits, and then the flow with
- * the lowest virtual time, so that flows take turns. Without `fair`, each priority has one flow,
- * which is served in the order of arrival.
+ * the earliest finish in virtual time, so that flows take turns. Without `fair`, each priority has
+ * one flow, which is served in the order of arrival.
+ *
+ * A large request for a rate lets smaller ones pass until it is due, and then holds them up until
+ * it fits. If it leaves instead, its sender is set back, and cannot soon hold them up again.
  *
  * Instances do not share their queues. Instead, a request leaves as many permits free as its
  * client holds (A. Choudhury and E. Hahne, Dynamic Queue Length Thresholds for Shared-Memory Packet
@@ -50,7 +54,7 @@ interface CounterFlows<Entry extends FlowEntry> {
  * when it is admitted while few strangers are queued. A flood from known clients is not stopped.
  *
  * Each operation takes O(log n) steps for n queued requests, and a request changes its flow at
- * most once. Apart from requests, only {@link MAX_KNOWN_CLIENTS} take memory.
+ * most once. Apart from requests, only bounded caches of clients take memory.
  */
 export class FlowScheduler<Entry extends FlowEntry> {
   readonly #counters = new Map<string, CounterFlows<Entry>>();
@@ -63,11 +67,8 @@ export class FlowScheduler<Entry extends FlowEntry> {
   /** The flows of all counters that have queued requests. */
   readonly #evictable = new Heap<Flow<Entry>>(byEviction);
   readonly #knownClients = new BoundedCache<string, ClientHistory>(MAX_KNOWN_CLIENTS);
-  readonly #strangers: ClientHistory = { virtualTime: 0 };
-  /** Virtual time measures service: it advances by the permit or the cost of each admission. */
-  #virtualNow = 0;
-  /** The highest virtual time that a flow has got. */
-  #latestVirtualTime = 0;
+  readonly #strangers: ClientHistory = { nextStart: 0 };
+  readonly #time = new VirtualTime();
 
   /** The number of requests that are queued for any counter. */
   get size(): number {
@@ -84,9 +85,29 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (!this.#flowOf.queued.has(entry)) this.#addToFlow(entry, 'queued');
   }
 
-  /** Takes a request out of its queue, if it is queued. The virtual time of its flow stays. */
+  /** Takes a request out of its queue, if it is queued. Its sender is not set back. */
   remove(entry: Entry): void {
     this.#removeFromFlow(entry, 'queued');
+  }
+
+  /**
+   * Records that a request will never be admitted, because it has timed out, for example. If its
+   * sender is first in the queue for a rate while another client waits, the sender is set back.
+   *
+   * @param wasHead whether the request has just been dispatched as the head of its queue
+   */
+  abandon(entry: Entry, wasHead: boolean): void {
+    const { counter, client, hasPermits } = entry;
+    if (hasPermits || client === undefined || !this.isContended(entry)) return;
+
+    // Any request of the sender counts, because a backlog can replace its head before that leaves.
+    const head = wasHead ? entry : this.headOf(counter);
+    if (head?.client !== client) return;
+
+    this.#time.setBack(client, head.cost);
+    const flows = this.#flowsOf(head);
+    const flow = flows.byName.get(flowNameOf(head, this.#kindOf(head)));
+    if (flow !== undefined) this.#reorder(flows, flow);
   }
 
   /**
@@ -106,17 +127,19 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (entry.client === undefined) return;
 
     const flows = this.#flowsOf(entry);
-    const virtualTime = this.#advanceVirtualTime(entry, flows);
-    flow.virtualTime = virtualTime;
+    if (this.size === 0) this.#time.settle();
+    const otherFlows = flows.queued.size - (flow.length > 0 ? 1 : 0);
+    const nextStart = this.#time.advance(entry.cost, entry.hasPermits ? 0 : otherFlows);
+    flow.nextStart = nextStart;
     this.#reorder(flows, flow);
 
     const history = this.#knownClients.get(entry.client);
-    if (history !== undefined) history.virtualTime = virtualTime;
+    if (history !== undefined) history.nextStart = nextStart;
     if (flow.kind !== 'strangers') return;
 
-    this.#strangers.virtualTime = virtualTime;
+    this.#strangers.nextStart = nextStart;
     const isFlooded = flows.strangers.queued.size >= FLOOD_OF_STRANGERS;
-    if (!isFlooded) this.#makeKnown(entry.client, flows, virtualTime);
+    if (!isFlooded) this.#makeKnown(entry.client, flows, nextStart);
   }
 
   /** Records that a request was denied, or holds no permit anymore. Can be called again. */
@@ -162,24 +185,9 @@ export class FlowScheduler<Entry extends FlowEntry> {
     return Math.max(0, Math.min(capacity - 1, forOtherClients + forHigherPriorities));
   }
 
-  /**
-   * Counts an admission, and returns the new virtual time of its flow. After a large request for a
-   * rate, that time lies so far ahead that each other flow can use as many units first.
-   */
-  #advanceVirtualTime({ hasPermits, cost }: Entry, flows: CounterFlows<Entry>): number {
-    // When no request is queued, no flow is owed anything, so no flow stays ahead.
-    if (this.size === 0) this.#virtualNow = this.#latestVirtualTime;
-
-    this.#virtualNow += hasPermits ? 1 : cost;
-    const owedToOthers = hasPermits ? 0 : cost * flows.queued.size;
-    const virtualTime = this.#virtualNow + owedToOthers;
-    this.#latestVirtualTime = Math.max(this.#latestVirtualTime, virtualTime);
-    return virtualTime;
-  }
-
   /** Remembers a stranger, and moves its requests to flows of its own. */
-  #makeKnown(client: string, flows: CounterFlows<Entry>, virtualTime: number): void {
-    this.#knownClients.set(detached(client), { virtualTime });
+  #makeKnown(client: string, flows: CounterFlows<Entry>, nextStart: number): void {
+    this.#knownClients.set(detached(client), { nextStart });
 
     for (const state of ['queued', 'inFlight'] as const) {
       const entries = [...(flows.strangers[state].get(client) ?? [])];
@@ -229,6 +237,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
 
   /** Must follow each change of a flow. */
   #reorder(flows: CounterFlows<Entry>, flow: Flow<Entry>): void {
+    flow.update();
     if (flow.length > 0) {
       flows.queued.put(flow);
       this.#evictable.put(flow);
@@ -260,7 +269,8 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (existing !== undefined) return existing;
 
     const history = entry.client === undefined ? undefined : this.#knownClients.get(entry.client);
-    const flow = new Flow<Entry>(name, kind, entry, (history ?? this.#strangers).virtualTime);
+    const { nextStart } = history ?? this.#strangers;
+    const flow = new Flow<Entry>(name, kind, entry, this.#time, nextStart);
     flows.byName.set(name, flow);
     return flow;
   }

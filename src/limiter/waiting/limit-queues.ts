@@ -44,8 +44,8 @@ export class LimitQueues {
    * Its reservation counts from now on: its meter only starts after the next head is evaluated.
    */
   admit(entry: QueueEntry): () => void {
-    const { hasPermits, demand, cost } = entry;
-    const reserved = demand.billedBy === 'meter' ? cost : 0;
+    const { hasPermits, demand } = entry;
+    const reserved = demand.billedBy === 'meter' ? demand.cost : 0;
     this.scheduler.admit(entry);
     if (!hasPermits) this.scheduler.release(entry);
     this.#addReserved(entry, reserved);

@@ -1,6 +1,7 @@
 /** One request, from its arrival in the waiting room until its result. */
 import assert from 'node:assert/strict';
 import type { Timer } from '../../core/clock.ts';
+import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
 import { Demands, smallestCapacity } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
@@ -117,18 +118,19 @@ export class WaitingRequest<D extends Demands = Demands> {
       const waitMs = this.options.waitMs ?? limit.waitMs;
       if (waitMs <= 0 || limit.shadow || rates.length === 0) continue;
 
+      const hasPermits = rates.some(({ policy }) => policy.algorithm === 'concurrency');
       entries.push({
         request: this,
         demand,
         counter: counterOf(demand),
         capacity: smallestCapacity(rates),
-        hasPermits: rates.some(({ policy }) => policy.algorithm === 'concurrency'),
+        hasPermits,
         deadline: this.since + waitMs,
         priority,
         highestPriority: limit.highestPriority,
         // All requests without the key of `fair` count as one client.
         client: limit.fair && (this.options.clientOf?.(limit) ?? ''),
-        cost,
+        cost: hasPermits ? 1 : Math.max(1, cost, needsOf(demand)),
         arrival: this.#arrival,
       });
     }

@@ -13,13 +13,13 @@
  * Each counter has a **queue**, which consists of **flows**, usually one for each client. A request
  * has an **entry** for each counter for which it may wait:
  *
- *     limit ─┬─ queue of counter A ─┬─ flow of client 1    virtual time 7   [a] [b] [c]
- *            │                      ├─ flow of client 2    virtual time 4   [d] ◀── head
- *            │                      └─ flow of strangers   virtual time 9   [e] [f]
+ *     limit ─┬─ queue of counter A ─┬─ flow of client 1    finish 7   [a] [b] [c]
+ *            │                      ├─ flow of client 2    finish 4   [d] ◀── head
+ *            │                      └─ flow of strangers   finish 9   [e] [f]
  *            └─ queue of counter B ─── ...
  *
- * - Who is next: serving a flow advances its **virtual time**, and among equal flows the one with
- *   the lowest time has the head of the queue (`flow.ts`, `flow-scheduler.ts`).
+ * - Who is next: each admission advances **virtual time**, and the flow whose next request would
+ *   **finish** first has the head of the queue (`virtual-time.ts`, `flow.ts`, `flow-scheduler.ts`).
  * - When: a queue evaluates heads until one is denied, and then sleeps (`queue.ts`). It wakes when
  *   this process releases units, or polls at the time that the denial suggests (`queue-denial.ts`).
  *   `polls.ts` bounds the polls of all queues together.
@@ -348,6 +348,9 @@ export class WaitingRoom {
 
       if (isAdmitted) this.#admit(request, started, head);
       else this.#holdBack(request, started, head);
+      if (head !== undefined && !isAdmitted && !this.#requests.has(request)) {
+        this.#queuesOf(head.entry).scheduler.abandon(head.entry, true);
+      }
       if (request.hasEndedWith(evaluation)) times.report(this.#telemetry, request.options.trace);
       head?.queue.evaluated();
     };
@@ -469,6 +472,9 @@ export class WaitingRoom {
     }
 
     const evaluation = new Evaluation(demands, context).deny(retryMs, denial?.isUnavailable);
+    const { queuedEntry } = request;
+    if (queuedEntry !== undefined)
+      this.#queuesOf(queuedEntry).scheduler.abandon(queuedEntry, false);
     this.#leaveQueue(request);
     this.#finish(request, evaluation, end, now);
   }

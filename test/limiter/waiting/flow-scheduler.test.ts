@@ -218,7 +218,68 @@ describe('the order for a rate', () => {
     desk.join('large', 2, { ...RATE, cost: 4 });
     desk.join('small', 8, RATE);
 
-    assert.match(desk.serveClients(10), /^large( small){4,7} large/);
+    assert.match(desk.serveClients(10), /^(small ){3,4}large( small){3,4} large/);
+  });
+
+  const LARGE = { ...RATE, cost: 10 };
+
+  /** Returns how many small requests pass before the client `large` is first. */
+  function overtakers(desk: Desk, sender: (i: number) => string): number {
+    for (let i = 0; i < 1_000; i++) {
+      desk.join(sender(i), 1, RATE);
+      if (desk.scheduler.headOf('c')?.client === 'large') return i;
+      desk.serve(1);
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
+  for (const isKnown of [true, false]) {
+    it(`sets back only the ${isKnown ? 'client' : 'stranger'} that leaves at the head`, () => {
+      const desk = new Desk();
+      if (isKnown) desk.introduce('large');
+      let strangers = 0;
+      const stranger = (): string => `s${strangers++}`;
+      const [large] = desk.join('large', 1, LARGE);
+      assert.ok(large);
+      const before = overtakers(desk, stranger);
+      assert.ok(before >= 9 && before <= 10, `${before}`);
+
+      desk.scheduler.abandon(large, false);
+      desk.scheduler.remove(large);
+      desk.serve(1);
+      assert.ok(desk.scheduler.isIdle);
+
+      desk.join('large', 1, LARGE);
+      const after = overtakers(desk, stranger);
+      assert.ok(after >= 80 && after <= 90, `${after}`);
+    });
+  }
+
+  it('does not set back a client that has held up nobody', () => {
+    const desk = new Desk();
+    const [first] = desk.join('large', 2, LARGE);
+    assert.ok(first);
+    desk.scheduler.abandon(first, false);
+    desk.scheduler.remove(first);
+
+    assert.ok(overtakers(desk, () => 'small') <= 10);
+  });
+
+  it('lets a backlog of small requests pass a large one', () => {
+    const desk = new Desk();
+    desk.introduce('large', 'small');
+    desk.join('large', 1, { ...RATE, cost: 100 });
+    desk.join('small', 20, RATE);
+
+    assert.doesNotMatch(desk.serveClients(20), /large/);
+  });
+
+  it('serves the smallest request of a backlog of strangers first', () => {
+    const desk = new Desk();
+    desk.join('small', 1, RATE);
+    desk.join('large', 20, LARGE);
+
+    assert.equal(desk.serveClients(1), 'small');
   });
 });
 

@@ -461,6 +461,71 @@ describe('the end of a calendar period', () => {
   });
 });
 
+describe('a large request under fair', () => {
+  const RUN_MS = 20_000;
+  const KEYS = new Map([['all', 'all']]);
+  const budget = paced(0, {
+    ...GLOBAL,
+    rates: [{ count: 100, windowMs: 10_000 }],
+    waitMs: 5_000,
+    fair: [[{ kind: 'ip' }]],
+  });
+
+  /** Returns a store, and a function that lets a client send calls at regular intervals. */
+  function tenants() {
+    const store = new Store(2);
+    const limits = processWith([budget], store).forKeys();
+
+    /** Resolves with the milliseconds until the call is allowed, or with Infinity. */
+    async function call(client: string, units: number, patienceMs: number): Promise<number> {
+      const { clock } = store;
+      const sentAt = clock.monotonic();
+      const caller = new AbortController();
+      clock.after(patienceMs, () => caller.abort());
+
+      const options = { client, signal: caller.signal };
+      const { isAllowed } = await limits.decide(KEYS, { units, isEstimate: false }, options);
+      return isAllowed ? clock.monotonic() - sentAt : Number.POSITIVE_INFINITY;
+    }
+
+    function every(gapMs: number, client: string, units: number, patienceMs = 6_000): number[] {
+      const waits: number[] = [];
+      const send = async (): Promise<void> => {
+        waits.push(await call(client, units, patienceMs));
+      };
+      for (let at = gapMs; at < RUN_MS; at += gapMs) store.clock.after(at, () => void send());
+      return waits;
+    }
+    return { store, every };
+  }
+
+  for (const [gapMs, patienceMs] of [
+    [2_000, 6_000],
+    [200, 6_000],
+    [200, 1_900],
+  ] as const) {
+    it(`stops nobody if it comes every ${gapMs} ms and stays for ${patienceMs} ms`, async () => {
+      const { store, every } = tenants();
+      const light = ['a', 'b', 'c'].map((client) => every(700, client, 1));
+      every(gapMs, 'greedy', 100, patienceMs);
+      await store.run(RUN_MS + 6_000);
+
+      // A large request that does fit empties the bucket, which earns three tokens in 300 ms.
+      const waits = light.flat();
+      assert.ok(Math.max(...waits) < 400, waits.join());
+    });
+  }
+
+  it('gets its turn while small requests use up the limit', async () => {
+    const { store, every } = tenants();
+    for (const client of ['a', 'b', 'c']) every(100, client, 1);
+    const large = every(RUN_MS / 2, 'honest', 20);
+    await store.run(RUN_MS + 6_000);
+
+    assert.deepEqual(large.map(Number.isFinite), [true]);
+  });
+});
+
 describe('a pause', () => {
   /** Returns a process with a limit of 50 per second, whose client is paused for a second. */
   async function pausedProcess(extra: Partial<LimitConfig> = {}, latencyMs = 0) {
