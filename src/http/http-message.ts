@@ -223,7 +223,7 @@ export interface ClientResponse {
   readonly destroyed: boolean;
   /** Bytes that the operating system has not accepted yet. */
   readonly unflushed: number;
-  /** Size of the read buffer that `takesBuffer` reported as in use; 0 once it is free again. */
+  /** Bytes held outside the connection, such as a read buffer that `takesBuffer` has reported. */
   readonly bufferBytes: number;
   /**
    * Sends a complete response.

@@ -95,8 +95,8 @@ export class Evaluation {
   remaining = Number.POSITIVE_INFINITY;
   /** What {@link countUsage} has counted for invoices, if anything. */
   billed: BilledUnits[] | undefined = undefined;
-  /** Notifies the waiting room that an allowed request has been settled, or refunded completely. */
-  onEnd: (() => void) | undefined = undefined;
+  /** Notifies the waiting room that a demand is settled or refunded. It may be called again. */
+  onEnd: ((demand: Demand) => void) | undefined = undefined;
   /**
    * Asks the waiting room whether a request of another client is queued, in this process, for the
    * counter of one of the demands. It is set once the request is allowed, and needs `fair`.
@@ -363,7 +363,7 @@ export class Evaluation {
   /** Gives back the units and permits that the rates have been charged. */
   refund(rates: readonly AppliedRate[] = this.rates): void {
     for (const rate of rates) this.#settleRate(rate, 0);
-    if (rates === this.rates) this.onEnd?.();
+    if (rates === this.rates) this.#notifyEnd();
   }
 
   /** Ends an allowed request: counts its usage and releases its permits. Call it only once. */
@@ -374,9 +374,22 @@ export class Evaluation {
     }
 
     // The requests that this wakes ask at the end of the turn, after the release below.
-    this.onEnd?.();
+    this.#notifyEnd();
     if (!this.hasPermits) return;
     for (const rate of this.rates) this.#settleRate(rate, rate.cost);
+  }
+
+  /** Releases the permits of one limit before the request is settled. */
+  release({ demand, rates }: AppliedLimit): void {
+    this.onEnd?.(demand);
+    for (const rate of rates) {
+      if (rate.policy.algorithm === 'concurrency') this.#settleRate(rate, rate.cost);
+    }
+  }
+
+  #notifyEnd(): void {
+    if (this.onEnd === undefined) return;
+    for (const { demand } of this.limits) this.onEnd(demand);
   }
 
   /** Counts the final cost of a limit, for invoices and the list of the busiest keys. */

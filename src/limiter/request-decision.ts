@@ -7,6 +7,7 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
+import type { FairHold } from './waiting/fair-hold.ts';
 
 /** What an entry point passes to the limits about a request that it can keep waiting. */
 export interface Waiting {
@@ -47,6 +48,8 @@ export interface LimitSet {
    * to the preflight of an unknown client on a route that requires a customer.
    */
   withholdsBody(request: LimitedRequest, caller: Caller): boolean;
+  /** The shortest `wait` of the enforced limits with `fair` in milliseconds, if there are any. */
+  readonly fairWaitMs?: number | undefined;
   /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
   identify(request: LimitedRequest): Caller | Promise<Caller>;
   /**
@@ -123,6 +126,8 @@ export interface RequestDecision {
   readonly keys?: readonly DeniedKey[] | undefined;
   /** What the request has been charged, if anything. */
   readonly charges: Charges | undefined;
+  /** The part of the charges that belongs to limits with `fair`, if there is one. */
+  readonly fairHold?: FairHold | undefined;
   /**
    * Reports that the upstream has responded with 429 and these header fields. It is only set if a
    * limit with `follow` applies. The client must then not get `headers`, which promise it quota.

@@ -48,11 +48,13 @@ import { responseTo, responseToCaller, responseToRefusal } from './responses/res
 import {
   callerNeedsOf,
   credentialsOf,
+  fairWaitMsOf,
   hasLlmClients,
   maxOutputOf,
   neededBodyOf,
   routeContextOf,
 } from './route-needs.ts';
+import { FairHold } from './waiting/fair-hold.ts';
 import { following } from './waiting/follow.ts';
 import { RouteWaitOptions } from './waiting/route-wait-options.ts';
 import type { PreparedDemands, WaitResult } from './waiting/wait-options.ts';
@@ -77,6 +79,7 @@ export class RouteLimits implements LimitSet {
   readonly names: readonly string[];
   readonly body: NeededBody | undefined;
   readonly mayWait: boolean;
+  readonly fairWaitMs: number | undefined;
   /** The priority that the route sets. It takes precedence over the priorities of plans. */
   readonly priority: Priority | undefined;
   readonly #limits: readonly Limit[];
@@ -106,6 +109,7 @@ export class RouteLimits implements LimitSet {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
     this.mayWait = limits.some(({ waitMs }) => waitMs > 0);
+    this.fairWaitMs = fairWaitMsOf(limits);
     this.priority = priority;
     this.#limits = limits;
     this.#headerLimits = limits.filter(needsOnlyHeader);
@@ -291,6 +295,9 @@ export class RouteLimits implements LimitSet {
 
       const { request } = subject;
       decision = this.#respond(evaluation, request, this.#deps.headers, trace, demands.meter);
+    }
+    if (this.fairWaitMs !== undefined && evaluation.isAllowed) {
+      decision = { ...decision, fairHold: FairHold.of(evaluation) };
     }
     return waitedMs > 0 ? { ...decision, waitedMs } : decision;
   }

@@ -68,6 +68,12 @@ export function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
   return { isRequired, paths: [...paths], keyPaths, needsFiles: countsTokens, isAlwaysJson };
 }
 
+/** Returns the shortest `wait` of the limits with `fair` in milliseconds, if there are any. */
+export function fairWaitMsOf(limits: readonly Limit[]): number | undefined {
+  const waits = limits.filter(({ fair }) => fair !== undefined).map(({ waitMs }) => waitMs);
+  return waits.length === 0 ? undefined : Math.min(...waits);
+}
+
 /** Returns the maximum of output tokens to write into LLM calls that set none, if any. */
 export function maxOutputOf(limits: readonly Limit[]): number | undefined {
   return limits.find(boundsLlmOutput)?.cost.llmTokens?.maxOutput;

@@ -1,5 +1,6 @@
 /**
- * The phase "receive body" of an exchange: the decision waits, because a limit reads the body.
+ * The phase "receive body" of an exchange: the decision waits, because a limit reads the body, or
+ * because a limit has `fair`, whose capacity a client must not hold while it is still sending.
  *
  * A request whose body takes longer than one turn of the event loop is first checked by the limits
  * that do not need the body, so that a denied client cannot make Sluice buffer and parse megabytes.
@@ -16,6 +17,7 @@ import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
 import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';
+import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
@@ -32,6 +34,12 @@ export interface AwaitedBodyContext {
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
   readonly snapshot: { readonly ipv6Prefix: number };
+}
+
+/** What limits read of a body, and how it is encoded. */
+export interface BodyParsing {
+  readonly needed: NeededBody;
+  readonly format: BodyFormat;
 }
 
 /** Learns how the wait for a body has ended. */
@@ -51,10 +59,10 @@ export class AwaitedBody implements BodyReader {
   readonly #handler: AwaitedBodyHandler;
   readonly #context: AwaitedBodyContext;
   readonly #route: Route;
-  readonly #needed: NeededBody;
-  readonly #format: BodyFormat;
   /** The address in whose turns a large body is read. */
   readonly #address: string;
+  /** Without it, the body is only received, up to {@link FAIR_BUFFER_BYTES}. */
+  readonly #parsing: BodyParsing | undefined;
   /** Reads the fields once the body is complete. It is undefined until then. */
   #steps: Steps<void> | undefined = undefined;
   /** The check without the body. It is undefined in the turn in which the request begins. */
@@ -68,16 +76,14 @@ export class AwaitedBody implements BodyReader {
     handler: AwaitedBodyHandler,
     context: AwaitedBodyContext,
     route: Route,
-    needed: NeededBody,
-    format: BodyFormat,
+    parsing: BodyParsing | undefined,
   ) {
     this.#downstream = downstream;
     this.#handler = handler;
     this.#context = context;
     this.#route = route;
-    this.#needed = needed;
-    this.#format = format;
     this.#address = countedAddress(downstream.request.clientIp, context.snapshot.ipv6Prefix);
+    this.#parsing = parsing;
     this.movedAt = context.coarseNow;
   }
 
@@ -87,7 +93,7 @@ export class AwaitedBody implements BodyReader {
     this.#context.clock.endOfTurn(() => {
       if (this.#isAwaited()) this.#earlyCheck = this.#checkWithoutBody();
     });
-    body.collect(this, MAX_READ_BYTES);
+    body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
   }
 
   /** Abandons the reading of fields. The handler gets no further calls. */
@@ -104,18 +110,22 @@ export class AwaitedBody implements BodyReader {
   /** Reads a small body at once, and a large body in steps between other requests. */
   bodyBuffered(content: Buffer): void {
     if (this.#isStopped) return;
+    if (this.#parsing === undefined) {
+      this.#end(undefined);
+      return;
+    }
 
-    this.#steps = this.#readFields(content);
+    this.#steps = this.#readFields(content, this.#parsing);
     if (content.length <= STEP_BYTES) runAtOnce(this.#steps);
     else this.#context.bodySteps.add(this.#address, this.#steps);
   }
 
-  /** Gives up on a body that has grown beyond {@link MAX_READ_BYTES}. */
+  /** Stops waiting for a body that has grown too large to be collected. */
   bodyStreams(): void {
     if (this.#isStopped) return;
 
     this.#downstream.body?.pause();
-    this.#handler.bodyRead(this.#route, HTTP_ERRORS.bodyTooLarge);
+    this.#end(this.#parsing === undefined ? undefined : HTTP_ERRORS.bodyTooLarge);
   }
 
   #isAwaited(): boolean {
@@ -133,19 +143,22 @@ export class AwaitedBody implements BodyReader {
   }
 
   /** Reads the fields of the complete body, and asks for the decision. */
-  *#readFields(content: Buffer): Steps<void> {
+  *#readFields(content: Buffer, parsing: BodyParsing): Steps<void> {
     const { request } = this.#downstream;
     const isEmpty = content.length === 0;
     // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-    const hasPrompt = this.#needed.keyPaths.length > 0 && isKnownLlmCall(request);
-    const needed = hasPrompt ? { ...this.#needed, keyPaths: [] } : this.#needed;
+    const hasPrompt = parsing.needed.keyPaths.length > 0 && isKnownLlmCall(request);
+    const needed = hasPrompt ? { ...parsing.needed, keyPaths: [] } : parsing.needed;
     try {
-      request.body = isEmpty ? undefined : yield* readFields(this.#format, content, needed);
+      request.body = isEmpty ? undefined : yield* readFields(parsing.format, content, needed);
     } catch (error) {
       request.body = failedFields(error);
     }
 
-    const error = isEmpty || request.body !== undefined ? undefined : HTTP_ERRORS.body;
+    this.#end(isEmpty || request.body !== undefined ? undefined : HTTP_ERRORS.body);
+  }
+
+  #end(error: HttpError | undefined): void {
     const decide = (): void => {
       if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
     };

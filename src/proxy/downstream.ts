@@ -18,7 +18,8 @@ export class Downstream {
   readonly received: ClientRequest;
   /** The request as routes and limits read it. */
   readonly request: NormalizedRequest;
-  readonly response: ClientResponse;
+  /** It gets a buffer before it begins, if the request holds a part of a limit with `fair`. */
+  response: ClientResponse;
   /** It is undefined if requests are not traced. */
   readonly trace: RequestTrace | undefined;
   /** The sender of the request. It is anonymous until the limits of the route identify it. */

@@ -6,7 +6,8 @@
  *      │                              │
  *   2 identify ───────────┐           │
  *      │ a limit reads    │           │
- *      │ the body         │           │
+ *      │ the body, or     │           │
+ *      │ has `fair`       │           │
  *   3 receive body ───────┼───────────┤ unreadable, or denied without the body
  *      │                  │           │
  *   4 decide ◀────────────┘           │
@@ -52,8 +53,9 @@ import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
 import { loggedPath } from '../request/request-target.ts';
 import type { ActiveList, Linked } from './active-list.ts';
-import type { AwaitedBodyContext, AwaitedBodyHandler } from './awaited-body.ts';
+import type { AwaitedBodyContext, AwaitedBodyHandler, BodyParsing } from './awaited-body.ts';
 import { AwaitedBody, MAX_READ_BYTES } from './awaited-body.ts';
+import { BufferedResponse } from './buffered-response.ts';
 import { Downstream } from './downstream.ts';
 import type { ForwardingContext, ForwardingHandler } from './forwarding/forwarding.ts';
 import { Forwarding } from './forwarding/forwarding.ts';
@@ -246,28 +248,44 @@ export class Exchange
   /** Continues with the body if limits need it and it has yet to arrive, or else decides. */
   #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
     this.downstream.caller = caller;
-    if (needed !== undefined && (this.#isOver || this.downstream.response.started)) return;
+    const awaitsBody = needed !== undefined || this.#buffersBody(route);
+    if (awaitsBody && (this.#isOver || this.downstream.response.started)) return;
 
     // Blocked clients and invalid tokens are denied before their body is read.
-    if (needed === undefined || caller.refusal !== undefined) this.#decide(route);
+    if (!awaitsBody || caller.refusal !== undefined) this.#decide(route);
+    else if (needed === undefined) this.#awaitBody(route, undefined);
     else this.#receiveBody(route, needed);
+  }
+
+  /** Whether a limit with `fair` has to wait for the body, whatever length or type it announces. */
+  #buffersBody(route: Route): boolean {
+    const { complete, framing, version } = this.downstream.received;
+    if (complete || route.limits.fairWaitMs === undefined) return false;
+
+    // In a stream in both directions, as in gRPC, the client may wait for the response.
+    const mayBeDuplex = version === '2' && framing !== 'length';
+    return !mayBeDuplex || this.#snapshot.upstreamOf(route)?.options.http2 !== true;
   }
 
   // Phase 3: receive body
 
   /** Receives the body before the decision, because limits read it. */
   #receiveBody(route: Route, needed: NeededBody): void {
-    const { downstream } = this;
-    const { received, request } = downstream;
+    const { received, request } = this.downstream;
     const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request));
-    if (format === undefined) {
-      this.bodyRead(route, HTTP_ERRORS.mediaType);
-    } else if (this.#announcesMoreThan(MAX_READ_BYTES)) {
-      this.bodyRead(route, HTTP_ERRORS.bodyTooLarge);
+    if (format !== undefined && !this.#announcesMoreThan(MAX_READ_BYTES)) {
+      this.#awaitBody(route, { needed, format });
+    } else if (!needed.isRequired && this.#buffersBody(route)) {
+      this.#awaitBody(route, undefined);
     } else {
-      this.#awaitedBody = new AwaitedBody(downstream, this, this.#context, route, needed, format);
-      this.#awaitedBody.start(downstream.heldBody(this.#context.server.maxBodyBytes, route));
+      this.bodyRead(route, format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge);
     }
+  }
+
+  #awaitBody(route: Route, parsing: BodyParsing | undefined): void {
+    const { downstream } = this;
+    this.#awaitedBody = new AwaitedBody(downstream, this, this.#context, route, parsing);
+    this.#awaitedBody.start(downstream.heldBody(this.#context.server.maxBodyBytes, route));
   }
 
   /**
@@ -466,6 +484,11 @@ export class Exchange
       return;
     }
 
+    if (decision.fairHold !== undefined) {
+      const { response } = this.downstream;
+      this.downstream.response = new BufferedResponse(response, this.#context.memory);
+    }
+
     const client = countedAddress(clientIp, this.#snapshot.ipv6Prefix);
     this.#forwarding = new Forwarding(
       this.downstream,
@@ -580,12 +603,24 @@ export class Exchange
       return;
     }
     this.#unflushed = { bytes, since: this.#context.coarseNow };
+    this.#releaseFairHold();
     // Held writes and TLS complete at the end of the turn. To be notified of it would take another
     // write.
     this.#context.heldWrites.afterRelease(() => {
       if (res.unflushed === 0) this.#finish();
       else res.flushed(() => this.#finish());
     });
+  }
+
+  /** Returns a shared capacity as soon as the upstream is done, however slowly the client reads. */
+  #releaseFairHold(): void {
+    const hold = this.#decision?.fairHold;
+    if (hold === undefined) return;
+
+    const usageWait = this.#forwarding?.usageWait;
+    if (usageWait === undefined) hold.release();
+    // If the request finishes first, it replaces this callback with one that settles everything.
+    else usageWait.whenOver(() => hold.release());
   }
 
   /**

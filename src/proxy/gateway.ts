@@ -38,6 +38,7 @@ import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import { ActiveList } from './active-list.ts';
 import type { ExchangeContext } from './exchange.ts';
 import { Exchange } from './exchange.ts';
+import { STALL_PART_OF_WAIT } from './forwarding/stall-watch.ts';
 import type { UsageWait } from './forwarding/usage-wait.ts';
 import { HttpDate } from './http-date.ts';
 import type { Router } from './router.ts';
@@ -506,7 +507,8 @@ function tickPeriod(server: ServerConfig, snapshot: ProxySnapshot): number {
     timeoutMs,
     bodyTimeoutMs,
   ]);
-  const enabled = [server.streamIdleTimeoutMs, ...timeouts].filter((ms) => ms > 0);
+  const stalls = snapshot.routes.map(({ limits }) => (limits.fairWaitMs ?? 0) * STALL_PART_OF_WAIT);
+  const enabled = [server.streamIdleTimeoutMs, ...timeouts, ...stalls].filter((ms) => ms > 0);
   const wantedMs = Math.floor(Math.min(...enabled) / TICKS_PER_TIMEOUT);
   const periodMs = Math.min(MAX_PERIOD_MS, Math.max(MIN_PERIOD_MS, wantedMs));
   return Math.min(periodMs, timeoutCheckIntervalMs(readingLimits(server)));

@@ -381,10 +381,12 @@ export class WaitingRoom {
 
   #admit(request: WaitingRequest, started: StartedEvaluation, head: Head | undefined): void {
     const { evaluation, startedAt } = started;
-    const ends = request.entries.map((entry) => this.#queuesOf(entry).admit(entry));
-    evaluation.onEnd = () => {
-      evaluation.onEnd = undefined;
-      for (const end of ends) end();
+    const ends = new Map<Demand, () => void>();
+    for (const entry of request.entries) ends.set(entry.demand, this.#queuesOf(entry).admit(entry));
+    evaluation.onEnd = (demand) => {
+      const end = ends.get(demand);
+      ends.delete(demand);
+      end?.();
     };
     evaluation.isContended = (demand) => {
       const entry = request.entryFor(demand);

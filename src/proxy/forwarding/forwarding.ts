@@ -37,6 +37,7 @@ import {
 } from './proxy-headers.ts';
 import type { BodyReader } from './request-body.ts';
 import { RequestBody } from './request-body.ts';
+import { StallWatch } from './stall-watch.ts';
 import { Tunnel } from './tunnel.ts';
 import type { UsageWaitContext } from './usage-wait.ts';
 import { UsageWait } from './usage-wait.ts';
@@ -94,6 +95,7 @@ const CAUSED_BY_CLIENT: ReadonlySet<HttpError> = new Set([
   HTTP_ERRORS.malformed,
   HTTP_ERRORS.bodyTooLarge,
   HTTP_ERRORS.requestTimeout,
+  HTTP_ERRORS.clientStalled,
 ]);
 
 /** Matches the types of responses that may stay open while the server has nothing to do. */
@@ -145,6 +147,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #meter: Meter | undefined;
   /** Whether the body of the response is dropped, because the client must not see it. */
   readonly #withholdsBody: boolean;
+  /** It is only set under a limit with `fair`. */
+  readonly #stallWatch: StallWatch | undefined;
   #phase: Phase = 'collecting';
   /** Header fields for the upstream, flat. */
   #fields: readonly string[] = [];
@@ -205,6 +209,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#decision = decision;
     this.#meter = decision.charges?.meter;
     this.#withholdsBody = route.limits.withholdsBody(downstream.request, downstream.caller);
+    this.#stallWatch = decision.fairHold && new StallWatch(decision.fairHold);
     this.#lastMovedAt = context.coarseNow;
   }
 
@@ -382,7 +387,17 @@ export class Forwarding implements UpstreamHandler, BodyReader {
       this.#fail(HTTP_ERRORS.truncated);
     } else if (idleMs > 0 && pausedMs > idleMs && !hasOnlyToWait) {
       this.#fail(HTTP_ERRORS.streamIdle);
+    } else if (this.#isStalled(now, awaitsClient)) {
+      this.#fail(HTTP_ERRORS.clientStalled);
     }
+  }
+
+  /** Whether the client keeps a shared capacity from others. A tunnel always awaits its client. */
+  #isStalled(now: number, awaitsClient: boolean): boolean {
+    if (this.#stallWatch === undefined) return false;
+
+    const movedBytes = this.bytesIn + this.bytesOut - this.#response.unflushed;
+    return this.#stallWatch.mustEnd(now, awaitsClient || this.isUpgraded, movedBytes);
   }
 
   #end(error?: HttpError): void {
