@@ -84,6 +84,14 @@ export interface ExchangeContext extends AwaitedBodyContext, QueueWaitContext, F
   readonly heldWrites: HeldWrites;
 }
 
+/** How a body was read for limits: what that depended on, and why it has failed, if it has. */
+interface BodyReading {
+  readonly needed: NeededBody | undefined;
+  /** The path decides whether the body is read as a call of an LLM. */
+  readonly upstreamPath: string | undefined;
+  readonly error: HttpError | undefined;
+}
+
 /** One request and its response. Its methods follow in the order of the phases. */
 export class Exchange
   implements CarrierUser, AwaitedBodyHandler, Rerouter, ForwardingHandler, Linked<Exchange>
@@ -101,6 +109,8 @@ export class Exchange
   #route: Route | undefined = undefined;
   readonly #startedAt: number;
   #awaitedBody: AwaitedBody | undefined = undefined;
+  /** It is kept for a request that starts again after a reload, because parsing is expensive. */
+  #bodyReading: BodyReading | undefined = undefined;
   #wait: QueueWait | undefined = undefined;
   #decision: RequestDecision | undefined = undefined;
   #forwarding: Forwarding | undefined = undefined;
@@ -272,6 +282,14 @@ export class Exchange
   /** Receives the body before the decision, because limits read it. */
   #receiveBody(route: Route, needed: NeededBody): void {
     const { received, request } = this.downstream;
+    const last = this.#bodyReading;
+    const hasSamePath = last !== undefined && last.upstreamPath === request.upstreamPath;
+    if (hasSamePath && isDeepStrictEqual(last.needed, needed)) {
+      this.bodyRead(route, last.error);
+      return;
+    }
+
+    request.body = undefined;
     const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request));
     if (format !== undefined && !this.#announcesMoreThan(MAX_READ_BYTES)) {
       this.#awaitBody(route, { needed, format });
@@ -296,6 +314,8 @@ export class Exchange
     this.#stopAwaitingBody();
     if (this.#isOver || this.downstream.response.started) return;
 
+    const { upstreamPath } = this.downstream.request;
+    this.#bodyReading = { needed: route.limits.body, upstreamPath, error };
     this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt - this.waitedMs;
     // A request that ends before its decision reports the wait instead.
     this.#decisionMs = this.#bodyWaitMs;
@@ -447,7 +467,6 @@ export class Exchange
     if (this.#isOver || this.downstream.response.started) return;
 
     this.#snapshot = this.#context.snapshot;
-    this.downstream.request.body = undefined;
     this.start();
   }
 

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
+import type { LimitSet, RequestDecision, Waiting } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { isWhole, noLimits, RawClient, startGateway, startUpstream, until } from './helpers.ts';
 
@@ -60,5 +61,45 @@ describe('the memory for connections', () => {
     assert.ok(signals.every((signal) => signal?.aborted === false));
     allow();
     for (const client of clients) assert.match(await client.until(isWhole), /^HTTP\/1.1 200/);
+  });
+});
+
+describe('a reload that makes a waiting request start again', () => {
+  /** Returns the fields of the body that the limits get before and after the reload. */
+  async function fieldsAround(t: TestContext, pathAfter: string): Promise<unknown[]> {
+    const fields: unknown[] = [];
+    let waiting: Waiting | undefined;
+    const limitsReading = (path: string): LimitSet => ({
+      ...noLimits,
+      mayWait: true,
+      body: { isRequired: true, paths: [path], keyPaths: [], needsFiles: false },
+      // A request whose token has to be verified always starts again.
+      identify: async () => ANONYMOUS,
+      decide(request, _trace, _caller, current) {
+        fields.push(request.body);
+        waiting = current;
+        return new Promise(() => {});
+      },
+    });
+    const { gateway, port, snapshot } = await startGateway(t, { limits: limitsReading('a') });
+    const client = await RawClient.open(t, port);
+    client.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n');
+    client.send('Content-Length: 7\r\n\r\n{"a":1}');
+    await until(() => fields.length === 1, 'the request waits');
+
+    gateway.apply(snapshot({ limits: limitsReading(pathAfter) }));
+    waiting?.current?.();
+    await until(() => fields.length === 2, 'the request waits again');
+    return fields;
+  }
+
+  it('does not parse its body again', async (t) => {
+    const [before, after] = await fieldsAround(t, 'a');
+    assert.ok(before !== undefined && after === before);
+  });
+
+  it('parses its body again if the limits read other fields', async (t) => {
+    const [before, after] = await fieldsAround(t, 'b');
+    assert.ok(after !== undefined && after !== before);
   });
 });
