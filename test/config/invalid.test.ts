@@ -53,9 +53,9 @@ for (const { name, file, text } of warnings) {
 
 test('every kind of error has a fixture', () => {
   const shown = new Set([...fixtures, ...warnings].map(({ name }) => name.replace(/--.*/, '')));
-  const sources = readdirSync('src/config').map((file) =>
-    readFileSync(`src/config/${file}`, 'utf8'),
-  );
+  const sources = readdirSync('src/config', { recursive: true, encoding: 'utf8' })
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => readFileSync(`src/config/${file}`, 'utf8'));
   const codes = new Set(
     Array.from(sources.join('').matchAll(CODE), ([, code, other]) => code ?? other ?? ''),
   );
