@@ -21,6 +21,7 @@ export function checkWaiting(context: ValidationContext): void {
     checkFair(limit, context);
     if (waits(limit)) warnIfUnfair(limit, context);
     if (limit.waitMs > 0) warnWhereNobodyWaits(limit, context);
+    if (limit.follow) warnIfOnePausesAll(limit, context);
     if (limit.follow) warnWhereNobodyFollows(limit, forwarded.has(limit.name), context);
   }
 
@@ -72,6 +73,15 @@ function warnIfUnfair(
   const message = 'without fair, one heavy client can fill this queue and delay all others';
   const hint = 'say who a client is, such as fair: ip, or write fair: none if this is intended';
   warner(context, 'unfair-queue').atValue(`limits/${name}/wait`, message, hint);
+}
+
+/** `fair` says that the clients of a key compete, but `follow` pauses the key as a whole. */
+function warnIfOnePausesAll(limit: LimitShape, context: ValidationContext): void {
+  if (!waits(limit) || fairKeyOf(limit) === undefined) return;
+
+  const message = 'one client that provokes a 429 of the upstream pauses all clients, despite fair';
+  const hint = 'remove follow, unless you trust all clients that share a key';
+  warner(context, 'unfair-follow').atValue(`limits/${limit.name}/follow`, message, hint);
 }
 
 function warnWhereNobodyWaits({ name, mode }: LimitShape, context: ValidationContext): void {

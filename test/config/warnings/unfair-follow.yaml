@@ -1,0 +1,9 @@
+# expect: 8:65: warning: one client that provokes a 429 of the upstream pauses all clients, despite fair (remove follow, unless you trust all clients that share a key)
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - { upstream: api, limits: [app, batch] }
+limits:
+  app: { key: global, rate: 50/1s, wait: 10s, fair: ip, follow: true }
+  batch: { key: global, rate: 50/1s, wait: 10s, fair: none, follow: true }
