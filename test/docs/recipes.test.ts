@@ -538,6 +538,33 @@ describe('the configurations in the guides', () => {
     await assert.rejects(chat('sk-bob'), AuthenticationError);
   });
 
+  it('Selling LLM tokens: parallel calls get at most twice the quota of a trial', async () => {
+    let used = 0;
+    let output = 1;
+    await using server = await startUpstream((_, response) => {
+      const tokens = { input: 5, cached: 0, output };
+      used += totalOf(tokens);
+      response.setHeader('content-type', 'application/json');
+      response.end(JSON.stringify(LLM_FORMATS.chat.response('Hello', tokens)));
+    });
+    await using redis = await startRedis();
+    await using app = await start(readRecipe('Sell LLM tokens', LLM), undefined, (text) =>
+      text
+        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+        .replace('http://127.0.0.1:8000', server.url),
+    );
+    await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
+    const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey: 'sk-trial', maxRetries: 0 });
+    const ask = (): Promise<unknown> =>
+      openai.chat.completions.create({ model: 'test', messages: [] });
+
+    // Short answers lower the guess.
+    for (let i = 0; i < 8; i++) await ask();
+    output = 16_000;
+    await Promise.allSettled(Array.from({ length: 40 }, ask));
+    assert.ok(used >= 50_000 && used <= 100_000, `${used} tokens`);
+  });
+
   it('Selling LLM tokens: invoices the reported tokens, also if the client leaves', async () => {
     const tokens = { input: 20, cached: 100, output: 30_000 };
     const clientHasLeft = Promise.withResolvers<void>();
