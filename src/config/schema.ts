@@ -687,7 +687,7 @@ const jwtSettings = section(
 
 const maxOutputSetting = integer(
   { min: 1, default: 4096 },
-  'reserve: max: maximum output tokens of requests that set none.',
+  'Maximum output tokens of requests that set none. reserve: max adds it, auto assumes it.',
 );
 
 const tokenPriceSettings = {

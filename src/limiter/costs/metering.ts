@@ -27,6 +27,7 @@ import { LimitMemory } from './limit-memory.ts';
 import { LlmRequest, usesTokens } from './llm/llm-request.ts';
 import { ObservedResponse } from './observed-response.ts';
 import { OpenCost } from './open-cost.ts';
+import { leastOutputOf } from './overdraft.ts';
 import { reservationOf } from './reservation.ts';
 import { TokenGauge } from './token-gauge.ts';
 
@@ -78,7 +79,7 @@ export class Metering implements Meter, Charges {
     const unread = this.estimateUnread(limit, plan, rates, key);
     if (unread === undefined) return undefined;
 
-    const gauge = this.#gaugeOf(limit, unread.keyId, requestUnits);
+    const gauge = this.#gaugeOf(unread, requestUnits);
     if ('kind' in gauge) return gauge;
 
     const reservation = reservationOf(limit, gauge, smallestCapacity(rates));
@@ -103,7 +104,7 @@ export class Metering implements Meter, Charges {
     return { limit, plan, key, keyId, rates, cost: 0, billedBy: 'meter', reservedByOthers };
   }
 
-  #gaugeOf(limit: Limit, keyId: string, requestUnits: number): Gauge | InvalidRequest {
+  #gaugeOf({ limit, rates, keyId }: Demand, requestUnits: number): Gauge | InvalidRequest {
     const { cost, pricing } = limit;
     const request = this.#request;
     const estimates = this.#memoryOf(limit).estimatesOf(limit);
@@ -121,7 +122,18 @@ export class Metering implements Meter, Charges {
 
     const { maxOutput } = cost.llmTokens;
     const isShared = limit.clientRank === 0;
-    return new TokenGauge({ isShared, call, model, price, pricing, maxOutput, keyId, estimates });
+    const leastOutput = isShared ? 0 : leastOutputOf(call, rates, maxOutput);
+    return new TokenGauge({
+      isShared,
+      call,
+      model,
+      price,
+      pricing,
+      maxOutput,
+      leastOutput,
+      keyId,
+      estimates,
+    });
   }
 
   #memoryOf({ name }: Limit): LimitMemory {

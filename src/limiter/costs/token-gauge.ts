@@ -25,6 +25,8 @@ export interface TokenSubject {
   readonly pricing: Pricing;
   /** The output tokens that `reserve: max` holds for a call without a known bound. */
   readonly maxOutput: number;
+  /** The output tokens that `reserve: auto` holds at least, whatever it has learned. */
+  readonly leastOutput: number;
   readonly keyId: string;
   readonly estimates: Estimates;
 }
@@ -57,9 +59,10 @@ export class TokenGauge implements Gauge {
   }
 
   guess(): number {
-    const { estimates, keyId } = this.#subject;
+    const { estimates, keyId, leastOutput } = this.#subject;
+    const output = Math.max(leastOutput, this.#withinBound(estimates.guess(keyId)));
     // Even the cheapest call holds a unit, so that it takes the last unit of a quota.
-    return Math.max(1, this.#unitsWithOutput(this.#withinBound(estimates.guess(keyId))));
+    return Math.max(1, this.#unitsWithOutput(output));
   }
 
   forecast({ llm }: ObservedResponse, held: number): number | undefined {

@@ -211,7 +211,8 @@ describe('LLM tokens', () => {
     assert.equal(local.total, 900);
     const long = allowed(set.decide(post(set, { stream: true })));
     const reserved = local.total - 900;
-    assert(reserved >= 200 && reserved <= 220, `${reserved} reserved`);
+    // A ninth of `maxOutput` is more than the learned size, and less than the first guess.
+    assert(reserved >= 455 && reserved <= 475, `${reserved} reserved`);
     long.meter.begin(200, EVENTS);
     const steps = new Set<number>();
     for (let i = 0; i < 2_000; i++) {

@@ -14,7 +14,7 @@ import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { endpointOf, modelInPath } from './endpoint.ts';
-import { outputBoundOf, unchanged } from './output-bound.ts';
+import { answerCountOf, outputBoundOf, unchanged } from './output-bound.ts';
 import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, ENDPOINTS, OVERRIDING_MAXIMUMS } from './providers.ts';
 import { UsageEventFilter } from './usage-event-filter.ts';
@@ -67,6 +67,8 @@ export function mayBeTrue(body: RequestFields, path: string): boolean {
 export class LlmRequest {
   /** The most tokens that the output can have. It is undefined if the output has no bound. */
   readonly output: number | undefined;
+  /** How many answers the request asks for. It is 1 if that cannot be read. */
+  readonly answers: number = 1;
   /** Why the maximum that the request needs cannot be added to it, if that is so. */
   readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
   readonly #request: LimitedRequest;
@@ -102,6 +104,9 @@ export class LlmRequest {
         : outputBoundOf(body, body.json, maximums, maxOutput);
     this.output = tokens;
     if (maximums === undefined || body === undefined) return;
+
+    const hasAnswers = body.json !== undefined && maximums.length > 0;
+    if (hasAnswers) this.answers = answerCountOf(body, body.json);
 
     if (body.json === undefined) {
       // Some servers read JSON whatever the Content-Type says.

@@ -48,7 +48,7 @@ export function outputBoundOf(
   if (most === undefined) return unchanged(undefined);
 
   // The product must stay finite, because infinity times a price of 0 is not a number.
-  const tokens = Math.min(most * answersOf(body) * promptsOf(json), Number.MAX_SAFE_INTEGER);
+  const tokens = Math.min(most * answerCountOf(body, json), Number.MAX_SAFE_INTEGER);
   const exceeding = present.filter((name) => {
     const value = body.field(name);
     return !isMaximum(value) || value > most;
@@ -60,6 +60,15 @@ export function outputBoundOf(
     [...new Set(added)].map((name) => `,"${name}":${most}`).join(''),
   );
   return { tokens, additions };
+}
+
+/**
+ * Returns how many answers a request asks for, over all of its prompts.
+ *
+ * @throws AmbiguousField if a field is repeated, or has no clear meaning
+ */
+export function answerCountOf(body: RequestFields, json: JsonFields): number {
+  return Math.min(answersOf(body) * promptsOf(json), Number.MAX_SAFE_INTEGER);
 }
 
 function isMaximum(value: unknown): value is number {
