@@ -7,7 +7,6 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
-import type { FairHold } from './waiting/fair-hold.ts';
 
 /** What an entry point passes to the limits about a request that it can keep waiting. */
 export interface Waiting {
@@ -137,6 +136,19 @@ export interface RequestDecision {
   readonly waitedMs?: number | undefined;
   /** Who has sent an allowed request, if limits apply to it. */
   readonly sender?: Sender | undefined;
+}
+
+/**
+ * Lets the proxy hold a shared capacity only while the upstream works. Other limits count a request
+ * until its client has the whole response.
+ */
+export interface FairHold {
+  /** The shortest `wait` of the limits, in milliseconds. */
+  readonly waitMs: number;
+  /** Whether another client waits in this process for something that the request holds. */
+  readonly isContended: boolean;
+  /** Releases the permits, because the upstream has finished. The request must still be settled. */
+  release(): void;
 }
 
 /** The units and permits that an allowed request holds until it ends. */

@@ -54,7 +54,7 @@ import {
   neededBodyOf,
   routeContextOf,
 } from './route-needs.ts';
-import { FairHold } from './waiting/fair-hold.ts';
+import { FairCharges } from './waiting/fair-charges.ts';
 import { following } from './waiting/follow.ts';
 import { RouteWaitOptions } from './waiting/route-wait-options.ts';
 import type { PreparedDemands, WaitResult } from './waiting/wait-options.ts';
@@ -297,7 +297,7 @@ export class RouteLimits implements LimitSet {
       decision = this.#respond(evaluation, request, this.#deps.headers, trace, demands.meter);
     }
     if (this.fairWaitMs !== undefined && evaluation.isAllowed) {
-      decision = { ...decision, fairHold: FairHold.of(evaluation) };
+      decision = { ...decision, fairHold: FairCharges.of(evaluation) };
     }
     return waitedMs > 0 ? { ...decision, waitedMs } : decision;
   }

@@ -1,5 +1,5 @@
 /** Finds the requests whose client keeps a shared capacity from other clients by being slow. */
-import type { FairHold } from '../../limiter/waiting/fair-hold.ts';
+import type { FairHold } from '../../limiter/request-decision.ts';
 
 /** The part of `wait` for which a client may stall. The rest is left to the clients that wait. */
 export const STALL_PART_OF_WAIT = 1 / 2;

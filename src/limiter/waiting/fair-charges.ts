@@ -1,12 +1,10 @@
 /** What an allowed request holds of the limits with `fair`, whose capacity all clients share. */
 import type { AppliedLimit } from '../applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';
+import type { FairHold } from '../request-decision.ts';
 
-/**
- * Lets the proxy hold a shared capacity only while the upstream works. Other limits count a request
- * until its client has the whole response, because a slow client only harms itself there.
- */
-export class FairHold {
+/** The charges of the limits with `fair`. {@link FairHold} describes the public members. */
+export class FairCharges implements FairHold {
   readonly #evaluation: Evaluation;
   readonly #limits: readonly AppliedLimit[];
 
@@ -15,7 +13,7 @@ export class FairHold {
     const limits = evaluation.limits.filter(
       ({ demand, rates }) => demand.limit.fair !== undefined && rates.length > 0,
     );
-    return limits.length === 0 ? undefined : new FairHold(evaluation, limits);
+    return limits.length === 0 ? undefined : new FairCharges(evaluation, limits);
   }
 
   private constructor(evaluation: Evaluation, limits: readonly AppliedLimit[]) {
@@ -23,19 +21,16 @@ export class FairHold {
     this.#limits = limits;
   }
 
-  /** The shortest `wait` of the limits, in milliseconds. */
   get waitMs(): number {
     return Math.min(...this.#limits.map(({ demand }) => demand.limit.waitMs));
   }
 
-  /** Whether another client waits in this process for something that the request holds. */
   get isContended(): boolean {
     return this.#limits.some(
       (applied) => isReturned(applied) && this.#evaluation.isContended?.(applied.demand) === true,
     );
   }
 
-  /** Releases the permits, because the upstream has finished. The request must still be settled. */
   release(): void {
     for (const applied of this.#limits) this.#evaluation.release(applied);
   }
