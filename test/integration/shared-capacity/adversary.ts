@@ -58,6 +58,11 @@ export class Adversary implements AsyncDisposable {
     }
   }
 
+  /** Plays a move again and again until the adversary leaves. */
+  repeat(move: Move, intervalMs: number): void {
+    this.#timers.push(setInterval(() => this.play(move), intervalMs));
+  }
+
   /** Ends all requests. The adversary can play again afterwards. */
   async leave(): Promise<void> {
     for (const timer of this.#timers.splice(0)) clearTimeout(timer);

@@ -22,7 +22,7 @@ import { startRedis } from '../../support/redis.ts';
 import { Adversary, PATH } from './adversary.ts';
 import type { ApplicationOptions, Books } from './application.ts';
 import { MODEL, startApplication } from './application.ts';
-import type { Credential, Move } from './moves.ts';
+import type { Credential } from './moves.ts';
 import { headersOf, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
 
 const SEED = chosenSeed ?? 1;
@@ -167,12 +167,12 @@ function assertLightClientsServed({ results, books, gateway }: Site): void {
   );
 }
 
-/** Attacks a limit with `fair`. The adversary repeats its `habit` between the random moves. */
-async function attackCapacity(site: Site, habit?: Move): Promise<void> {
+/** Attacks a limit with `fair`. */
+async function attackCapacity(site: Site): Promise<void> {
   const { adversary, books } = site;
   const visits: Promise<void>[] = [];
   for (let step = 1; step <= STEPS; step++) {
-    adversary.play(step % 10 === 1 ? habit : undefined);
+    adversary.play();
     visits.push(site.visit(step % 5 === 0 ? 'OPTIONS' : 'POST'));
     await Promise.all([sleep(STEP_MS), visits.at(-LIGHT_CONCURRENCY)]);
   }
@@ -254,7 +254,9 @@ describe(`one hostile client, with seed ${SEED}`, { concurrency: 2 }, () => {
 
     // Tenants have no quota here, so long answers would use up the budget rightfully.
     await using site = await startSite(recipe, 'authorization', { isTerse: true });
-    await attackCapacity(site, hugeCall({ header: 'authorization', key: HOSTILE_KEY }));
+    // Random moves rarely keep a huge call at the head of the queue all the time.
+    site.adversary.repeat(hugeCall({ header: 'authorization', key: HOSTILE_KEY }), 1000);
+    await attackCapacity(site);
   });
 
   it('does not use up the tokens that all customers share', async () => {
