@@ -1,7 +1,7 @@
-/** Takes in a response faster than its client reads it, so that the upstream can finish. */
+/** Buffers a response for a slow client, so that the upstream can finish. */
 import type { Buffer } from 'node:buffer';
+import { HeldBytes } from '../http/held-bytes.ts';
 import type { ClientResponse, ResponseContext, ResponseHead } from '../http/http-message.ts';
-import { HeldBytes } from '../http/http2/held-bytes.ts';
 
 /** Under a limit with `fair`, this much of each body is held in memory for a slow client: 1 MiB. */
 export const FAIR_BUFFER_BYTES = 1_048_576;

@@ -15,12 +15,12 @@ import type {
   ConnectionProtocol,
   RequestCarrier,
 } from '../connections/client-connection.ts';
+import { HeldBytes } from '../held-bytes.ts';
 import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
 import { ClientRequest } from '../http-message.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ERROR, PREFACE } from './frames.ts';
-import { HeldBytes } from './held-bytes.ts';
 import type { HeaderField } from './hpack.ts';
 import type { RequestHeader } from './http2-request.ts';
 import { readRequestHeader, readTrailers } from './http2-request.ts';

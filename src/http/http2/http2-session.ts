@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { Timer } from '../../core/clock.ts';
+import { HeldBytes } from '../held-bytes.ts';
 import type { Violation } from './control-frames.ts';
 import {
   checkGoaway,
@@ -45,7 +46,6 @@ import {
   WINDOW_UPDATE_BYTES,
   windowUpdateFrame,
 } from './frames.ts';
-import { HeldBytes } from './held-bytes.ts';
 import { HpackDecoder } from './hpack.ts';
 import type { HeaderBlock, StreamHandler } from './http2-stream.ts';
 import { Http2Stream, NO_FIELDS, STREAM_WINDOW } from './http2-stream.ts';

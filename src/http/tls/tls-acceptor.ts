@@ -12,7 +12,7 @@ import type {
   ConnectionOwner,
   ConnectionProtocol,
 } from '../connections/client-connection.ts';
-import { HeldBytes } from '../http2/held-bytes.ts';
+import { HeldBytes } from '../held-bytes.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { PendingHello } from './pending-hello.ts';
 

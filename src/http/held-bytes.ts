@@ -1,4 +1,4 @@
-/** Keeps received bytes of an HTTP/2 connection until they can be processed. */
+/** Keeps received bytes until they can be processed or passed on. */
 import { Buffer } from 'node:buffer';
 
 const BLOCK_BYTES = 16_384;
