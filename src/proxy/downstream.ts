@@ -18,7 +18,7 @@ export class Downstream {
   readonly received: ClientRequest;
   /** The request as routes and limits read it. */
   readonly request: NormalizedRequest;
-  /** It gets a buffer before it begins, if the request holds a part of a limit with `fair`. */
+  /** Under a limit with `fair`, a `BufferedResponse` replaces it before forwarding begins. */
   response: ClientResponse;
   /** It is undefined if requests are not traced. */
   readonly trace: RequestTrace | undefined;

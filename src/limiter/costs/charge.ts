@@ -38,6 +38,7 @@ export function chargeOf(demand: Demand, outcome: Outcome): Charge {
   const known = wholeUnits(reading.known);
   if (report === 'final') return { units: known, estimatedUnits: 0, model };
 
+  // The ceiling of a shared limit caps only the estimate. What is known is charged in full.
   const { ceiling = Number.POSITIVE_INFINITY } = demand;
   const units = Math.max(known, Math.min(assumedUnits(demand, outcome), ceiling));
   return { units, estimatedUnits: units - known, model };

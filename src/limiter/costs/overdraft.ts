@@ -16,7 +16,7 @@ const MAX_OVERDRAFT = 9;
 
 /** The tokens of the longest answer of many models. */
 const LONG_ANSWER_TOKENS = 16_384;
-/** From this length on, a window lasts so much longer than a call that reservations waste none. */
+/** In windows of at least this length, the reservations of running calls waste almost no quota. */
 const LONG_WINDOW_MS = 3_600_000;
 
 /**

@@ -127,7 +127,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (entry.client === undefined) return;
 
     const flows = this.#flowsOf(entry);
-    if (this.size === 0) this.#time.settle();
+    if (this.size === 0) this.#time.catchUp();
     const otherFlows = flows.queued.size - (flow.length > 0 ? 1 : 0);
     const nextStart = this.#time.advance(entry.cost, entry.hasPermits ? 0 : otherFlows);
     flow.nextStart = nextStart;

@@ -99,7 +99,7 @@ export class Flow<Entry extends FlowEntry> {
     return this.hasBacklog ? this.#oldestFirst.first : this.#newestFirst.first;
   }
 
-  /** The permits that the flow holds or is about to get. Nobody holds the units of a rate. */
+  /** The permits that the flow holds or is about to get. The units of a rate are not held. */
   get permits(): number {
     return this.#hasPermits ? this.inFlight : 0;
   }
@@ -130,7 +130,7 @@ export class Flow<Entry extends FlowEntry> {
       return;
     }
 
-    // The oldest request counts, or a backlog would start anew with each request and starve.
+    // The oldest request counts, or a backlog would start again with each request and starve.
     const time = this.#time;
     const start = Math.max(this.nextStart, time.arrivalOf(oldest), time.setbackOf(head));
     this.#finish = start + head.cost * (this.hasBacklog ? BACKLOG_COST_FACTOR : 1);

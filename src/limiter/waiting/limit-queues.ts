@@ -12,7 +12,7 @@ export type LimitQueuesDeps = Pick<QueueDeps, 'clock' | 'polls' | 'evaluate'>;
 
 /** Has the scheduler and the queues of a limit. A queue exists only while a request needs it. */
 export class LimitQueues {
-  /** Has the requests of all queues. Whoever adds or removes a request must update its queue. */
+  /** Has the requests of all queues. A caller that adds or removes one must update its queue. */
   readonly scheduler = new FlowScheduler<QueueEntry>();
   readonly #deps: LimitQueuesDeps;
   readonly #queues = new Map<string, Queue>();

@@ -28,7 +28,7 @@ export class VirtualTime {
   /** The time before which no request of a client starts. Only service to others ends a setback. */
   readonly #setbacks = new BoundedCache<string, number>(MAX_SETBACKS);
 
-  /** Returns the time of the first call for a request. */
+  /** Returns when a request was first queued. The first call for a request records that time. */
   arrivalOf(entry: TimedEntry): number {
     const arrival = this.#arrivals.get(entry) ?? this.#now;
     this.#arrivals.set(entry, arrival);
@@ -52,14 +52,14 @@ export class VirtualTime {
   }
 
   /** Records that no request is queued, so that no flow is owed anything. Setbacks remain. */
-  settle(): void {
+  catchUp(): void {
     this.#now = this.#latestStart;
   }
 
   /** Makes all requests of a client start later, in proportion to the cost of one of them. */
   setBack(client: string, cost: number): void {
     // A client that is first despite a setback has waited it out. Otherwise, setbacks would pile up
-    // while a limit admits nobody.
+    // while a limit admits no request.
     this.#now = Math.max(this.#now, this.#setbacks.get(client) ?? 0);
     this.#latestStart = Math.max(this.#latestStart, this.#now);
     this.#setbacks.set(detached(client), this.#now + cost * SETBACK_PER_UNIT);

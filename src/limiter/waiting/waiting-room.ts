@@ -348,6 +348,7 @@ export class WaitingRoom {
 
       if (isAdmitted) this.#admit(request, started, head);
       else this.#holdBack(request, started, head);
+      // A head that is neither admitted nor queued again has held up its queue in vain.
       if (head !== undefined && !isAdmitted && !this.#requests.has(request)) {
         this.#queuesOf(head.entry).scheduler.abandon(head.entry, true);
       }
@@ -475,8 +476,9 @@ export class WaitingRoom {
 
     const evaluation = new Evaluation(demands, context).deny(retryMs, denial?.isUnavailable);
     const { queuedEntry } = request;
-    if (queuedEntry !== undefined)
+    if (queuedEntry !== undefined) {
       this.#queuesOf(queuedEntry).scheduler.abandon(queuedEntry, false);
+    }
     this.#leaveQueue(request);
     this.#finish(request, evaluation, end, now);
   }
