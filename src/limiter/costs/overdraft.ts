@@ -16,12 +16,14 @@ const MAX_OVERDRAFT = 9;
 
 /** The tokens of the longest answer of many models. */
 const LONG_ANSWER_TOKENS = 16_384;
+/** The tokens of the longest answer of any common model. A higher maximum allows no more. */
+const LONGEST_ANSWER_TOKENS = 131_072;
 /** In windows of at least this length, the reservations of running calls waste almost no quota. */
 const LONG_WINDOW_MS = 3_600_000;
 
 /**
  * Returns the fewest output tokens that a call reserves. Do not apply it to a key that clients
- * share: one of them could hold the whole quota by naming a huge maximum.
+ * share: one of them could hold much of the quota by naming a huge maximum.
  *
  * @param maxOutput the setting of the limit, which stands in for a missing maximum of the call
  */
@@ -31,7 +33,8 @@ export function leastOutputOf(
   maxOutput: number,
 ): number {
   const allowed = call.output ?? call.answers * assumedMaximum(rates, maxOutput);
-  return allowed / MAX_OVERDRAFT;
+  const possible = call.answers * Math.max(maxOutput, LONGEST_ANSWER_TOKENS);
+  return Math.min(allowed, possible) / MAX_OVERDRAFT;
 }
 
 /**

@@ -65,6 +65,14 @@ it('a client that always names a large maximum keeps 50 parallel calls', () => {
   assert(parallelCalls(set, { max_tokens: 16_000 }) >= 50);
 });
 
+it('a maximum that no model reaches holds no more than the longest answer would', () => {
+  const organization = () => taught({ rates: [{ count: 1_000_000, windowMs: 60_000 }] });
+  const longest = parallelCalls(organization(), { max_tokens: 131_072 });
+
+  assert(longest > 60);
+  assert.equal(parallelCalls(organization(), { max_tokens: 1e9 }), longest);
+});
+
 it('a huge maximum does not hold a budget that clients share', () => {
   const set = taught({ key: [[{ kind: 'global' }]] });
   assert.equal(decide(set, { max_tokens: 1e9 }).response, undefined);
