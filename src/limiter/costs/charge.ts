@@ -45,11 +45,15 @@ export function chargeOf(demand: Demand, outcome: Outcome): Charge {
 }
 
 /** Estimates the whole cost of a request whose response has not reported it. */
-function assumedUnits({ limit, cost: reserved }: Demand, outcome: Outcome): number {
+function assumedUnits(demand: Demand, outcome: Outcome): number {
+  const { limit, cost: reserved, senderPaysEstimate } = demand;
   const { reading, hasResponse, isBodyComplete } = outcome;
   // Only a response shows that a server has worked on a part of a request. The reservation would
   // include the part that was merely announced.
   if (!isBodyComplete) return hasResponse ? wholeUnits(reading.likely) : 0;
+
+  // A sender who pays less than a shared limit could drain that limit with aborted requests.
+  if (senderPaysEstimate) return wholeUnits(reading.likely);
 
   // The reservation of `max` follows from the request alone. That of `auto` is a learned guess.
   return limit.reserve === 'max' ? reserved : wholeUnits(reading.likely);

@@ -11,15 +11,22 @@ import { sourceOf } from './request-cost.ts';
 
 /** Returns the demand with its ceiling, if other demands of the same request give it one. */
 export function withCeiling(demand: Demand, all: readonly Demand[]): Demand {
-  let ceiling = Number.POSITIVE_INFINITY;
-  for (const other of all) {
-    if (isCappedBy(demand, other)) ceiling = Math.min(ceiling, smallestCapacity(other.rates));
-  }
+  const own = all.filter((other) => isCappedBy(demand, other));
+  const ceiling = Math.min(...own.map(({ rates }) => smallestCapacity(rates)));
   if (ceiling === Number.POSITIVE_INFINITY) return demand;
 
   const cost = Math.min(demand.cost, ceiling);
   const needs = demand.needs === undefined ? undefined : Math.min(demand.needs, ceiling);
-  return { ...demand, cost, needs, ceiling };
+  const senderPaysEstimate = own.some(
+    (other) => other.limit.reserve !== 'max' && isNarrower(other, demand),
+  );
+  return { ...demand, cost, needs, ceiling, senderPaysEstimate };
+}
+
+/** Of two keys with the same rank, the one with the smaller quota is taken for the member. */
+function isNarrower(own: Demand, shared: Demand): boolean {
+  if (own.limit.clientRank > shared.limit.clientRank) return true;
+  return smallestCapacity(own.rates) < smallestCapacity(shared.rates);
 }
 
 /**

@@ -26,6 +26,8 @@ export interface Demand {
   readonly needs?: number | undefined;
   /** The most units to reserve or estimate, if the limit is shared. See ceilings.ts. */
   readonly ceiling?: number | undefined;
+  /** Whether the sender's own limit charges an estimate, not a reservation, for an unknown cost. */
+  readonly senderPaysEstimate?: boolean;
   /** Who counts the units for invoices: the evaluation when it is settled, a meter, or nobody. */
   readonly billedBy: 'evaluation' | 'meter' | 'nobody';
   /** Returns the units that other requests of the key have reserved, and may soon give back. */

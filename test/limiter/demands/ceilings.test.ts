@@ -87,6 +87,32 @@ describe('a body that never arrives completely', () => {
   });
 });
 
+describe('an aborted call under a shared limit with `reserve: max`', () => {
+  const abort = async (own: Partial<LimitConfig>, shared: Partial<LimitConfig> = {}) => {
+    const limits = start(own, { reserve: 'max', ...shared });
+    (await limits.call({ max_tokens: 4_000 })).settle(true);
+    return { own: limits.own.total, shared: limits.shared.total };
+  };
+
+  for (const reserve of ['auto', 0, 'max'] as const) {
+    it(`costs others what it costs a sender with \`reserve: ${reserve}\``, async () => {
+      const { own, shared } = await abort({ reserve });
+      assert.equal(shared, own);
+      assert.equal(own >= 4_000, reserve === 'max');
+    });
+  }
+
+  it('costs an organization what it costs the member', async () => {
+    const { own, shared } = await abort({}, { key: byHeader('x-org') });
+    assert.equal(shared, own);
+  });
+
+  it('costs a member the reservation, whatever its organization reserves', async () => {
+    const { own } = await abort({ reserve: 'max' }, { key: byHeader('x-org'), reserve: 'auto' });
+    assert.ok(own >= 4_000);
+  });
+});
+
 describe('the capacity of the own limit', () => {
   it('caps an estimated charge to a shared limit', async () => {
     const { send, shared, own } = start();
