@@ -38,7 +38,7 @@ export interface ReceivedRequest {
   readonly version: HttpVersion;
   readonly head: RequestHead;
   /** How the body is delimited, if the connection shows it. */
-  readonly framing?: BodyFraming;
+  readonly framing?: BodyFraming | undefined;
   /** Bytes of the body received so far. */
   readonly received?: number;
   /** It is false while the end of the body has not been received. */
@@ -265,6 +265,8 @@ export interface DescribedRequest {
   readonly target: string;
   /** Flat, with names in lower case. Only HTTP/1.0 allows a request without Host. */
   readonly fields: readonly string[];
+  /** How the body is delimited, if the fields do not show it. */
+  readonly framing?: BodyFraming | undefined;
   /**
    * Address of the connection on which the request was received. If a log does not contain the
    * address, it is undefined, and the request has no value for the key `ip`.
@@ -277,13 +279,13 @@ export function normalizeDescribed(
   described: DescribedRequest,
   trustedProxies: TrustedProxies,
 ): NormalizedRequest {
-  const { method, target } = described;
+  const { method, target, framing } = described;
   const head = new RequestHead(described.fields);
   const peer = described.peer === undefined ? undefined : canonicalIp(described.peer);
   const isPeerTrusted = peer !== undefined && trustedProxies.contains(peer);
   const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, head) : (peer ?? '');
   const version = head.hostCount === 0 ? '1.0' : '1.1';
-  const request = new NormalizedRequest({ method, target, version, head }, clientIp);
+  const request = new NormalizedRequest({ method, target, version, head, framing }, clientIp);
   if (peer === undefined && described.peer !== undefined) request.error ??= CLIENT_ERROR;
   request.isPeerTrusted = isPeerTrusted;
   request.peerIp = peer ?? '';

@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import { createServer } from 'node:http';
+import { connect as connectHttp2 } from 'node:http2';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { connect } from 'node:net';
@@ -293,6 +294,26 @@ describe('adapters', () => {
     for (let i = 0; i < 3; i++)
       assert.equal((await app.get('/', preflight, 'OPTIONS')).status, 200);
     assert.deepEqual(await app.statuses({}, {}), [200, 429]);
+  });
+
+  it('count an HTTP/2 request with a body of unknown length, which is no preflight', async (t) => {
+    const app = fastify({ http2: true });
+    app.addHook('onRequest', createLimiter({ rate: '1/1m' }).fastify());
+    app.options('/', async () => 'hello');
+    const session = connectHttp2(await app.listen({ host: '127.0.0.1', port: 0 }));
+    t.after(() => {
+      session.destroy();
+      return app.close();
+    });
+
+    const statusOf = async (body?: string): Promise<unknown> => {
+      const cors = { origin: 'https://app.example', 'access-control-request-method': 'POST' };
+      const stream = session.request({ ':method': 'OPTIONS', ...cors }, { endStream: !body });
+      if (body) stream.end(body);
+      const [headers] = await once(stream.resume(), 'response');
+      return headers[':status'];
+    };
+    assert.deepEqual([await statusOf('a'), await statusOf('a'), await statusOf()], [200, 429, 200]);
   });
 
   it('keep the CORS fields of the application', async () => {

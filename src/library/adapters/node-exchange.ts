@@ -7,6 +7,8 @@ import type { AdaptedExchange } from '../request-check.ts';
 /** Express removes the mount path from `url`, and keeps the whole target in `originalUrl`. */
 interface NodeRequest extends IncomingMessage {
   readonly originalUrl?: string;
+  /** Only requests of `node:http2` have a stream. */
+  readonly stream?: { readonly endAfterHeaders: boolean };
 }
 
 /** Describes a request of `node:http` and its future response. */
@@ -19,6 +21,7 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
     method,
     target: originalUrl,
     fields: request.rawHeaders,
+    framing: hasUnannouncedBody(request) ? 'chunked' : undefined,
     peer: peerAddressOf(request.socket),
     ended,
     departure() {
@@ -36,6 +39,11 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
       else response.setHeader(name, value);
     },
   };
+}
+
+/** Over HTTP/2, a body needs neither Content-Length nor Transfer-Encoding. */
+function hasUnannouncedBody({ stream, headers }: NodeRequest): boolean {
+  return stream?.endAfterHeaders === false && headers['content-length'] === undefined;
 }
 
 /**
