@@ -59,7 +59,9 @@ export class NormalizedRequest implements LimitedRequest {
   /** Whether the connection comes from a trusted proxy. */
   isPeerTrusted = false;
   peerIp = '';
+  /** The path that the upstream gets. The proxy sets it when it has found the route. */
   upstreamPath: string | undefined = undefined;
+  /** Whether the route replaces or removes `Authorization`. The proxy sets it with the path. */
   losesAuthorization = false;
   /** The fields of the body, once it has been read for the limits that need it. */
   body: RequestFields | undefined = undefined;

@@ -1,4 +1,7 @@
-/** What an entry point gives to the waiting room, and what it gets back. */
+/**
+ * What an entry point gives to the waiting room, and what it gets back. A demand is what one limit
+ * asks of a request: a key, rates and a cost.
+ */
 import type { DecisionTrace } from '../../core/telemetry.ts';
 import type { Priority } from '../../core/types.ts';
 import type { Demands } from '../demands/demands.ts';

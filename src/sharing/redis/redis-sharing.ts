@@ -69,7 +69,8 @@ export class RedisSharing {
       store: new RedisStore(connection, keys),
       timeoutMs,
       onMissing: (counter) => {
-        // The counter was evicted, or its shard has lost data.
+        // The counter was evicted, or its shard has lost data. The mark that this process keeps
+        // on the node shows which, so it is checked soon.
         this.#evictions.addMissing(counter);
         this.strategy.marks.suspect(keys.counters + counter);
       },

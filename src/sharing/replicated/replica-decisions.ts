@@ -251,7 +251,10 @@ export class ReplicaDecisions {
     );
   }
 
-  /** Denies a check that the algorithm allows if it exceeds this instance's fair share. */
+  /**
+   * Denies a check that the algorithm allows if it exceeds this instance's fair share. The check is
+   * charged its `cost`, but is allowed as soon as `needs` units are left.
+   */
   #share(
     { counter: name, cost, needs = cost }: Check,
     known: Numbers,
