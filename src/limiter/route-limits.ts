@@ -20,6 +20,7 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
+import { hasLlmPath } from './costs/llm/endpoint.ts';
 import type { Metering, MeteringContext } from './costs/metering.ts';
 import type { DecisionReporter } from './decision-reporter.ts';
 import { demandsOfAddress } from './demands/address-demands.ts';
@@ -216,7 +217,7 @@ export class RouteLimits implements LimitSet {
   ): Decided {
     const { request, caller } = subject;
     if (caller.refusal !== undefined) {
-      const refused = this.#forClients(responseToCaller(caller.refusal));
+      const refused = this.#forClients(responseToCaller(caller.refusal), request);
       const { kind } = caller.refusal;
       const isInvalid =
         kind === 'invalid-token' || kind === 'unknown-customer' || kind === 'ambiguous';
@@ -313,7 +314,11 @@ export class RouteLimits implements LimitSet {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
       this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
-      const decision = this.#forClients(responseTo(evaluation, style, charges));
+      const decision = this.#forClients(
+        responseTo(evaluation, style, charges),
+        request,
+        evaluation,
+      );
       // A preflight has no credentials, so its 429 says nothing about the quota of a key.
       const isFollowed = this.#follows && evaluation.isAllowed && !isPreflight(request);
       return isFollowed ? following(decision, evaluation, this.#deps) : decision;
@@ -322,15 +327,28 @@ export class RouteLimits implements LimitSet {
     }
   }
 
-  /** Puts a refusal into the form that the clients of this route understand. */
-  #forClients(decision: RequestDecision): RequestDecision {
-    return this.#hasLlmClients ? forLlmClients(decision) : decision;
+  /** Puts a refusal into the form that the client of a request understands. */
+  #forClients(
+    decision: RequestDecision,
+    request: LimitedRequest,
+    evaluation?: Evaluation,
+  ): RequestDecision {
+    const { response } = decision;
+    if (response === undefined) return decision;
+
+    const isLlmClient = this.#hasLlmClients || (response.status === 429 && hasLlmPath(request));
+    if (!isLlmClient) return decision;
+    if (evaluation?.verdict !== 'denied') return forLlmClients(decision);
+
+    const isPaused = this.#deps.room.isPaused(evaluation.demands);
+    return forLlmClients(decision, { rates: evaluation.rates, isPaused });
   }
 
   /** Creates the 400 for a request whose key or cost is not acceptable, and charges its address. */
   #refuseInvalid({ refusal }: Demands, subject: Subject, trace?: DecisionTrace): Decided {
     assert(refusal !== undefined, 'invalid demands have a refusal');
-    return this.chargeAddress(this.#forClients(responseToRefusal(refusal)), subject, trace);
+    const refused = this.#forClients(responseToRefusal(refusal), subject.request);
+    return this.chargeAddress(refused, subject, trace);
   }
 
   chargeAddress(refused: RequestDecision, subject: Subject, trace?: DecisionTrace): Decided {
@@ -373,7 +391,7 @@ export class RouteLimits implements LimitSet {
       const evaluation = await evaluate(demands, this.#routeContext);
       if (evaluation.verdict === 'denied' || evaluation.verdict === 'refused') {
         this.#deps.reporter.reportEvaluation(evaluation, request.route);
-        return this.#forClients(responseTo(evaluation, this.#deps.headers));
+        return this.#forClients(responseTo(evaluation, this.#deps.headers), request, evaluation);
       }
       evaluation.refund();
     } catch (error) {

@@ -20,6 +20,8 @@ const TOKENS = { key: 'header:authorization', rate: '1000/1d', cost: 'llm-tokens
 const LIMITS = {
   daily: TOKENS,
   brief: { ...TOKENS, rate: '1000/50s' },
+  minute: { ...TOKENS, rate: ['1000/1m', '1000000/1d'] },
+  both: { ...TOKENS, rate: ['1000/1m', '1500/1d'] },
   strict: { ...TOKENS, reserve: 'max' },
   keyed: { ...TOKENS, key: 'header:x-team', whenMissing: 'deny' },
   branded: { ...TOKENS, response: { body: OWN_BODY } },
@@ -138,6 +140,13 @@ describe('the refusals of a route with an LLM limit', () => {
     });
   });
 
+  it('let clients retry for a sliding minute, which can ask for more than 60 seconds', async () => {
+    const response = await denialOf('minute', 'key');
+    assert.equal(response.headers.get('x-should-retry'), null);
+    assert.match(await response.text(), /"code":"rate_limit_exceeded"/);
+    assert.equal((await denialOf('both', 'key')).headers.get('x-should-retry'), 'false');
+  });
+
   it('tell what to change in a request that can never succeed', async () => {
     const tooLong = { ...REQUEST, max_tokens: 5_000 };
     await assert.rejects(openAi('strict', 'key').chat.completions.create(tooLong), {
@@ -163,11 +172,23 @@ describe('the refusals of a route with an LLM limit', () => {
     assert.equal((await denialOf('patient', 'key')).headers.get('x-should-retry'), 'true');
   });
 
-  it('differ from those of a route without an enforced LLM limit', async () => {
+  it('are the same without an enforced LLM limit, but only on the paths of LLM APIs', async () => {
     for (const route of ['requests', 'requests-watched']) {
-      const response = await denialOf(route, route);
-      assert.equal(response.headers.get('x-should-retry'), null);
-      assert.doesNotMatch(await response.text(), /"error"/);
+      await denialOf(route, route);
+      const calls = [
+        () => openAi(route, route).chat.completions.create(REQUEST),
+        () => openAi(route, route).embeddings.create({ model: 'm', input: 'Hello' }),
+        () => openAi(route, route).models.list(),
+      ];
+      for (const call of calls) {
+        await assert.rejects(call, { message: /Limit: requests\.$/, code: 'insufficient_quota' });
+      }
+
+      const headers = { authorization: `Bearer ${route}` };
+      const other = await fetch(`${app.url}/${route}/v1/orders`, { method: 'POST', headers });
+      assert.equal(other.status, 429);
+      assert.equal(other.headers.get('x-should-retry'), null);
+      assert.doesNotMatch(await other.text(), /"error"/);
     }
   });
 });

@@ -4,12 +4,21 @@
  * even for days, unless `x-should-retry` is `false`.
  */
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
+import type { AppliedRate } from '../applied-limit.ts';
 import type { RequestDecision } from '../request-decision.ts';
 
 const TOO_MANY_REQUESTS = 429;
 const SHOULD_RETRY = 'x-should-retry';
-/** After a longer wait, an error is more useful to an application than a late response. */
-const MAX_RETRY_SECONDS = 60;
+/** A rate with a longer window is a quota. For it, an error is more useful than a longer wait. */
+const MINUTE_MS = 60_000;
+const PAUSED = 'Requests are paused because the upstream has responded with 429.';
+
+/** Why counters or a pause have denied a request. */
+export interface DenialCause {
+  /** The rates of all limits that apply to the request. */
+  readonly rates: readonly AppliedRate[];
+  readonly isPaused: boolean;
+}
 
 /** The members of `error` by which programs tell errors apart. */
 interface ErrorKind {
@@ -30,26 +39,37 @@ const UNAVAILABLE: ErrorKind = { type: 'api_error', code: 'unavailable' };
 /**
  * Adds `error` to the problem details of a refusal, and `x-should-retry: false` to a 429 that is
  * not worth waiting for. A body or an `x-should-retry` from the configuration stays as it is.
+ *
+ * @param cause is missing if the request was refused before its limits were evaluated
  */
-export function forLlmClients(decision: RequestDecision): RequestDecision {
+export function forLlmClients(decision: RequestDecision, cause?: DenialCause): RequestDecision {
   const { response, headers, denied } = decision;
   if (response === undefined) return decision;
 
-  const isFinal = response.status === TOO_MANY_REQUESTS && !canRetrySoon(headers);
+  // A 429 has no `Retry-After` if no retry can succeed.
+  const canSucceed = headerValue(headers, 'retry-after') !== undefined;
+  const isWorthWaiting = canSucceed && !cause?.rates.some(isSpentQuota);
+  const isFinal = response.status === TOO_MANY_REQUESTS && !isWorthWaiting;
   const forbidsRetry = isFinal && headerValue(headers, SHOULD_RETRY) === undefined;
   const isQuotaUsedUp = isFinal && response.missingKeyPart === undefined;
   const kind = isQuotaUsedUp ? QUOTA_USED_UP : KINDS_BY_STATUS.get(response.status);
+
+  let message = response.detail;
+  if (denied.length > 0) message += ` Limit: ${denied.join(', ')}.`;
+  if (cause?.isPaused) message += ` ${PAUSED}`;
   return {
     ...decision,
-    response: withError(response, kind ?? UNAVAILABLE, denied),
+    response: withError(response, kind ?? UNAVAILABLE, message),
     headers: forbidsRetry ? [...headers, SHOULD_RETRY, 'false'] : headers,
   };
 }
 
-/** A 429 has no `Retry-After` if no retry can succeed. */
-function canRetrySoon(headers: readonly string[]): boolean {
-  const seconds = headerValue(headers, 'retry-after');
-  return seconds !== undefined && Number(seconds) <= MAX_RETRY_SECONDS;
+/**
+ * Whether a quota denies for more than a minute. The wait alone does not tell: a sliding minute can
+ * ask for 62 seconds.
+ */
+function isSpentQuota({ policy, retryAfterMs }: AppliedRate): boolean {
+  return retryAfterMs > MINUTE_MS && 'windowMs' in policy && policy.windowMs > MINUTE_MS;
 }
 
 /** Finds a header in a flat list of names and values. `name` is in lower case. */
@@ -60,16 +80,11 @@ function headerValue(headers: readonly string[], name: string): string | undefin
   return undefined;
 }
 
-function withError(
-  response: ProblemResponse,
-  kind: ErrorKind,
-  limits: readonly string[],
-): ProblemResponse {
-  const { contentType, detail, body, code = kind.code } = response;
+function withError(response: ProblemResponse, kind: ErrorKind, message: string): ProblemResponse {
+  const { contentType, body, code = kind.code } = response;
   const isProblemDetails = contentType === undefined;
   if (!isProblemDetails) return response;
 
-  const message = limits.length === 0 ? detail : `${detail} Limit: ${limits.join(', ')}.`;
   const error = JSON.stringify({ message, type: kind.type, code });
   // The member replaces the closing brace, which saves parsing JSON for each request of a flood.
   return { ...response, body: `${body.slice(0, -1)},"error":${error}}` };

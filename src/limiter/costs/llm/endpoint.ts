@@ -14,6 +14,14 @@ const FREE = ENDPOINTS.filter(({ isFree }) => isFree);
 const NOT_FREE = ENDPOINTS.filter(({ isFree }) => !isFree);
 /** A path that all servers divide into the same segments. Its length bounds the work for it. */
 const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
+/** The list of models, or one model. Without the version, the path is common in other APIs. */
+const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
+
+/** Whether a request goes to a known path of an LLM API. This does not read the body. */
+export function hasLlmPath(request: LimitedRequest): boolean {
+  if (request.method === 'POST') return endpointOf(request) !== OTHER_ENDPOINT;
+  return MODELS_PATH.test(request.upstreamPath ?? request.path);
+}
 
 /** Returns the endpoint of a POST request. */
 export function endpointOf(request: LimitedRequest): Endpoint {
