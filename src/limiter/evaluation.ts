@@ -97,6 +97,8 @@ export class Evaluation {
   billed: BilledUnits[] | undefined = undefined;
   /** Notifies the waiting room that a demand is settled or refunded. It may be called again. */
   onEnd: ((demand: Demand) => void) | undefined = undefined;
+  /** Tells the waiting room the final charge of a limit, which may be known after its end. */
+  onCharged: ((applied: AppliedLimit) => void) | undefined = undefined;
   /**
    * Asks the waiting room whether a request of another client is queued, in this process, for the
    * counter of one of the demands. It is set once the request is allowed, and needs `fair`.
@@ -393,7 +395,10 @@ export class Evaluation {
   }
 
   /** Counts the final cost of a limit, for invoices and the list of the busiest keys. */
-  countUsage({ demand, units: charge }: AppliedLimit, details = KNOWN_EXACTLY): void {
+  countUsage(applied: AppliedLimit, details = KNOWN_EXACTLY): void {
+    this.onCharged?.(applied);
+
+    const { demand, units: charge } = applied;
     const { limit, plan, keyId } = demand;
     this.#context.top.countUnits(limit.name, keyId, charge);
     if (plan.total === undefined || charge <= 0) return;

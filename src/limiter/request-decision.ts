@@ -131,11 +131,19 @@ export interface RequestDecision {
    * Reports that the upstream has responded with 429 and these header fields. It is only set if a
    * limit with `follow` applies. The client must then not get `headers`, which promise it quota.
    */
-  readonly upstreamThrottled?: ((fields: readonly string[]) => void) | undefined;
+  readonly upstreamThrottled?: ((fields: readonly string[]) => ThrottledBody) | undefined;
   /** The milliseconds that the request has spent in queues, if it has joined one. */
   readonly waitedMs?: number | undefined;
   /** Who has sent an allowed request, if limits apply to it. */
   readonly sender?: Sender | undefined;
+}
+
+/** Reads the body of an upstream's 429, which tells whether a lower rate would help. */
+export interface ThrottledBody {
+  /** Reports a chunk of the body, which is only used during the call. */
+  write(chunk: Buffer): void;
+  /** Reports that the body is complete or was cut short. Call it exactly once. */
+  end(): void;
 }
 
 /**

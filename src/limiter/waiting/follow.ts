@@ -1,12 +1,34 @@
-/** Follows the 429 of an upstream: the keys of the request pause for as long as it asks. */
+/** Follows the 429 of an upstream: the keys of the request pause, and then continue more slowly. */
 import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/network/http.ts';
+import { Decompressor } from '../costs/decompressor.ts';
 import type { Evaluation } from '../evaluation.ts';
-import type { RequestDecision } from '../request-decision.ts';
+import type { RequestDecision, ThrottledBody } from '../request-decision.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 
 /** The longest pause. It bounds the harm of a wrong `Retry-After`, and of a provoked 429. */
 const MAX_PAUSE_MS = 60_000;
+/** The pause after a 429 that names no time. */
+const DEFAULT_PAUSE_MS = 1_000;
+
+/** The reason for a 429 is within this many bytes at the start of its body. */
+const REASON_BYTES = 4_096;
+/**
+ * Matches the reasons that no lower rate would cure: money is used up, or one request is above the
+ * whole limit. The word "quota" alone is not enough, because Azure and Gemini use it for rates.
+ */
+const NOT_ABOUT_RATE = new RegExp(
+  [
+    'insufficient[_ ](?:quota|credit|balance|funds)',
+    'exceeded_current_quota',
+    'credit[_ ]balance',
+    'out of credit',
+    '(?:credits?|quota) (?:is|are) (?:depleted|used up)',
+    '(?:spend|spending|billing_hard)[_ ]limit',
+    'request too large',
+  ].join('|'),
+  'i',
+);
 
 /** RFC 9110 allows only whole seconds, but some providers send fractions. */
 const DECIMAL = /^\d+(?:\.\d+)?$/;
@@ -25,12 +47,42 @@ export function following(
   const followed = demands.list.filter(({ limit, rates }) => limit.follow && rates.length > 0);
   if (followed.length === 0) return decision;
 
-  const upstreamThrottled = (fields: readonly string[]): void => {
-    const pauseMs = Math.min(requestedPauseMs(fields, clock.now()), MAX_PAUSE_MS);
-    if (pauseMs === 0) return;
-    for (const { limit, keyId } of followed) room.pause(limit.name, keyId, pauseMs);
+  const sentAt = clock.monotonic();
+  const pause = (ms: number): void => {
+    for (const { limit, keyId } of followed) room.pause(limit.name, keyId, ms);
+  };
+
+  const upstreamThrottled = (fields: readonly string[]): ThrottledBody => {
+    const requestedMs = Math.min(requestedPauseMs(fields, clock.now()), MAX_PAUSE_MS);
+    if (requestedMs > 0) pause(requestedMs);
+
+    return readReason(fields, (reason) => {
+      if (NOT_ABOUT_RATE.test(reason)) return;
+
+      if (requestedMs === 0) pause(DEFAULT_PAUSE_MS);
+      for (const demand of followed) room.slowDown(demand, sentAt);
+    });
   };
   return { ...decision, upstreamThrottled };
+}
+
+/** Returns a reader that calls `done` with the start of a body, after the body has ended. */
+function readReason(fields: readonly string[], done: (reason: string) => void): ThrottledBody {
+  let reason = '';
+  const body = new Decompressor(fields, (plain) => {
+    reason += plain.toString('latin1', 0, REASON_BYTES - reason.length);
+  });
+
+  // Only the start is decompressed, which bounds the work for a body of any size.
+  let unreadBytes = REASON_BYTES;
+  return {
+    write(chunk) {
+      const start = chunk.subarray(0, unreadBytes);
+      unreadBytes -= start.length;
+      if (start.length > 0) body.write(start);
+    },
+    end: () => body.end(() => done(reason)),
+  };
 }
 
 /**

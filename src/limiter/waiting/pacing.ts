@@ -1,26 +1,62 @@
-/** Spaces out the requests of keys that were recently paused. */
+/**
+ * Spaces out the requests of keys that were recently paused, and finds the rate that an upstream
+ * accepts, as the congestion control of TCP does (RFC 5681). The **slowdown** of a key is the
+ * factor by which its gaps are wider than those of its limit:
+ *
+ *     slowdown    │╲    │╲    │╲          Each 429 that shows something new multiplies it,
+ *               │╲│ ╲   │ ╲   │ ╲         and each quiet second lowers it a little.
+ *               │    ╲__│  ╲__│  ╲
+ *          1 ───┘                 ╲────── Pacing ends only at the rate of the limit.
+ *              429     429   429
+ */
 import type { Clock } from '../../core/clock.ts';
+import type { AppliedLimit } from '../applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 import { MAX_PAUSES, nameOf } from './pauses.ts';
 
-/** A key is paced for this time after the end of its pause. */
+/** A key is paced for at least this time after the end of its pause. */
 const PACED_MS = 60_000;
 /** A 429 returns within this time, and a daily quota must not space requests by minutes. */
 const MAX_GAP_MS = 1_000;
 /** A turn that is taken at most this late does not delay the next one, because timers are late. */
 const MAX_LATENESS_MS = 5;
 
-/** The pace of one key. Both times are monotonic milliseconds. */
+/** A 429 widens the gaps at which the process has really been sending by this factor. */
+const WIDENING = 1.5;
+/** Each second without a 429 narrows the gaps by this factor. */
+const NARROWING = 1.02;
+/** Narrowing undoes this slowdown in 210 seconds. */
+const MAX_SLOWDOWN = 64;
+/** Idle time looks like slow sending, so real gaps count as at most this many allowed ones. */
+const MAX_UNUSED_FACTOR = 3;
+/** The weight of the latest charge in the moving average of a key's charges. */
+const CHARGE_WEIGHT = 1 / 8;
+
+/** The pace of one key. All times are monotonic milliseconds. */
 interface Pace {
-  readonly until: number;
+  /** The end of the last pause. */
+  resumesAt: number;
   nextTurnAt: number;
+  slowdown: Slowdown | undefined;
+  /** What a metered request usually costs in the end, once one has been charged. */
+  usualCharge: number | undefined;
+}
+
+/** The last time that a key was slowed down. */
+interface Slowdown {
+  readonly decidedAt: number;
+  /** The end of the pause, from which on the factor falls. */
+  readonly startsAt: number;
+  readonly factor: number;
+  /** The time in which the limit earns the requests that this process has sent since then. */
+  earnedMs: number;
 }
 
 /**
  * Lets the requests of a key take turns after its pause. If all that have waited left at once, the
  * provider would reject them before its first 429 could pause the key again.
  *
- * Each process paces at the whole rate. With a share of the rate, requests would time out whenever
+ * Each process begins at the whole rate. With a share of the rate, requests would time out whenever
  * only some of the instances have requests for the key.
  */
 export class Pacing {
@@ -32,58 +68,122 @@ export class Pacing {
     this.#clock = clock;
   }
 
-  /** Paces a key whose pause ends in `pausedMs` milliseconds. */
+  /** Paces a key whose pause ends in `pausedMs` milliseconds. It keeps what it has learned. */
   add(limit: string, keyId: string, pausedMs: number): void {
     const now = this.#clock.monotonic();
     const name = nameOf(limit, keyId);
+    const { slowdown, usualCharge } = this.#paceOf(limit, keyId) ?? {};
     this.#paces.delete(name);
-    for (const [oldest, { until }] of this.#paces) {
-      if (until > now && this.#paces.size < MAX_PAUSES) break;
+    for (const [oldest, pace] of this.#paces) {
+      if (!isOver(pace, now) && this.#paces.size < MAX_PAUSES) break;
       this.#paces.delete(oldest);
     }
 
-    const end = now + pausedMs;
-    this.#paces.set(name, { until: end + PACED_MS, nextTurnAt: end });
+    const resumesAt = now + pausedMs;
+    this.#paces.set(name, { resumesAt, nextTurnAt: resumesAt, slowdown, usualCharge });
+  }
+
+  /**
+   * Widens the gaps of a paced key, because a request was one too many for the upstream.
+   *
+   * @param sentAt when that request was admitted, on the monotonic clock
+   */
+  slowDown(limit: string, keyId: string, sentAt: number): void {
+    const pace = this.#paceOf(limit, keyId);
+    if (pace === undefined) return;
+
+    // Requests that were already on their way at the last slowdown show nothing new.
+    const last = pace.slowdown;
+    if (last !== undefined && sentAt <= last.decidedAt) return;
+
+    const now = this.#clock.monotonic();
+    const factor = Math.min(MAX_SLOWDOWN, usedFactorOf(last, now) * WIDENING);
+    pace.slowdown = { decidedAt: now, startsAt: pace.resumesAt, factor, earnedMs: 0 };
+  }
+
+  /** Returns the factor by which the gaps of a key are wider than those of its limit, or 1. */
+  slowdownOf(limit: string, keyId: string): number {
+    return factorOf(this.#paceOf(limit, keyId)?.slowdown, this.#clock.monotonic());
   }
 
   /** Returns the milliseconds until the next turn of a demand's key, or 0. */
-  remainingMs(demand: Demand): number {
-    const pace = this.#paceOf(demand);
+  remainingMs({ limit, keyId }: Demand): number {
+    const pace = this.#paceOf(limit.name, keyId);
     return pace === undefined ? 0 : Math.max(0, pace.nextTurnAt - this.#clock.monotonic());
   }
 
   /** Takes the turn of a paced key, and returns a function that gives it back after a denial. */
   takeTurn(demand: Demand): (() => void) | undefined {
-    const pace = this.#paceOf(demand);
+    const pace = this.#paceOf(demand.limit.name, demand.keyId);
     if (pace === undefined) return undefined;
 
+    // A reservation is a guess, and often a hundred times what the request will use.
+    const { slowdown, usualCharge } = pace;
+    const units = demand.billedBy === 'meter' ? (usualCharge ?? demand.cost) : demand.cost;
+    const earnedMs = earningMsOf(demand, units);
+
     const now = this.#clock.monotonic();
-    const gapMs = gapMsOf(demand);
+    const gapMs = Math.min(MAX_GAP_MS, earnedMs * factorOf(slowdown, now));
     const isOnTime = now - pace.nextTurnAt <= MAX_LATENESS_MS;
     pace.nextTurnAt = (isOnTime ? pace.nextTurnAt : now) + gapMs;
+    if (slowdown !== undefined) slowdown.earnedMs += earnedMs;
     return () => {
       pace.nextTurnAt -= gapMs;
+      if (slowdown !== undefined) slowdown.earnedMs -= earnedMs;
     };
   }
 
-  #paceOf({ limit, keyId }: Demand): Pace | undefined {
+  /** Learns from the final charge of a request. One that was free, such as a 429, says nothing. */
+  charged({ demand, units }: AppliedLimit): void {
+    const pace = this.#paceOf(demand.limit.name, demand.keyId);
+    if (pace === undefined || demand.billedBy !== 'meter' || units === 0) return;
+
+    const usual = pace.usualCharge ?? units;
+    pace.usualCharge = usual + (units - usual) * CHARGE_WEIGHT;
+  }
+
+  #paceOf(limit: string, keyId: string): Pace | undefined {
     if (this.#paces.size === 0) return undefined;
 
-    const name = nameOf(limit.name, keyId);
+    const name = nameOf(limit, keyId);
     const pace = this.#paces.get(name);
-    if (pace === undefined || pace.until > this.#clock.monotonic()) return pace;
+    if (pace === undefined || !isOver(pace, this.#clock.monotonic())) return pace;
 
     this.#paces.delete(name);
     return undefined;
   }
 }
 
-/** Returns the time in which the fastest rate earns the cost of a demand. Permits need none. */
-function gapMsOf({ rates, cost }: Demand): number {
-  let gapMs = MAX_GAP_MS;
+function isOver({ resumesAt, slowdown }: Pace, now: number): boolean {
+  return now >= resumesAt + PACED_MS && factorOf(slowdown, now) === 1;
+}
+
+/** Returns what the quiet seconds have left of a slowdown, which is at least 1. */
+function factorOf(slowdown: Slowdown | undefined, now: number): number {
+  if (slowdown === undefined) return 1;
+
+  const quietSeconds = Math.max(0, now - slowdown.startsAt) / 1_000;
+  return Math.max(1, slowdown.factor / NARROWING ** quietSeconds);
+}
+
+/**
+ * Returns the slowdown at which this process has really been sending. If it shares the limit with
+ * others, it sends less than its pace allows, and widening only that pace would change nothing.
+ */
+function usedFactorOf(slowdown: Slowdown | undefined, now: number): number {
+  const allowed = factorOf(slowdown, now);
+  if (slowdown === undefined || slowdown.earnedMs <= 0) return allowed;
+
+  const used = (now - slowdown.startsAt) / slowdown.earnedMs;
+  return Math.min(MAX_UNUSED_FACTOR * allowed, Math.max(allowed, used));
+}
+
+/** Returns the time in which the fastest rate of a demand earns some units. Permits need none. */
+function earningMsOf({ rates }: Demand, units: number): number {
+  let ms = MAX_GAP_MS;
   for (const { policy } of rates) {
     if (policy.algorithm === 'concurrency') return 0;
-    if (policy.limit > 0) gapMs = Math.min(gapMs, (cost * policy.windowMs) / policy.limit);
+    if (policy.limit > 0) ms = Math.min(ms, (units * policy.windowMs) / policy.limit);
   }
-  return gapMs;
+  return ms;
 }

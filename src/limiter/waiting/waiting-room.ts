@@ -24,7 +24,7 @@
  *   this process releases units, or polls at the time that the denial suggests (`queue-denial.ts`).
  *   `polls.ts` bounds the polls of all queues together.
  * - Pauses: the 429 of an upstream can stop all requests of a key (`follow.ts`, `pauses.ts`).
- *   Afterwards, its requests are spaced out (`pacing.ts`).
+ *   Afterwards, its requests are spaced out, more widely with each 429 (`pacing.ts`).
  *
  * These invariants hold:
  *
@@ -136,6 +136,21 @@ export class WaitingRoom {
 
     const pausedMs = this.#pauses.remainingMs(limit, keyId);
     if (pausedMs > 0) this.#pacing.add(limit, keyId, pausedMs);
+  }
+
+  /**
+   * Lowers the pace of a key that has just been paused. Only requests that wait for a rate have one.
+   *
+   * @param sentAt when the request that got a 429 was admitted, on the monotonic clock
+   */
+  slowDown({ limit, keyId, rates }: Demand, sentAt: number): void {
+    const hasPermits = rates.some(({ policy }) => policy.algorithm === 'concurrency');
+    if (limit.waitMs > 0 && !hasPermits) this.#pacing.slowDown(limit.name, keyId, sentAt);
+  }
+
+  /** Returns the factor by which this process has lowered the rate of a key, or 1. */
+  slowdownOf(limit: string, keyId: string): number {
+    return this.#pacing.slowdownOf(limit, keyId);
   }
 
   /** Lets the requests that wait find their demands again, at the end of this turn. */
@@ -389,6 +404,7 @@ export class WaitingRoom {
       ends.delete(demand);
       end?.();
     };
+    evaluation.onCharged = (applied) => this.#pacing.charged(applied);
     evaluation.isContended = (demand) => {
       const entry = request.entryFor(demand);
       return entry !== undefined && this.#queuesOf(entry).scheduler.isContended(entry);

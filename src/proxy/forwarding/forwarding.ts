@@ -20,7 +20,7 @@ import type {
   UpstreamRequest,
 } from '../../http/upstream-client.ts';
 import { isKnownLlmCall } from '../../limiter/costs/llm/llm-request.ts';
-import type { Meter, RequestDecision } from '../../limiter/request-decision.ts';
+import type { Meter, RequestDecision, ThrottledBody } from '../../limiter/request-decision.ts';
 import type { Downstream } from '../downstream.ts';
 import type { Route } from '../router.ts';
 import { targetPath } from '../target-path.ts';
@@ -149,6 +149,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   readonly #withholdsBody: boolean;
   /** It is only set under a limit with `fair`. */
   readonly #stallWatch: StallWatch | undefined;
+  /** It is only set while the body of a 429 passes, under a limit with `follow`. */
+  #throttledBody: ThrottledBody | undefined = undefined;
   #phase: Phase = 'collecting';
   /** Header fields for the upstream, flat. */
   #fields: readonly string[] = [];
@@ -403,6 +405,8 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   #end(error?: HttpError): void {
     this.#wasUnanswered = this.#phase === 'waiting' && this.#call?.isSent === true;
     this.#phase = 'over';
+    this.#throttledBody?.end();
+    this.#throttledBody = undefined;
     this.endedAt = this.#context.clock.monotonic();
     this.#endWait(this.endedAt, false);
     this.attempts.ended(this.endedAt, this.status, error?.code);
@@ -628,7 +632,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     const { upstreamThrottled, headers } = this.#decision;
     if (upstreamThrottled === undefined) return headers;
 
-    upstreamThrottled(fields);
+    this.#throttledBody = upstreamThrottled(fields);
     return [];
   }
 
@@ -636,6 +640,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
   onData(chunk: Buffer): void {
     if (this.#phase !== 'streaming') return;
     this.#lastMovedAt = this.#context.coarseNow;
+    this.#throttledBody?.write(chunk);
     if (this.#withholdsBody) return;
 
     const bytes = this.#meter === undefined ? chunk : this.#meter.data(chunk);

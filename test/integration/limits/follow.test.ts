@@ -5,11 +5,12 @@ import { startApp } from '../../support/app.ts';
 import type { Handler, Reply } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 
-/** Responds with 429 if the request has a query, whose parameters become headers. */
+/** Responds with 429 if the request has a query, whose parameters are `body` and headers. */
 const provider: Handler = ({ url = '' }, response) => {
   const [, query] = url.split('?');
+  const { body = 'slow down', ...headers } = Object.fromEntries(new URLSearchParams(query));
   if (query === undefined) response.end('ok');
-  else response.writeHead(429, Object.fromEntries(new URLSearchParams(query))).end('slow down');
+  else response.writeHead(429, headers).end(body);
 };
 
 async function startGateway(settings: object = {}) {
@@ -73,12 +74,22 @@ it('pauses only the key, for the time that the upstream names, and at most 60 s'
   assert.equal((await gateway.call('other')).status, 200);
 });
 
-it('pauses nothing without a valid time', async () => {
+it('pauses for a second without a valid time', async () => {
+  await using gateway = await startGateway({ wait: '20s' });
+  const values = ['', '0', '-5', 'soon', 'Sunday', 'Sun, 06 Nov 1994 08:49:40 GMT'];
+  const checks = values.map(async (value, i) => {
+    const before = performance.now();
+    await gateway.call(`key-${i}`, { 'Retry-After': value });
+    assert.equal((await gateway.call(`key-${i}`)).status, 200, value);
+    assert.ok(performance.now() - before >= 1_000, value);
+  });
+  await Promise.all(checks);
+});
+
+it('pauses nothing if the body says that the credit is used up', async () => {
   await using gateway = await startGateway();
-  for (const value of ['', '0', '-5', 'soon', 'Sunday', 'Sun, 06 Nov 1994 08:49:40 GMT']) {
-    await gateway.call('a', { 'Retry-After': value });
-    assert.equal((await gateway.call('a')).status, 200, value);
-  }
+  await gateway.call('a', { body: '{"error":{"code":"insufficient_quota"}}' });
+  assert.equal((await gateway.call('a')).status, 200);
 });
 
 it('with wait, a request waits for the end of a short pause, but not of a long one', async () => {

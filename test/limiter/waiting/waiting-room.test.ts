@@ -1,8 +1,10 @@
 /** Requests that wait for limits, with the real local strategy on a virtual clock. */
 import assert from 'node:assert/strict';
+import { Buffer } from 'node:buffer';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { sleep } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
@@ -523,6 +525,87 @@ describe('a large request under fair', () => {
     await store.run(RUN_MS + 6_000);
 
     assert.deepEqual(large.map(Number.isFinite), [true]);
+  });
+});
+
+describe('a 429 under follow', () => {
+  const followed = limit({ rates: [{ count: 100, windowMs: 1_000 }], waitMs: 9_000, follow: true });
+
+  function followingProcess() {
+    const { store, send, sendMany } = processWith([followed]);
+    return {
+      /** Sends calls together, and answers all of them with a 429 when they have been admitted. */
+      async throttle(count: number, body = Buffer.alloc(0), fields: string[] = []): Promise<void> {
+        const calls = sendMany(count);
+        do await store.run(1);
+        while (calls.some(({ decision }) => decision === undefined));
+
+        for (const { decision } of calls) {
+          const reader = decision?.upstreamThrottled?.(fields);
+          reader?.write(body);
+          reader?.end();
+        }
+      },
+      /** Resolves with the milliseconds between two calls that arrive together. */
+      async gapMs(): Promise<number> {
+        const [first, second] = [send(), send()];
+        await store.run(3_000);
+        return Number(second.at) - Number(first.at);
+      },
+    };
+  }
+
+  it('widens the gaps once for all calls that were on their way', async () => {
+    const { throttle, gapMs } = followingProcess();
+    await throttle(20);
+    const ms = await gapMs();
+    assert.ok(ms > 10 && ms <= 15, `${ms} ms`);
+  });
+
+  it('slows down within a bound, and returns gradually within five minutes', async () => {
+    const { throttle, gapMs } = followingProcess();
+    for (let i = 0; i < 20; i++) await throttle(1);
+
+    const gaps: number[] = [];
+    for (let i = 0; i < 100; i++) gaps.push(await gapMs());
+    assert.equal(gaps[0], 640);
+    assert.equal(gaps.at(-1), 0);
+    assert.ok(Number(gaps.findLast((ms) => ms > 0)) <= 12, gaps.join());
+  });
+
+  it('slows nothing if a lower rate would not help', async () => {
+    for (const reason of ['insufficient_quota', 'Your credit balance is', 'Request too large']) {
+      const { throttle, gapMs } = followingProcess();
+      await throttle(1, Buffer.from(reason));
+      assert.equal(await gapMs(), 0, reason);
+    }
+  });
+
+  it('reads the reason in a compressed body', async () => {
+    const { throttle, gapMs } = followingProcess();
+    await throttle(1, gzipSync('insufficient_quota'), ['Content-Encoding', 'gzip']);
+    for (let i = 0; i < 20; i++) assert.equal(await gapMs(), 0);
+  });
+
+  it('slows down if the provider calls its rate a quota', async () => {
+    const { throttle, gapMs } = followingProcess();
+    await throttle(1, Buffer.from('Quota exceeded for requests per minute'));
+    assert.ok((await gapMs()) > 10);
+  });
+
+  it('paces a metered limit by what calls cost, not by their reservations', async () => {
+    const rates = [{ count: 10_000, windowMs: 1_000 }];
+    const cost = { request: 0, response: { header: 'x-cost' } };
+    const { store, send, sendMany } = processWith([{ ...followed, rates, cost, reserve: 3_000 }]);
+    const first = send();
+    await store.run(1);
+    first.decision?.upstreamThrottled?.(['retry-after-ms', '100']);
+    first.decision?.charges?.meter?.begin(200, ['x-cost', '100']);
+    first.decision?.charges?.settle();
+
+    const calls = sendMany(3);
+    await store.run(1_000);
+    assert.deepEqual(outcomes(calls), ['200 at 101', '200 at 111', '200 at 121']);
   });
 });
 

@@ -324,9 +324,7 @@ class Player {
         if (request.settledAt !== NEVER) return;
 
         request.upstreamStatus = response.status;
-        if (response.status === 429) {
-          decision.upstreamThrottled?.(['retry-after', String(response.retryAfterSeconds)]);
-        }
+        if (response.status === 429) decision.upstreamThrottled?.(response.fields).end();
         this.#settle(request);
       }),
     );

@@ -5,14 +5,26 @@ import type { Clock } from '../../../src/core/clock.ts';
 export interface UpstreamOptions {
   /** The most requests that it works on at a time. The others wait in order of arrival. */
   readonly workers?: number;
-  /** Its own rate limit, in fixed windows. Above it, it responds with 429 and `Retry-After`. */
-  readonly rate?: { readonly count: number; readonly windowMs: number };
+  /** Its own rate limit. Above it, it responds with 429. */
+  readonly rate?: UpstreamRate;
+}
+
+/** The rate limit of a provider. */
+export interface UpstreamRate {
+  readonly count: number;
+  readonly windowMs: number;
+  /** The default is `fixed-window`. A bucket holds `count` tokens. */
+  readonly algorithm?: 'fixed-window' | 'token-bucket';
+  /** The header in which a 429 names the time to wait. The default is `retry-after`. */
+  readonly header?: 'retry-after' | 'retry-after-ms' | 'none';
+  /** The time from which on the provider accepts all requests. */
+  readonly endsAt?: number;
 }
 
 /** What an upstream answers. */
 export type UpstreamResponse =
   | { readonly status: 200 }
-  | { readonly status: 429; readonly retryAfterSeconds: number };
+  | { readonly status: 429; readonly fields: readonly string[] };
 
 interface Job {
   readonly ms: number;
@@ -30,6 +42,7 @@ export class Upstream {
   #idleWorkers: number;
   #windowEndsAt = 0;
   #usedInWindow = 0;
+  #bucketFullAt = 0;
 
   constructor(clock: Clock, { workers = Number.POSITIVE_INFINITY, rate }: UpstreamOptions = {}) {
     this.#clock = clock;
@@ -39,9 +52,10 @@ export class Upstream {
 
   /** Receives a request that takes a worker `ms` milliseconds, and responds exactly once. */
   serve(ms: number, respond: Job['respond']): void {
-    const retryAfterSeconds = this.#charge();
-    if (retryAfterSeconds !== undefined) {
-      this.#clock.after(REJECTION_MS, () => respond({ status: 429, retryAfterSeconds }));
+    const retryMs = this.#charge();
+    if (retryMs > 0) {
+      const fields = retryFieldsOf(retryMs, this.#rate?.header);
+      this.#clock.after(REJECTION_MS, () => respond({ status: 429, fields }));
       return;
     }
 
@@ -49,20 +63,32 @@ export class Upstream {
     this.#startNextJob();
   }
 
-  /** Counts a request. If the window is used up, returns the seconds until its end instead. */
-  #charge(): number | undefined {
-    if (this.#rate === undefined) return undefined;
-
-    const { count, windowMs } = this.#rate;
+  /** Counts a request and returns 0, or returns the milliseconds until it would be accepted. */
+  #charge(): number {
+    const rate = this.#rate;
     const now = this.#clock.monotonic();
+    if (rate === undefined || now >= (rate.endsAt ?? Number.POSITIVE_INFINITY)) return 0;
+
+    const isBucket = rate.algorithm === 'token-bucket';
+    return isBucket ? this.#chargeBucket(rate, now) : this.#chargeWindow(rate, now);
+  }
+
+  #chargeBucket({ count, windowMs }: UpstreamRate, now: number): number {
+    const fullAt = Math.max(now, this.#bucketFullAt) + windowMs / count;
+    const retryMs = Math.max(0, fullAt - windowMs - now);
+    if (retryMs === 0) this.#bucketFullAt = fullAt;
+    return retryMs;
+  }
+
+  #chargeWindow({ count, windowMs }: UpstreamRate, now: number): number {
     if (now >= this.#windowEndsAt) {
       this.#windowEndsAt = now + windowMs;
       this.#usedInWindow = 0;
     }
-    if (this.#usedInWindow === count) return Math.ceil((this.#windowEndsAt - now) / 1_000);
+    if (this.#usedInWindow === count) return this.#windowEndsAt - now;
 
     this.#usedInWindow += 1;
-    return undefined;
+    return 0;
   }
 
   #startNextJob(): void {
@@ -76,4 +102,9 @@ export class Upstream {
       this.#startNextJob();
     });
   }
+}
+
+function retryFieldsOf(ms: number, header: UpstreamRate['header'] = 'retry-after'): string[] {
+  if (header === 'none') return [];
+  return [header, String(Math.ceil(header === 'retry-after' ? ms / 1_000 : ms))];
 }

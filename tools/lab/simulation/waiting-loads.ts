@@ -14,6 +14,8 @@ import type { UpstreamOptions } from './upstream.ts';
 export interface Deployment {
   readonly sharing: 'redis' | 'leader' | 'random-leaders';
   readonly seed: number;
+  /** The number of instances for {@link batchHistory}. The default is five. */
+  readonly instances?: number;
 }
 
 /** The calls per second that the limit of {@link batchHistory} allows. */
@@ -60,7 +62,7 @@ export function batchHistory(
 ): History {
   const calls = BATCH_PROCESSES * callsOfEach;
   const events = Array.from({ length: calls }, (_, i): RequestEvent => {
-    const on = (i % BATCH_PROCESSES) % INSTANCES;
+    const on = (i % BATCH_PROCESSES) % (deployment.instances ?? INSTANCES);
     return { at: READY_MS, do: 'request', on, client: 0, ms: CALL_MS };
   });
 
@@ -185,14 +187,14 @@ function arrivalsOf({ random }: Dice, perSecond: number, from: number, ms: numbe
 }
 
 function historyOf(
-  { sharing, seed }: Deployment,
+  { sharing, seed, instances = INSTANCES }: Deployment,
   limit: object,
   events: readonly HistoryEvent[],
 ): History {
   const store = sharing === 'redis' ? { nodes: 1 } : { nodes: 0, peers: { settings: {}, loss: 0 } };
   return {
     seed,
-    instances: INSTANCES,
+    instances,
     ...store,
     delays: DELAYS,
     limits: { a: { ...limit, sharing } },
