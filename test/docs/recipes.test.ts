@@ -437,6 +437,25 @@ describe('the configurations in the guides', () => {
     assert.equal(app.calls.length, 2);
   });
 
+  it("Staying within a provider's limit: spreads the calls of a minute", async () => {
+    const heading = 'If the provider counts each model separately';
+    const limits = readRecipe(heading, PROVIDER, 'yaml partial');
+    await using app = await startWithProvider((text) =>
+      text
+        .replace('[per-address, provider]', '[provider, provider-tokens]')
+        .replace(/^limits:.*/ms, limits),
+    );
+    const headers = { Authorization: 'Bearer a', 'Content-Type': 'application/json' };
+    const body = JSON.stringify({ model: 'large', messages: [], max_tokens: 10 });
+    const call = { port: app.port, method: 'POST', path: '/v1/chat/completions', headers, body };
+
+    const start = performance.now();
+    const replies = await Promise.all(Array.from({ length: 9 }, () => request(call)));
+
+    for (const { status } of replies) assert.equal(status, 200);
+    assert(performance.now() - start >= 1_000, 'at most 8 calls leave in a second');
+  });
+
   it('LLM API: counts the tokens of each API key', async () => {
     const recipe = readRecipe('Limit the tokens of each API key', LLM);
     await using app = await start(recipe, undefined, (text) =>
@@ -466,8 +485,10 @@ describe('the configurations in the guides', () => {
 
   it('Team budgets for an LLM provider: hide its key, and stop each person at $50', async () => {
     const credentials: unknown[] = [];
+    const headerNames = new Set<string>();
     await using provider = await startUpstream((message, response) => {
       credentials.push(message.headers.authorization);
+      for (const name of Object.keys(message.headers)) headerNames.add(name);
       const tokens = { input: 4_000_000, cached: 0, output: 2_000_000 };
       response.setHeader('content-type', 'application/json');
       const completion = LLM_FORMATS.chat.response('Hello', tokens);
@@ -479,7 +500,7 @@ describe('the configurations in the guides', () => {
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('https://api.openai.com', provider.url)
-        .replace(/\$\{OPENAI_API_KEY\}/, 'sk-provider')
+        .replaceAll(/\$\{OPENAI_API_KEY\}/g, 'sk-provider')
         // List prices change. With these, a response costs $30.
         .replace(
           'llm-price',
@@ -521,11 +542,14 @@ describe('the configurations in the guides', () => {
     attempts = 0;
     await assert.rejects(chat('sk-ada'), RateLimitError);
     assert.equal(attempts, 1);
+    await clientOf('sk-ada').models.list();
+    await assert.rejects(clientOf('sk-invented').models.list(), AuthenticationError);
     await chat('sk-bob');
 
     await put(app, '/v1/limits/budget/overrides/sk-ada', { rate: '$200/1mo' });
     await chat('sk-ada');
-    assert.deepEqual(credentials, Array(4).fill('Bearer sk-provider'));
+    assert.deepEqual(credentials, Array(5).fill('Bearer sk-provider'));
+    assert.doesNotMatch([...headerNames].join(), /forwarded|via/);
 
     await eventually('the usage lists what each person has spent', async () => {
       const rows = await usageOf(app, '/v1/limits/budget/usage?by=model');
