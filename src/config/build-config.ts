@@ -32,7 +32,7 @@ import {
 import { forAllIssuers } from './issuers.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
-import { highestOf, prioritiesByLimit } from './priorities.ts';
+import { highestOf, prioritiesByLimit, routePrioritiesOf } from './priorities.ts';
 import type {
   FileShape,
   LimitShape,
@@ -130,6 +130,7 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
     fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
     highestPriority,
+    routePriorities: routePrioritiesOf(limit.name, file),
     rates: dated(limit.rates) ?? [],
     max: limit.max ?? 1,
     plan: planSources && forAllIssuers(planSources, file.jwt),

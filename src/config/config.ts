@@ -126,6 +126,8 @@ export type LimitConfig = Omit<LimitShape, 'cost'> &
     readonly cost: CostConfig;
     /** The highest priority that a request can have on the routes with this limit. */
     readonly highestPriority: Priority;
+    /** The different priorities of the routes with this limit. `undefined` stands for none. */
+    readonly routePriorities: readonly (Priority | undefined)[];
     /** The setting of the limit, or else the top-level setting. */
     readonly ipv6Prefix: number;
   };

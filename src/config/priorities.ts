@@ -17,6 +17,12 @@ export function prioritiesByLimit(file: Routing): ReadonlyMap<string, ReadonlySe
   return byLimit;
 }
 
+/** Returns the different settings of `priority` among the routes that use a limit. */
+export function routePrioritiesOf(limit: string, { routes }: Routing): (Priority | undefined)[] {
+  const using = routes.filter(({ limits }) => limits.some(({ name }) => name === limit));
+  return [...new Set(using.map(({ priority }) => priority))];
+}
+
 /** The priority of a route takes precedence over the priorities of enforced plans. */
 function prioritiesOn(route: RouteShape, { limits }: Routing): Priority[] {
   if (route.priority !== undefined) return [route.priority];

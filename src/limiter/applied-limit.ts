@@ -26,7 +26,7 @@ export interface AppliedRate extends Check {
   readonly planned: PlannedRate;
   /** The units charged so far. */
   cost: number;
-  /** The waiting room raises it before the check, to keep permits spare. */
+  /** The waiting room raises it before the check, to keep permits or units spare. */
   needs: number | undefined;
   /** The strategy that has charged the rate, or will charge it. */
   strategy: Strategy;

@@ -28,6 +28,11 @@ export function isSharedSource(source: KeySource): boolean {
   return source.kind !== 'ip' && !namesClient(source);
 }
 
+/** Whether requests on different routes usually have different values of this source. */
+export function namesRoute({ kind }: KeySource): boolean {
+  return kind === 'path' || kind === 'route';
+}
+
 function namesClient(source: KeySource): boolean {
   return 'name' in source ? !ABOUT_REQUEST.test(source.name) : source.kind === 'certificate';
 }

@@ -6,7 +6,7 @@ import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/ty
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import { clientRankOf } from './client-rank.ts';
+import { clientRankOf, namesRoute } from './client-rank.ts';
 import type { Pricing } from './costs/pricing.ts';
 import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';
@@ -37,6 +37,10 @@ export interface Limit {
   readonly fair: KeyReader | undefined;
   /** The highest priority that a request can have on the routes with this limit. */
   readonly highestPriority: Priority;
+  /** The different priorities of the routes with this limit. `undefined` stands for none. */
+  readonly routePriorities: readonly (Priority | undefined)[];
+  /** Whether the key has the path or the route, so that routes do not share its counters. */
+  readonly separatesRoutes: boolean;
   readonly response: ThrottledResponse;
   readonly cost: CostConfig;
   /** Converts tokens into units, if the cost is that of LLM calls. */
@@ -83,6 +87,8 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     follow: config.follow && !shadow,
     fair: fairKey && new KeyReader(fairKey, config.ipv6Prefix, false, config),
     highestPriority: config.highestPriority,
+    routePriorities: config.routePriorities,
+    separatesRoutes: config.key.some((part) => part.every(namesRoute)),
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
     reserve: config.reserve,

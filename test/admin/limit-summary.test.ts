@@ -18,6 +18,7 @@ const BASE = {
   follow: false,
   fair: undefined,
   highestPriority: 'normal',
+  routePriorities: [],
   response: undefined,
   cost: { request: 1 },
   reserve: 'auto',

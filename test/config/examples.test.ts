@@ -119,6 +119,7 @@ test('a file with many settings loads with all its values', () => {
     follow: false,
     fair: undefined,
     highestPriority: 'normal',
+    routePriorities: [undefined],
     cost: { request: 1, response: undefined, llmTokens: undefined },
     reserve: 'auto',
     allowUnmetered: undefined,

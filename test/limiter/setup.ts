@@ -30,6 +30,7 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     follow: false,
     fair: undefined,
     highestPriority: 'normal',
+    routePriorities: [],
     cost: { request: 1 },
     reserve: 'auto',
     allowUnmetered: undefined,

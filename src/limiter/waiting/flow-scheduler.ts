@@ -5,13 +5,12 @@ import { detached } from '../../core/text/detached.ts';
 import type { FlowEntry, FlowKind } from './flow.ts';
 import { byEviction, byService, Flow, stepsBelow } from './flow.ts';
 import { Heap } from './heap.ts';
+import { spareForSteps } from './spare-units.ts';
 import { VirtualTime } from './virtual-time.ts';
 
 /** While this many strangers are queued for a counter, none of them becomes known. */
 const FLOOD_OF_STRANGERS = 8;
 const MAX_KNOWN_CLIENTS = 100_000;
-/** Each step below the highest priority leaves this part of the permits free. */
-const SPARE_PER_PRIORITY = 1 / 8;
 /** A backlog polls a rate this much later, so that light clients of other instances go first. */
 const BACKLOG_DELAY_MS = 50;
 
@@ -181,7 +180,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     const flow = this.#counters.get(counter)?.byName.get(flowNameOf(entry, this.#kindOf(entry)));
     const forOtherClients = client === undefined || flow === undefined ? 0 : flow.inFlight;
     const steps = Math.max(0, stepsBelow(priority, highestPriority));
-    const forHigherPriorities = steps * Math.ceil(capacity * SPARE_PER_PRIORITY);
+    const forHigherPriorities = spareForSteps(steps, capacity);
     return Math.max(0, Math.min(capacity - 1, forOtherClients + forHigherPriorities));
   }
 

@@ -20,8 +20,10 @@ const MAX_RESERVED_WINDOW_MS = 3_600_000;
 
 /** What a queue learns when a request is denied. All times are monotonic milliseconds. */
 export interface QueueDenial {
-  /** The units or permits that the request needed. A request that needs fewer may pass earlier. */
+  /** The permits that the request needed, or its units without the spare ones. */
   readonly needs: number;
+  /** The steps of priority for which the request had to leave units free. */
+  readonly spareSteps: number;
   /** The request cannot pass before this time. It is the time of the denial if that is unknown. */
   readonly retryAt: number;
   /** When to evaluate again. */
@@ -32,10 +34,22 @@ export interface QueueDenial {
   readonly isUnavailable: boolean;
 }
 
+/** Whether a request asks less of a counter than the denied one did, and so may pass earlier. */
+export function asksLessThan(denial: QueueDenial, needs: number, spareSteps: number): boolean {
+  return needs < denial.needs || spareSteps < denial.spareSteps;
+}
+
 /** Returns the denial for a key that is paused for `ms` more milliseconds. */
 export function queueDenialOfPause(ms: number, now: number): QueueDenial {
   const pollAt = now + pollMsOf(ms);
-  return { needs: 0, retryAt: now + ms, pollAt, pollAtIfContended: pollAt, isUnavailable: false };
+  return {
+    needs: 0,
+    spareSteps: 0,
+    retryAt: now + ms,
+    pollAt,
+    pollAtIfContended: pollAt,
+    isUnavailable: false,
+  };
 }
 
 /**
@@ -43,7 +57,12 @@ export function queueDenialOfPause(ms: number, now: number): QueueDenial {
  *
  * @param reserved the units that admitted requests have reserved, and may soon refund
  */
-export function queueDenialOf(applied: AppliedLimit, reserved: number, now: number): QueueDenial {
+export function queueDenialOf(
+  applied: AppliedLimit,
+  spareSteps: number,
+  reserved: number,
+  now: number,
+): QueueDenial {
   const { demand, rates, result } = applied;
   let needs = 0;
   let certainMs = 0;
@@ -53,14 +72,14 @@ export function queueDenialOf(applied: AppliedLimit, reserved: number, now: numb
     const { decision, policy } = rate;
     if (decision === undefined || decision.allowed) continue;
 
-    needs = needsOf(rate);
+    needs = needsOf(policy.algorithm === 'concurrency' ? rate : demand);
     // The retry time of permits is when a permit expires, and most requests end much earlier.
     if (policy.algorithm === 'concurrency' && result !== 'unavailable') {
       pollMs = PERMIT_POLL_MS;
       continue;
     }
 
-    const isReservedHere = reserved > 0 && decision.remaining + reserved >= needs;
+    const isReservedHere = reserved > 0 && decision.remaining + reserved >= needsOf(rate);
     const awaitsRefunds = isReservedHere || mayBeReservedElsewhere(demand, policy);
     if (!awaitsRefunds) certainMs = Math.max(certainMs, decision.retryAfterMs);
     pollMs = Math.max(pollMs, pollMsOf(decision.retryAfterMs));
@@ -71,6 +90,7 @@ export function queueDenialOf(applied: AppliedLimit, reserved: number, now: numb
 
   return {
     needs,
+    spareSteps,
     retryAt: now + certainMs,
     pollAt: now + pollMs,
     pollAtIfContended: now + Math.max(pollMs, gatherMs),

@@ -4,6 +4,7 @@ import { needsOf } from '../../sharing/strategy.ts';
 import type { FlowScheduler } from './flow-scheduler.ts';
 import type { Poller, Polls } from './polls.ts';
 import type { QueueDenial } from './queue-denial.ts';
+import { asksLessThan } from './queue-denial.ts';
 import type { QueueEntry } from './waiting-request.ts';
 
 /** The most requests of a queue that are evaluated at once, or in one turn of the event loop. */
@@ -160,7 +161,8 @@ export class Queue implements Poller {
   #timeToPoll(head: QueueEntry, denial: QueueDenial): number {
     const { clock, scheduler } = this.#deps;
     const needs = head.hasPermits ? 1 + scheduler.spareOf(head) : needsOf(head.demand);
-    if (needs < denial.needs && !denial.isUnavailable) return clock.monotonic();
+    const mayPass = asksLessThan(denial, needs, head.spareSteps);
+    if (mayPass && !denial.isUnavailable) return clock.monotonic();
 
     const pollAt = this.#isContended ? denial.pollAtIfContended : denial.pollAt;
     return pollAt + scheduler.delayMsOf(head);

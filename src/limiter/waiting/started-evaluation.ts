@@ -1,8 +1,9 @@
-/** One evaluation of a request in the waiting room, which honors pauses and spare permits. */
+/** One evaluation of a request in the waiting room, which honors pauses and spare capacity. */
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
 import { Evaluation } from '../evaluation.ts';
 import { EvaluationTimes } from './evaluation-times.ts';
+import { needsWithSpare } from './spare-units.ts';
 import type { PreparedDemands } from './wait-options.ts';
 
 /** An evaluation that has begun, and may not have decided yet. */
@@ -23,12 +24,14 @@ interface Restrictions {
   readonly pausedMs: ReadonlyMap<Demand, number>;
   /** The limits that must keep permits free for other requests, by name, with their number. */
   readonly sparePermits: ReadonlyMap<string, number>;
+  /** The demands that must keep units of their rates free, with their steps of priority. */
+  readonly spareSteps: ReadonlyMap<Demand, number>;
 }
 
 /** Checks all limits of a request, unless one of its keys is paused. */
 export function startEvaluation(
   { demands, context }: PreparedDemands,
-  { pausedMs, sparePermits }: Restrictions,
+  { pausedMs, sparePermits, spareSteps }: Restrictions,
   startedAt: number,
 ): StartedEvaluation {
   const times = new EvaluationTimes();
@@ -41,6 +44,11 @@ export function startEvaluation(
   for (const rate of evaluation.rates) {
     const spare = sparePermits.get(rate.limit);
     if (spare !== undefined) rate.needs = 1 + spare;
+  }
+  for (const { demand, rates } of evaluation.limits) {
+    const steps = spareSteps.get(demand);
+    if (steps === undefined) continue;
+    for (const rate of rates) rate.needs = needsWithSpare(demand, rate.planned, steps);
   }
 
   const result = evaluation.run();

@@ -6,6 +6,7 @@ import type { Demand } from '../demands/demands.ts';
 import { Demands, smallestCapacity } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { FlowEntry } from './flow.ts';
+import { spareStepsOf } from './spare-units.ts';
 import type { PreparedDemands, WaitOptions, WaitResult } from './wait-options.ts';
 
 /** Represents a request in the queue of one counter. */
@@ -14,6 +15,8 @@ export interface QueueEntry extends FlowEntry {
   readonly demand: Demand;
   /** When the request has waited too long for this limit, on the monotonic clock. */
   readonly deadline: number;
+  /** The steps of priority for which the request leaves units of a rate free. */
+  readonly spareSteps: number;
 }
 
 /** The state of a request in the waiting room. At any time, it is in at most one queue. */
@@ -128,6 +131,7 @@ export class WaitingRequest<D extends Demands = Demands> {
         deadline: this.since + waitMs,
         priority,
         highestPriority: limit.highestPriority,
+        spareSteps: hasPermits ? 0 : spareStepsOf(demand, priority, this.options.priority),
         // All requests without the key of `fair` count as one client.
         client: limit.fair && (this.options.clientOf?.(limit) ?? ''),
         cost: hasPermits ? 1 : Math.max(1, cost, needsOf(demand)),

@@ -49,7 +49,7 @@ import { Pauses } from './pauses.ts';
 import { Polls } from './polls.ts';
 import type { Queue } from './queue.ts';
 import type { QueueDenial } from './queue-denial.ts';
-import { queueDenialOf, queueDenialOfPause } from './queue-denial.ts';
+import { asksLessThan, queueDenialOf, queueDenialOfPause } from './queue-denial.ts';
 import { QueueReporter } from './queue-reporter.ts';
 import type { StartedEvaluation } from './started-evaluation.ts';
 import { furtherRequestsAfter, startEvaluation } from './started-evaluation.ts';
@@ -248,8 +248,8 @@ export class WaitingRoom {
     const { request, demand, deadline } = entry;
     const queues = this.#queuesOf(entry);
     const known = queues.find(entry)?.lastDenial;
-    const isKnown = denial === undefined && known !== undefined && needsOf(demand) >= known.needs;
-    if (isKnown && known.retryAt > deadline) {
+    const isKnown = denial === undefined && known !== undefined && known.retryAt > deadline;
+    if (isKnown && !asksLessThan(known, needsOf(demand), entry.spareSteps)) {
       this.#turnAway(request, 'timeout', entry);
       return;
     }
@@ -380,10 +380,12 @@ export class WaitingRoom {
     request.queuedEntry = undefined;
 
     const sparePermits = new Map<string, number>();
+    const spareSteps = new Map<Demand, number>();
     for (const entry of request.entries) {
       const { scheduler } = this.#queuesOf(entry);
       const spare = scheduler.spareOf(entry);
       if (spare > 0) sparePermits.set(entry.demand.limit.name, spare);
+      if (entry.spareSteps > 0) spareSteps.set(entry.demand, entry.spareSteps);
       scheduler.dispatch(entry);
     }
 
@@ -392,7 +394,7 @@ export class WaitingRoom {
       const heldMs = this.#heldMsOf(request, demand);
       if (heldMs > 0) pausedMs.set(demand, Math.ceil(heldMs));
     }
-    return startEvaluation(request.prepared, { pausedMs, sparePermits }, now);
+    return startEvaluation(request.prepared, { pausedMs, sparePermits, spareSteps }, now);
   }
 
   #admit(request: WaitingRequest, started: StartedEvaluation, head: Head | undefined): void {
@@ -467,7 +469,7 @@ export class WaitingRoom {
 
       const denial = isPaused
         ? queueDenialOfPause(this.#heldMsOf(request, demand), now)
-        : queueDenialOf(applied, this.#queuesOf(entry).reservedOf(entry), now);
+        : queueDenialOf(applied, entry.spareSteps, this.#queuesOf(entry).reservedOf(entry), now);
       denied.push([entry, denial]);
     }
     return denied.sort(([, a], [, b]) => b.retryAt - a.retryAt);

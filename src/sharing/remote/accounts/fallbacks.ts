@@ -65,7 +65,10 @@ export class Fallbacks {
     const fallback = this.#start(account);
 
     const units = cost * fallback.instances;
-    const needsOfAll = needs === undefined ? Math.max(1, units) : needs * fallback.instances;
+    // Spare units are a part of the whole counter, so they count once for all instances.
+    const spare = Math.max(0, needsOf(check) - Math.max(1, cost));
+    const needsOfAll =
+      needs === undefined ? Math.max(1, units) : (needs - spare) * fallback.instances + spare;
     let decision = algorithm.decide(policy, fallback.state, units, now, undefined, needsOfAll);
     // What is left cannot be divided evenly: as many instances as possible allow one more request.
     if (!decision.allowed && decision.remaining >= needsOf(check)) {
