@@ -36,6 +36,13 @@ export interface JsonField {
   value: string | number | boolean | null | undefined;
 }
 
+/** The bytes of a member, from its name to its value, as offsets in the text. */
+export interface MemberSpan {
+  readonly start: number;
+  /** The offset after the last byte. */
+  readonly end: number;
+}
+
 const NONE: JsonField = {
   names: 0,
   values: 0,
@@ -79,6 +86,8 @@ interface Place extends JsonField {
   readonly wanted: WantedField;
   /** The name as the text has last spelled it. */
   spelling?: string;
+  /** Where the last member with this name lies. */
+  span?: { start: number; end: number };
 }
 
 /** An object or array that has begun. Without a place, it contains no wanted field. */
@@ -109,6 +118,10 @@ export class JsonFields {
   #rest = '';
   /** The bytes that were cut from the incomplete token, because it is too long. */
   #cutBytes = 0;
+  /** The bytes of all chunks so far. */
+  #writtenBytes = 0;
+  /** The offset in the text after the current token. */
+  #tokenEnd = 0;
 
   /**
    * Creates a reader for one JSON object, or for several if `onObject` is given.
@@ -126,6 +139,11 @@ export class JsonFields {
   /** Returns what was found at one of the wanted paths. */
   field(path: string): Readonly<JsonField> {
     return this.#places.get(this.#paths.at(path)) ?? NONE;
+  }
+
+  /** Returns where the last member at one of the wanted paths lies, if the text has one. */
+  spanOf(path: string): MemberSpan | undefined {
+    return this.#places.get(this.#paths.at(path))?.span;
   }
 
   /**
@@ -148,14 +166,23 @@ export class JsonFields {
    * @param chunk at most what one read of a socket returns, because expressions run over all of it
    */
   write(chunk: Buffer): void {
-    const tokens = (this.#rest + chunk.toString('latin1')).match(TOKENS) ?? [];
+    const text = this.#rest + chunk.toString('latin1');
+    const textStart = this.#writtenBytes - this.#rest.length;
+    this.#writtenBytes += chunk.length;
+
+    const tokens = text.match(TOKENS) ?? [];
     const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];
     if (rest !== '') tokens.pop();
     // A token that is too long is replaced by a short one of its kind that is still too long.
     this.#rest =
       rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
 
+    let at = 0;
     for (const token of tokens) {
+      // Only white space lies between tokens.
+      while (text.charCodeAt(at) !== token.charCodeAt(0)) at++;
+      at += token.length;
+      this.#tokenEnd = textStart + at;
       this.#read(token);
       this.#cutBytes = 0;
     }
@@ -202,7 +229,13 @@ export class JsonFields {
       const isFirstValue = this.#place?.values === 0;
       this.#found(isFirstValue ? this.#parse(token) : undefined);
       if (this.#place !== undefined) this.#measure(token, this.#place);
+      this.#extendSpan(this.#place);
     }
+  }
+
+  /** Notes that a value of a place ends with the current token. */
+  #extendSpan(place: Place | undefined): void {
+    if (place?.span !== undefined) place.span.end = this.#tokenEnd;
   }
 
   /** Adds a string or a literal to the sums of its place. */
@@ -220,7 +253,7 @@ export class JsonFields {
 
   /** Closes the innermost object or array. */
   #close(): void {
-    this.#open.pop();
+    this.#extendSpan(this.#open.pop()?.place);
     this.state = this.#open.length === 0 ? 'complete' : 'separator';
     if (this.state === 'complete' && this.#onObject !== undefined) this.#finish(this.#onObject);
   }
@@ -252,6 +285,7 @@ export class JsonFields {
     this.#places.set(wanted, this.#place);
     this.#place.names++;
     this.#place.spelling = String(name);
+    this.#place.span = { start: this.#tokenEnd - token.length, end: this.#tokenEnd };
   }
 
   /** Counts a value at the current place, and keeps it if it is the first one. */

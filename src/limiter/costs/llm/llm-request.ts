@@ -7,10 +7,14 @@
  *
  * The server decides whether it knows an added field. If it responds with 400 or 422, it gets the
  * request without the field. This is not remembered, because the models behind one server differ.
+ *
+ * A client must not cause that fallback, which would hide its usage. Some servers reject repeated
+ * fields, so the `stream_options` of a client are replaced where they are, and never withdrawn.
  */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../core/network/http.ts';
 import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
+import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { endpointOf, modelInPath } from './endpoint.ts';
@@ -19,8 +23,10 @@ import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, ENDPOINTS, OVERRIDING_MAXIMUMS } from './providers.ts';
 import { UsageEventFilter } from './usage-event-filter.ts';
 
+const STREAM_OPTIONS = 'stream_options';
 const INCLUDE_USAGE = 'stream_options.include_usage';
-const ASK_USAGE = ',"stream_options":{"include_usage":true}';
+const USAGE_OPTIONS = '"stream_options":{"include_usage":true}';
+const ASK_USAGE = `,${USAGE_OPTIONS}`;
 const SPACE = ' '.charCodeAt(0);
 const OPENING_BRACE = '{'.charCodeAt(0);
 
@@ -34,6 +40,7 @@ export const LLM_REQUEST_PATHS = [
     'model',
     'prompt',
     'stream',
+    STREAM_OPTIONS,
     INCLUDE_USAGE,
   ]),
 ];
@@ -75,6 +82,8 @@ export class LlmRequest {
   readonly #endpoint: Endpoint;
   /** The bytes of text in the body. It is undefined if the body could not be read. */
   readonly #textBytes: number | undefined;
+  /** Where the client has `stream_options` that do not ask for the usage. They are replaced. */
+  readonly #clientOptions: MemberSpan | undefined = undefined;
   /** The original body, until the response begins. */
   #content: Buffer | undefined;
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
@@ -114,7 +123,11 @@ export class LlmRequest {
     } else if (isSigned(request)) {
       if (additions[0] !== '') this.obstacle = 'signed';
     } else if (hidesUsage(body, endpoint)) {
-      this.#additions = [...additions.map((added) => added + ASK_USAGE), ...additions.slice(0, 1)];
+      this.#clientOptions = streamOptionsIn(body.json);
+      this.#additions =
+        this.#clientOptions === undefined
+          ? [...additions.map((added) => added + ASK_USAGE), ...additions.slice(0, 1)]
+          : [...additions];
     } else {
       this.#additions = [...additions];
     }
@@ -161,9 +174,10 @@ export class LlmRequest {
   /** Replaces the request body. If it is undefined, the original body is sent. */
   get body(): Buffer | undefined {
     const [addition = ''] = this.#additions;
-    if (addition === '' || this.#content === undefined) return undefined;
+    const isUnchanged = addition === '' && this.#clientOptions === undefined;
+    if (isUnchanged || this.#content === undefined) return undefined;
 
-    this.#extended ??= extended(this.#content, addition);
+    this.#extended ??= extended(withUsageOptions(this.#content, this.#clientOptions), addition);
     return this.#extended;
   }
 
@@ -178,7 +192,8 @@ export class LlmRequest {
 
   /** Notes that the response begins. `fields` is its header, with names and values in turn. */
   begin(fields: readonly string[]): void {
-    const hasAsked = this.#additions[0]?.endsWith(ASK_USAGE) === true;
+    const hasAsked =
+      this.#clientOptions !== undefined || this.#additions[0]?.endsWith(ASK_USAGE) === true;
     const isCompressed = fieldValue(fields, 'content-encoding') !== undefined;
     if (hasAsked && !isCompressed) this.#filter = new UsageEventFilter();
 
@@ -216,6 +231,26 @@ function hidesUsage(body: RequestFields, { needsIncludeUsage }: Endpoint): boole
 }
 
 /**
+ * Returns where a body has `stream_options`, in any spelling.
+ *
+ * @throws AmbiguousField if the field is repeated
+ */
+function streamOptionsIn(json: JsonFields): MemberSpan | undefined {
+  if (json.field(STREAM_OPTIONS).names < 2) return json.spanOf(STREAM_OPTIONS);
+  throw new AmbiguousField(
+    'The body must have the field stream_options only once: a rate limit depends on it.',
+  );
+}
+
+/** Replaces the `stream_options` of a client, if it has any, by options that ask for the usage. */
+function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buffer {
+  if (options === undefined) return content;
+
+  const before = content.subarray(0, options.start);
+  return Buffer.concat([before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)]);
+}
+
+/**
  * Whether the upstream gets a signature of AWS, which covers the body. A signature in the query
  * does not count: any client could add one beside its real key, and so hide the usage of a stream.
  */
@@ -225,6 +260,8 @@ function isSigned(request: LimitedRequest): boolean {
 
 /** Inserts members, each with a leading comma, at the end of a JSON object. */
 function extended(content: Buffer, members: string): Buffer {
+  if (members === '') return content;
+
   const end = content.lastIndexOf('}');
   const before = content.subarray(0, end);
   const isEmpty = before.findLast((byte) => byte > SPACE) === OPENING_BRACE;

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { STEP_BYTES } from '../../../../src/core/steps.ts';
 import {
   LLM_REQUEST_PATHS,
   LlmRequest,
@@ -89,15 +90,7 @@ test('a maximum counts only in the spelling and type that its endpoint knows', (
 });
 
 test('whatever may be a stream is asked for its usage, unless it asks exactly', () => {
-  for (const fields of [
-    '"stream":1',
-    '"Stream":"true"',
-    '"stream":true,"streamOptions":{"include_usage":true}',
-    '"stream":true,"stream_options":{"includeUsage":true}',
-    '"stream":true,"stream_options":{"include_usage":"true"}',
-    '"stream":true,"stream_options":[{"include_usage":true}]',
-    '"stream":true,"stream_options":{"include_usage":true},"stream_options":{}',
-  ]) {
+  for (const fields of ['"stream":1', '"Stream":"true"']) {
     assert.equal(
       String(chat(`{${fields}}`).body),
       `{${fields},"stream_options":{"include_usage":true}}`,
@@ -199,12 +192,41 @@ test('files have the same size wherever they begin, and however large they are',
 test('streams are asked for their usage, and the rest of the request stays as it is', () => {
   const stream = '{"stream":true, "seed": 9007199254740993';
   const asked = ',"stream_options":{"include_usage":true}';
-  const others = ['', 'null', '{}', '{"include_usage":false}'];
-  for (const rest of others.map((options) => options && `,"stream_options":${options}`)) {
-    assert.deepEqual(bodies(chat(`${stream}${rest}}\n`)), [
-      `${stream}${rest}${asked}}\n`,
-      undefined,
-    ]);
+  assert.deepEqual(bodies(chat(`${stream}}\n`)), [`${stream}${asked}}\n`, undefined]);
+});
+
+test('the stream options of a client are replaced, and the usage is never withdrawn', () => {
+  const asked = '"stream_options":{"include_usage":true}';
+  const before = '{"user":"Zoë", "tools":[{"stream_options":1}],\n ';
+  const after = ' , "stream":true, "seed": 9007199254740993}';
+  for (const options of [
+    '"stream_options":null',
+    '"stream_options" : { }',
+    '"stream_options":"}"',
+    '"stream_options":{"include_usage":false,"other":{"a":[]}}',
+    '"stream_options":{"includeUsage":true}',
+    '"stream_options":{"include_usage":"true"}',
+    '"stream_options":{"include_usage":true,"include_usage":false}',
+    '"stream_options":[{"include_usage":true}]',
+    '"stream\\u005foptions":{}',
+    '"streamOptions":{"include_usage":true}',
+  ]) {
+    assert.deepEqual(bodies(chat(before + options + after)), [before + asked + after]);
+  }
+
+  assert.deepEqual(bodies(chat('{"stream":true,"stream_options":{}}', { maxOutput: 50 })), [
+    `{"stream":true,${asked},"max_tokens":50}`,
+    `{"stream":true,${asked},"max_completion_tokens":50}`,
+  ]);
+  assert.throws(() => chat(`{"stream":true,${asked},"stream_options":{}}`), /only once/);
+});
+
+test('the stream options are found wherever the pieces of a large body end', () => {
+  const options = `"stream_options": {"a":"${'y'.repeat(2_000)}"}`;
+  for (let padding = STEP_BYTES - 2_100; padding < STEP_BYTES + 20; padding += 7) {
+    const before = `{"stream":true,"user":"${'x'.repeat(padding)}", `;
+    const expected = `${before}"stream_options":{"include_usage":true}}`;
+    assert.equal(String(chat(`${before}${options}}`).body), expected);
   }
 });
 
@@ -292,6 +314,8 @@ test('clients do not get the usage that they have not requested', () => {
     );
     assert.equal(streamed(chat('{"stream":true}'), `${CHOICE}: end`, size), `${CHOICE}: end`);
   }
+  const declined = chat('{"stream":true,"stream_options":{"include_usage":false}}');
+  assert.equal(streamed(declined, `${CHOICE}${USAGE}\n\n`, 9), CHOICE);
   const asked = chat('{"stream":true,"stream_options":{"include_usage":true}}');
   assert.equal(streamed(asked, `${CHOICE}${USAGE}\n\n`, 9), `${CHOICE}${USAGE}\n\n`);
 });
