@@ -104,10 +104,9 @@ describe('LLM streams', { concurrency: true }, () => {
     for (let i = 1; i <= 2; i++) {
       client.write(formatRequest(message('plain', { seed: i })));
       assert.equal((await client.readReply('POST')).text(), WORDS + DONE);
-      assert.match(
-        received.get('plain')?.at(-1) ?? '',
-        new RegExp(`"seed":${i},"stream_options":{"include_usage":true}}$`),
-      );
+      // Other tests use this route at the same time.
+      const body = received.get('plain')?.find((each) => each.includes(`"seed":${i}`));
+      assert.match(body ?? '', /"seed":\d,"stream_options":{"include_usage":true}}$/);
     }
     const chunked = {
       'Content-Type': 'application/json',
