@@ -1,5 +1,6 @@
 /** Validates what an application passes with a single call. */
 import { MAX_WAIT_MS } from '../config/schema.ts';
+import { didYouMean } from '../core/text/suggest.ts';
 import type { Priority } from '../core/types.ts';
 import { PRIORITIES } from '../core/types.ts';
 import { formatDuration, parseDuration } from '../core/units.ts';
@@ -7,6 +8,35 @@ import type { KeyCost } from '../limiter/demands/demands.ts';
 import { MAX_COST } from '../limiter/demands/request-cost.ts';
 import type { CallWaiting } from '../limiter/key-limits.ts';
 import type { CallOptions } from './types/index.d.ts';
+
+const CALL_OPTIONS: readonly (keyof CallOptions)[] = [
+  'cost',
+  'plan',
+  'wait',
+  'signal',
+  'priority',
+  'client',
+];
+
+/**
+ * Rejects options that would be ignored, such as a rate for a single call.
+ *
+ * @param known the names of the options, by default those of `take` and `reserve`
+ * @throws TypeError unless the options are an object with only known names
+ */
+export function checkOptionNames(options: object, known: readonly string[] = CALL_OPTIONS): void {
+  if (typeof options !== 'object' || options === null) {
+    throw new TypeError(`options: must be an object (known: ${known.join(', ')})`);
+  }
+
+  for (const name of Object.keys(options)) {
+    if (known.includes(name)) continue;
+
+    const hint =
+      name === 'rate' ? 'set it in createLimiter, or choose a plan' : didYouMean(name, known);
+    throw new TypeError(`${name}: unknown option (${hint})`);
+  }
+}
 
 /** @throws TypeError for an invalid cost or plan */
 export function costOf({ cost = 1, plan }: CallOptions): Omit<KeyCost, 'isEstimate'> {

@@ -3,6 +3,7 @@
  * of adapters, with the limiter of the gateway running in the application's process.
  */
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { systemClock, withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
@@ -21,7 +22,7 @@ import type { GivenSender, LimitSet, RequestDecision } from '../limiter/request-
 import { usageUnitOf } from '../limiter/usage-periods.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import { AbortError, unlessAborted } from './abort.ts';
-import { checkedCost, checkedPause, costOf, waitingOf } from './call-options.ts';
+import { checkedCost, checkedPause, checkOptionNames, costOf, waitingOf } from './call-options.ts';
 import { decisionOf } from './decision.ts';
 import type { KeyTexts } from './key-texts.ts';
 import { KeyTextReader } from './key-texts.ts';
@@ -36,6 +37,11 @@ const MAX_COUNTER_BYTES = 32 * 1024 ** 2;
  * on a busy machine.
  */
 const START_MS = 5_000;
+/**
+ * A larger batch of calls that may wait begins over several turns of the event loop. Its later
+ * calls then find a queue. All at once, they would overload a store, and `onFailure` would decide.
+ */
+const CALLS_PER_TURN = 500;
 
 /** How the request of an adapter waits, if one of its limits has `wait`. */
 interface RequestWaiting {
@@ -117,6 +123,10 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
   /** Whether a limit has `wait`. */
   readonly #waitsByDefault: boolean;
   readonly #waitingCalls = new WaitingCalls();
+  /** Resolves like `#keyLimits`, in the turn in which the newest call that may wait begins. */
+  #lastTurn: Promise<KeyLimits>;
+  /** The calls that may wait, and whose turn has not come yet. */
+  #callsBeforeTurn = 0;
 
   /**
    * Joins the instance with the same Redis or peers, or starts a new instance in the background.
@@ -136,6 +146,7 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
     this.#instance = instance;
     this.#limits = keepAlive(instance.ready.then((limiter) => limiter.compile(config)));
     this.#keyLimits = this.#limits.then((limits) => limits.forKeys(this.#names));
+    this.#lastTurn = this.#keyLimits;
     this.#waitsByDefault = [...config.limits.values()].some(({ waitMs }) => waitMs > 0);
   }
 
@@ -172,6 +183,7 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
    * @throws AbortError if the signal is aborted before the decision
    */
   take: Limiter['take'] = async (key, options = {}) => {
+    checkOptionNames(options);
     const keys = this.keyTexts.read(key, this.#names);
     for (const name of keys.keys()) {
       if (this.#settings.config.limits.get(name)?.algorithm !== 'concurrency') continue;
@@ -191,6 +203,7 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
    * @throws AbortError if the signal is aborted before the decision
    */
   reserve: Limiter['reserve'] = async (key, options = {}) => {
+    checkOptionNames(options);
     const keys = this.keyTexts.read(key, this.#names);
     const cost = { ...costOf(options), isEstimate: true };
     const evaluation = await this.#evaluate(keys, cost, waitingOf(options));
@@ -270,7 +283,13 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
 
     const calledAt = systemClock.monotonic();
     return this.#waitingCalls.run(async (signal) => {
-      const limits = await this.#keyLimits;
+      this.#callsBeforeTurn += 1;
+      if (this.#callsBeforeTurn % CALLS_PER_TURN === 0) {
+        this.#lastTurn = this.#lastTurn.then((limits) => nextTurn(limits));
+      }
+      const limits = await this.#lastTurn;
+      this.#callsBeforeTurn -= 1;
+
       const waitedMs = Math.floor(systemClock.monotonic() - calledAt);
       return limits.decide(keys, cost, { ...waiting, signal, waitedMs });
     }, waiting.signal);

@@ -16,7 +16,7 @@ import { normalizeDescribed } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
-import { checkedPlan, checkedPriority } from './call-options.ts';
+import { checkedPlan, checkedPriority, checkOptionNames } from './call-options.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
@@ -59,6 +59,7 @@ export const CLIENT_LEFT: Denial = {
 /** A warning is logged if a key function returns no valid key for this many first requests. */
 const KEYLESS_REQUESTS_TO_WARN = 5;
 
+const ADAPTER_OPTIONS = ['key', 'plan', 'clientIp', 'priority', 'limits', 'onDenied'];
 const NO_KEYS: KeyTexts = new Map();
 const SOURCES_IN_TARGET: ReadonlySet<string> = new Set(['host', 'path', 'query']);
 
@@ -76,6 +77,7 @@ export class RequestCheck<R extends object> {
 
   /** @throws TypeError if the limits cannot apply to requests with these options */
   constructor(context: CheckContext, options: AdapterOptions<R> = {}) {
+    checkOptionNames(options, ADAPTER_OPTIONS);
     const { config, names } = context.settings;
     this.#context = context;
     this.#options = options;

@@ -76,6 +76,7 @@ export class KeyLimits {
     const context = this.#context;
     const { evaluation, demands, end } = await this.#room.enter({
       ...options,
+      isCall: true,
       prepare: () => ({
         demands: demandsOfKeys(this.#limits, keys, cost, context.errors),
         context,

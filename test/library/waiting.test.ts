@@ -36,6 +36,43 @@ describe('a call with wait', () => {
     assert.ok(decisions.every(({ allowed }) => allowed));
   });
 
+  it('can be one of a batch that is larger than the queue for requests', async () => {
+    const { reserve } = createLimiter({ ...ONE_AT_ONCE, ...LONG });
+    const runJob = async (): Promise<boolean> => {
+      const { allowed, settle } = await reserve('a');
+      settle();
+      return allowed;
+    };
+
+    const allowed = await Promise.all(Array.from({ length: 3_000 }, runJob));
+    assert.equal(allowed.filter(Boolean).length, 3_000);
+  });
+
+  it('begins a large batch over several turns, so that it does not overload a store', async () => {
+    const { take } = createLimiter({ rate: '5000/1h', ...LONG });
+    await take('a');
+
+    const order: number[] = [];
+    const calls = Array.from({ length: 1_500 }, (_, i) => take('a').then(() => order.push(i)));
+    await nextTurn();
+    assert.ok(order.length < calls.length);
+    await Promise.all(calls);
+    assert.deepEqual(order, [...calls.keys()]);
+  });
+
+  it('rejects options that it would ignore', async () => {
+    const { take, reserve, express } = createLimiter({ rate: '2/1m' });
+    const withRate = { cost: 1, rate: '5/1m' };
+    const misspelled = { cost: 1, wiat: '1s' };
+    const withMax = { limits: ['default'], max: 5 };
+
+    await assert.rejects(take('a', withRate), /^TypeError: rate: unknown option/);
+    await assert.rejects(reserve('a', misspelled), /did you mean "wait"/);
+    await assert.rejects(take('a', 5 as never), /options: must be an object/);
+    assert.throws(() => express(withMax), /^TypeError: max: unknown option/);
+    assert.equal((await take('a')).remaining, 1);
+  });
+
   it('is admitted by priority, and then in order', async () => {
     const limiter = createLimiter({ ...ONE_AT_ONCE, ...LONG });
 

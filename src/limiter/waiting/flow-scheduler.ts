@@ -68,10 +68,16 @@ export class FlowScheduler<Entry extends FlowEntry> {
   readonly #knownClients = new BoundedCache<string, ClientHistory>(MAX_KNOWN_CLIENTS);
   readonly #strangers: ClientHistory = { nextStart: 0 };
   readonly #time = new VirtualTime();
+  #queuedCalls = 0;
 
   /** The number of requests that are queued for any counter. */
   get size(): number {
     return this.#flowOf.queued.size;
+  }
+
+  /** The part of {@link size} that are calls of an application. */
+  get queuedCalls(): number {
+    return this.#queuedCalls;
   }
 
   /** Whether no request is queued or in flight. */
@@ -205,7 +211,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (state === 'queued') flow.add(entry);
     else flow.inFlight += 1;
     this.#reorder(flows, flow);
-    if (state === 'queued') countClient(flows.queuedByClient, entry, 1);
+    if (state === 'queued') this.#countQueued(flows, entry, 1);
 
     if (entry.client !== undefined && flow.kind === 'strangers') {
       const entries = flows.strangers[state].get(entry.client) ?? new Set();
@@ -222,7 +228,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     if (state === 'queued') flow.delete(entry);
     else flow.inFlight -= 1;
     this.#reorder(flows, flow);
-    if (state === 'queued') countClient(flows.queuedByClient, entry, -1);
+    if (state === 'queued') this.#countQueued(flows, entry, -1);
 
     if (entry.client !== undefined && flow.kind === 'strangers') {
       const entries = flows.strangers[state].get(entry.client);
@@ -232,6 +238,11 @@ export class FlowScheduler<Entry extends FlowEntry> {
 
     if (flow.length === 0 && flow.inFlight === 0) flows.byName.delete(flow.name);
     if (flows.byName.size === 0) this.#counters.delete(entry.counter);
+  }
+
+  #countQueued(flows: CounterFlows<Entry>, entry: Entry, change: 1 | -1): void {
+    countClient(flows.queuedByClient, entry, change);
+    if (entry.isCall) this.#queuedCalls += change;
   }
 
   /** Must follow each change of a flow. */

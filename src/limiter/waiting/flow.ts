@@ -30,6 +30,8 @@ export interface FlowEntry extends TimedEntry {
   readonly highestPriority: Priority;
   /** A sequence number: a request that arrives later has a higher one. */
   readonly arrival: number;
+  /** Whether an application has made the call itself. Calls and requests are counted apart. */
+  readonly isCall?: boolean;
 }
 
 /**

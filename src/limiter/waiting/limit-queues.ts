@@ -5,7 +5,9 @@ import { Queue } from './queue.ts';
 import type { QueueEntry } from './waiting-request.ts';
 
 /** The most requests that wait for one limit in a process. */
-const MAX_WAITING = 2_500;
+const MAX_WAITING_REQUESTS = 2_500;
+/** The same bound for calls of an application, which hold no connection and come in batches. */
+const MAX_WAITING_CALLS = 100_000;
 
 /** What the queues of all limits share. */
 export type LimitQueuesDeps = Pick<QueueDeps, 'clock' | 'polls' | 'evaluate'>;
@@ -62,9 +64,19 @@ export class LimitQueues {
     return this.#reserved.get(counter) ?? 0;
   }
 
-  /** Returns the request to deny, if too many wait. */
-  surplus(): QueueEntry | undefined {
-    return this.scheduler.size > MAX_WAITING ? this.scheduler.victim() : undefined;
+  /**
+   * Returns the request to deny, if too many wait since `newcomer` was queued. Requests never
+   * displace the calls of an application, and calls never displace requests.
+   */
+  surplus(newcomer: QueueEntry): QueueEntry | undefined {
+    const { size, queuedCalls } = this.scheduler;
+    const isFull = newcomer.isCall
+      ? queuedCalls > MAX_WAITING_CALLS
+      : size - queuedCalls > MAX_WAITING_REQUESTS;
+    if (!isFull) return undefined;
+
+    const victim = this.scheduler.victim();
+    return victim?.isCall === newcomer.isCall ? victim : newcomer;
   }
 
   #addReserved(entry: QueueEntry, units: number): void {

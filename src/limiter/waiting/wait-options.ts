@@ -31,6 +31,8 @@ export interface WaitOptions<D extends Demands = Demands> {
   readonly waitMs?: number | undefined;
   /** The milliseconds that the request has already waited, if it enters for a second time. */
   readonly waitedMs?: number | undefined;
+  /** Whether this is a call of an application, of which far more may wait than of requests. */
+  readonly isCall?: boolean;
   /** Gets only the round trips of the last evaluation, of which there may be hundreds. */
   readonly trace?: DecisionTrace | undefined;
   /** Is called at most once, when the request first joins a queue. */

@@ -136,6 +136,7 @@ export class WaitingRequest<D extends Demands = Demands> {
         client: limit.fair && (this.options.clientOf?.(limit) ?? ''),
         cost: hasPermits ? 1 : Math.max(1, cost, needsOf(demand)),
         arrival: this.#arrival,
+        isCall: this.options.isCall === true,
       });
     }
     return entries;

@@ -260,7 +260,7 @@ export class WaitingRoom {
     if (denial !== undefined) queue.denied(denial);
     this.#watch(entry);
 
-    const surplus = queues.surplus();
+    const surplus = queues.surplus(entry);
     if (surplus !== undefined) this.#turnAway(surplus.request, 'full');
     queue.update();
   }

@@ -375,6 +375,18 @@ describe('the waiting room', () => {
     assert.equal(light.at(-1)?.status, undefined);
   });
 
+  it('counts the calls of an application apart, which requests cannot displace', async () => {
+    const config = paced(1_000);
+    const { store, sendMany, forKeys, room } = processWith([config]);
+    const [limits, keys] = [forKeys(), new Map([[config.name, 'job']])];
+    for (let i = 0; i <= 2_600; i++) void limits.decide(keys, { units: 1, isEstimate: false }, {});
+    const requests = sendMany(2_502);
+    await store.run(0);
+
+    assert.equal(room.size, 2_600 + 2_500);
+    assert.equal(requests.filter(({ status }) => status === 429).length, 1);
+  });
+
   it('polls at most 200 times per second, but admits more', async () => {
     const addresses = Array.from({ length: 500 }, (_, i) => `10.0.${i >> 8}.${i & 255}`);
     const blocked = processWith([concurrency({ max: 1, waitMs: 10_000 })]);
