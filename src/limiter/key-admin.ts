@@ -1,4 +1,6 @@
 /** Reads and resets counters for the admin API. */
+import type { KeySource } from '../config/config.ts';
+import type { Period } from '../core/calendar.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
 import type { Limit } from './limit.ts';
 import type { PlannedRate } from './plan.ts';
@@ -13,6 +15,18 @@ export interface KeyAdmin {
   peek(limit: string, key: string): Promise<readonly KeyCounterView[] | undefined>;
   /** Resets a key's counters. Returns whether any existed, or `undefined` for an unknown limit. */
   reset(limit: string, key: string): Promise<boolean | undefined>;
+  /**
+   * Returns the units that a key of the usage list may use in a period. The result is `undefined`
+   * if the key has no quota for this period, the period is over, or only requests reveal the plan.
+   *
+   * @param customers what identifies the customer of a request
+   */
+  quotaOf(
+    limit: string,
+    id: string,
+    period: Period,
+    customers: readonly KeySource[],
+  ): number | undefined;
 }
 
 /** One counter of a key, as the admin API shows it. */
@@ -52,6 +66,22 @@ export class LimitKeys implements KeyAdmin {
     );
     const existed = await Promise.all(checks.map((check) => limit.strategy.reset(check)));
     return existed.includes(true);
+  }
+
+  quotaOf(
+    name: string,
+    id: string,
+    { start, end }: Period,
+    customers: readonly KeySource[],
+  ): number | undefined {
+    const rates = this.#limits.get(name)?.().plans.ofInvoice(id, customers)?.rates;
+    const quota = rates?.find(
+      ({ policy }) =>
+        policy.algorithm === 'calendar-window' &&
+        policy.end === end &&
+        policy.windowMs === end - start,
+    );
+    return quota?.capacity;
   }
 }
 

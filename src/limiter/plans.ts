@@ -1,6 +1,7 @@
 /** Chooses the numbers of a limit for a key, from records, overrides and the plans of customers. */
-import type { LimitConfig } from '../config/config.ts';
+import type { KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney, datedRate } from '../config/config.ts';
+import { formatSource } from '../config/key-sources.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { parseRate } from '../core/units.ts';
@@ -11,7 +12,7 @@ import { ownerLookup } from '../customers/key-owners.ts';
 import type { Customer, OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { KeyReader } from '../request/keys/key.ts';
-import { hashLong } from '../request/keys/key-hash.ts';
+import { hasHash, hashLong } from '../request/keys/key-hash.ts';
 import { claimsFor, readerOf } from '../request/keys/key-sources.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { OverrideLookup } from './overrides.ts';
@@ -117,6 +118,33 @@ export class Plans {
 
     // An operator can also create a record with the ID of the counter, which includes `Bearer`.
     return this.#ownerOf?.(keyId) === undefined ? bareId : keyId;
+  }
+
+  /**
+   * Returns the plan of a key in the usage list, or `undefined` if only a request can reveal it.
+   *
+   * @param id the result of {@link invoiceIdOf}
+   * @param customers what identifies the customer of a request
+   */
+  ofInvoice(id: string, customers: readonly KeySource[]): Plan | undefined {
+    const plan = this.#recordOf(id) ?? this.#overrides(id) ?? this.#customerPlanOf(id, customers);
+    return plan?.(this.#firstDayOf(id));
+  }
+
+  /** Returns the plan of an ID that matches no override, if it is certain. */
+  #customerPlanOf(id: string, customers: readonly KeySource[]): PlanAt | undefined {
+    const { key, overrides, plan: planSources } = this.#config;
+    // The credential behind a hash may match a pattern such as `partner-*`.
+    const hasPattern = overrides.some(({ key }) => key.includes('*') && !hasHash(key));
+    if (hasPattern && hasHash(id)) return undefined;
+    if (this.#named.size === 0) return this.own;
+
+    const name = this.#ownerOf?.(id)?.plan;
+    if (name !== undefined) return this.#planNamed(name);
+
+    const keySources = key.flat().map(formatSource);
+    const namesCustomer = customers.some((source) => keySources.includes(formatSource(source)));
+    return namesCustomer && planSources === undefined ? this.own : undefined;
   }
 
   /** Returns one rate for each counter that the key may have. */

@@ -184,10 +184,13 @@ describe(PAGE, () => {
     );
     assert.equal(
       header,
-      'key,label,units,from,to,incompleteSince,estimatedUnits,estimatedRequests',
+      'key,label,units,from,to,incompleteSince,estimatedUnits,estimatedRequests,quota,percentUsed',
     );
-    assert.match(acme, /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+","","0","0"$/);
-    assert.ok(acme.endsWith(`"${resetsAt}","","0","0"`));
+    assert.match(
+      acme,
+      /^"sha256=[\w-]{22}","ACME, ""Inc\.""","3","[^"]+","[^"]+","","0","0","",""$/,
+    );
+    assert.ok(acme.endsWith(`"${resetsAt}","","0","0","",""`));
   });
 
   it('CDN in front: counts by the address that the CDN names, but no others', async () => {

@@ -7,14 +7,13 @@ import { Readable } from 'node:stream';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { LimitConfig } from '../../config/config.ts';
-import { countsMoney } from '../../config/config.ts';
+import { countsMoney, customersOf } from '../../config/config.ts';
 import type { Period } from '../../core/calendar.ts';
 import { periodAt, startOfDate } from '../../core/calendar.ts';
 import { decimalDollars } from '../../core/money.ts';
 import { pagesInTurns } from '../../core/pages.ts';
 import type { CalendarUnit } from '../../core/types.ts';
 import { ownerLookup } from '../../customers/key-owners.ts';
-import type { Records } from '../../customers/records/records.ts';
 import { USAGE_LIFETIME_MS } from '../../customers/usage/redis-usage.ts';
 import type { KeyUsage } from '../../customers/usage/usage-counts.ts';
 import { NO_MODEL, NO_USAGE } from '../../customers/usage/usage-counts.ts';
@@ -51,6 +50,18 @@ const Row = Type.Object({
   ),
   estimatedAmount: Type.Optional(Type.String({ description: '`estimatedUnits` in dollars.' })),
   currency: Type.Optional(Type.Literal('USD')),
+  quota: Type.Optional(
+    Type.Integer({
+      description:
+        'The units that the key may use. Only for a current period, without `by=model`, and if ' +
+        'the key is limited and shows its plan.',
+    }),
+  ),
+  percentUsed: Type.Optional(
+    Type.Number({
+      description: '`units` and `estimatedUnits` in percent of `quota`. It can exceed 100.',
+    }),
+  ),
   from: Type.String({ description: 'When the period began, in UTC.' }),
   to: Type.String({ description: 'When it ends.' }),
   incompleteSince: IncompleteSince,
@@ -127,7 +138,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       },
     },
     async ({ params, query, headers }, reply) => {
-      const { clock, records, usage } = deps;
+      const { clock, usage } = deps;
       const limit = deps.config().limits.get(params.limit);
       if (limit === undefined) throw new ProblemError(unknownLimit(params.limit, deps));
       const unit = usageUnitOf(limit);
@@ -146,7 +157,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       const { totals, countedSince } = await orUnavailable(readTotals(usage, listing, periods));
       if (countedSince !== undefined) reply.header('Sluice-Counted-Since', inUtc(countedSince));
 
-      const pages = pagesInTurns(clock, rowsOf(totals, listing, records), ROWS_PER_TURN);
+      const pages = pagesInTurns(clock, rowsOf(totals, listing, deps), ROWS_PER_TURN);
       if (headers.accept?.includes('text/csv')) {
         return reply.type('text/csv').send(Readable.from(asCsv(pages, totals, listing)));
       }
@@ -216,15 +227,37 @@ async function readTotals(
   return { totals, countedSince: completeness.countedSince };
 }
 
-function* rowsOf(totals: Iterable<Total>, listing: Listing, records: Records): Generator<UsageRow> {
-  const ownerOf = ownerLookup(listing.limit.key, records);
+function* rowsOf(totals: Iterable<Total>, listing: Listing, deps: AdminDeps): Generator<UsageRow> {
+  const { limit, grouping } = listing;
+  const ownerOf = ownerLookup(limit.key, deps.records);
+  const customers = customersOf(deps.config()) ?? [];
   for (const total of totals) {
     const fields = periodFields(total);
     for (const usage of total.usage) {
       const label = ownerOf(usage.key)?.label ?? '';
-      yield { key: usage.key, label, ...usageFields(usage, listing), ...fields };
+      const quota =
+        grouping === 'key'
+          ? deps.keys.quotaOf(limit.name, usage.key, total.period, customers)
+          : undefined;
+      yield {
+        key: usage.key,
+        label,
+        ...usageFields(usage, listing),
+        ...quotaFields(usage, quota),
+        ...fields,
+      };
     }
   }
+}
+
+/** The percentage is rounded down to two decimals, so that 100 means that nothing is left. */
+function quotaFields(
+  { units, estimatedUnits }: KeyUsage,
+  quota: number | undefined,
+): Pick<UsageRow, 'quota' | 'percentUsed'> {
+  if (quota === undefined) return {};
+  if (quota === 0) return { quota, percentUsed: 100 };
+  return { quota, percentUsed: Math.floor(((units + estimatedUnits) * 10_000) / quota) / 100 };
 }
 
 /** Returns the fields that say what was used. */
@@ -294,6 +327,7 @@ function csvColumnsOf({ limit, grouping }: Listing): (keyof UsageRow)[] {
   const columns: (keyof UsageRow)[] = [...CSV_COLUMNS];
   if (countsMoney(limit)) columns.push('amount', 'estimatedAmount', 'currency');
   if (grouping === 'model') columns.push('model');
+  else columns.push('quota', 'percentUsed');
   return columns;
 }
 

@@ -14,6 +14,8 @@ interface Row {
   readonly label: string;
   readonly units: number;
   readonly from: string;
+  readonly quota?: number;
+  readonly percentUsed?: number;
 }
 
 const KEYS = {
@@ -173,5 +175,60 @@ describe('a budget in money', () => {
     const csv = await request({ port: app.adminPort, path: `${path}?by=model`, headers });
     assert.match(csv.text(), /,estimatedRequests,amount,estimatedAmount,currency,model\r\n/);
     assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b"\r\n/);
+  });
+});
+
+describe('the usage list', () => {
+  it('has the quota of each customer and the percentage used, unless it is unknown', async () => {
+    const key = 'header:x-api-key';
+    const rate = ['100/1d', '300/1mo'];
+    const plans = { pro: { rate: '400/1mo' }, internal: { unlimited: true } };
+    await using redis = await startRedis();
+    await using app = await startApp({
+      redis: { url: redis.url, timeout: '5s' },
+      customers: key,
+      routes: [{ respond: { status: 204 }, limits: ['monthly', 'patterns', 'by-method'] }],
+      limits: {
+        monthly: { key, rate, plans, overrides: [{ key: 'in-file', rate: '50/1mo' }] },
+        patterns: { key, rate, overrides: [{ key: 'in-*', rate: '50/1mo' }] },
+        'by-method': { key: 'method', rate, plans },
+      },
+    });
+    const records = {
+      '/v1/customers/header:x-api-key=pro': { plan: 'pro', firstDay: 20 },
+      '/v1/customers/header:x-api-key=internal': { plan: 'internal' },
+      '/v1/limits/monthly/overrides/raised': { rate: '1000/1mo' },
+    };
+    for (const [path, record] of Object.entries(records)) {
+      const headers = { 'content-type': 'application/json' };
+      const body = JSON.stringify(record);
+      await request({ port: app.adminPort, method: 'PUT', path, headers, body });
+    }
+
+    const expected = {
+      free: [300, 0.33],
+      pro: [400, 0.25],
+      internal: [undefined, undefined],
+      'in-file': [50, 2],
+      raised: [1_000, 0.1],
+    };
+    const names = Object.keys(expected);
+    for (const name of names) await request({ port: app.port, headers: { 'x-api-key': name } });
+    const rowsOf = (limit: string): Promise<Row[]> =>
+      eventually(`all requests are listed for ${limit}`, async () => {
+        const reply = await request({ port: app.adminPort, path: `/v1/limits/${limit}/usage` });
+        const { usage } = reply.json() as { usage: Row[] };
+        const total = usage.reduce((sum, { units }) => sum + units, 0);
+        return total === names.length ? usage : undefined;
+      });
+
+    const rows = await rowsOf('monthly');
+    for (const [name, numbers] of Object.entries(expected)) {
+      const row = rows.find((each) => each.key === hashText(name));
+      assert.deepEqual([row?.quota, row?.percentUsed], numbers, name);
+    }
+    for (const row of [...(await rowsOf('patterns')), ...(await rowsOf('by-method'))]) {
+      assert.equal(row.quota, undefined);
+    }
   });
 });
