@@ -22,7 +22,7 @@ then for each entry:
          its model, or ''
          its new units
          its new estimated units
-         the number of its new requests with estimated units
+         the number of its new requests with estimated units or unpriced parts
 
 Reply    the number of the last stored batch. Nothing is added unless that number was ARGV[5].
 ]]

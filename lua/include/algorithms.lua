@@ -11,7 +11,7 @@ algorithm says what `extra` means to it.
     whether the counter exists. It charges nothing. A cost of 0 is allowed if a unit is left.
     `is_forced` allows the units in any case, except in algorithms with permits.
     `needs` is optional: the units that must be left instead of the cost. If they are left, the
-    whole cost is allowed, even above the limit.
+    whole cost is allowed, even above the limit. Needs of 0 are met even by an overdrawn counter.
 
   charge(i, policy, next_state, cost)
     Applies an allowed decision.

@@ -26,7 +26,7 @@ if code == 'f' then
 
       local free = limit - count
       local needed = needs or (cost > 0 and cost or 1)
-      local allowed = is_forced or needed <= free
+      local allowed = is_forced or needed <= math.max(0, free)
       if allowed then
         count = math.min(count + cost, MAX_COUNT)
       end

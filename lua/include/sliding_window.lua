@@ -181,7 +181,7 @@ if code == 's' then
       -- The whole cost must fit into the counter, or its refund would return the units of others.
       needed = math.max(needs, cost - (MAX_UNITS - policy.limit))
     end
-    if is_forced or needed <= free then
+    if is_forced or needed <= math.max(0, free) then
       local reset = cost > 0 and policy.window or reset_of(counter, policy)
       return true, math.max(0, free - cost), 0, reset, counter, found
     end

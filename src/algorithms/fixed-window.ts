@@ -81,7 +81,7 @@ function decide(
 
   const left = (index + 1) * windowMs - now;
   const free = limit - count;
-  const allowed = forcedAt !== undefined || needs <= free;
+  const allowed = forcedAt !== undefined || needs <= Math.max(0, free);
   if (allowed) count = Math.min(count + cost, Number.MAX_SAFE_INTEGER);
 
   const waitMs = needs > limit ? windowMs : left;

@@ -180,7 +180,7 @@ function decide(
 
   const free = limit - used;
   const at = behind < 0 ? state.index * length : now;
-  if (forcedAt !== undefined || needed <= free) {
+  if (forcedAt !== undefined || needed <= Math.max(0, free)) {
     const bucket = forcedAt === undefined ? here : Math.floor(forcedAt / length);
     const isEarlier =
       bucket < here && bucket <= state.index && bucket > Math.max(here, state.index) - buckets;

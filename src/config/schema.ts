@@ -731,9 +731,9 @@ const llmPriceSettings = section(
   'What the tokens of an LLM API cost, by model. Requires rates in dollars, such as $50/1mo.',
   {
     provider: word(
-      PRICE_PROVIDERS,
+      [...PRICE_PROVIDERS, 'none'],
       { unset: 'by model' },
-      'Provider whose list prices apply. If unset: the maker of each model.',
+      'Provider whose list prices apply, or `none`. If unset: the maker of each model.',
     ),
     prices: list(
       section({}, 'The prices of one model.', {

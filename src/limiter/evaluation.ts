@@ -50,6 +50,8 @@ export interface RouteContext extends EvaluationContext {
 export interface UsageDetails {
   /** The units that the upstream has not reported: a whole number from 0 to the whole charge. */
   readonly estimatedUnits: number;
+  /** Whether a part of the call has no price. It then counts among the estimated requests. */
+  readonly lacksPrice?: boolean;
   /** The name of the language model. It may be any text that a client has sent. */
   readonly model?: string | undefined;
 }
@@ -401,13 +403,14 @@ export class Evaluation {
     const { demand, units: charge } = applied;
     const { limit, plan, keyId } = demand;
     this.#context.top.countUnits(limit.name, keyId, charge);
-    if (plan.total === undefined || charge <= 0) return;
 
-    const { estimatedUnits } = details;
+    const { estimatedUnits, lacksPrice = false } = details;
+    if (plan.total === undefined || (charge <= 0 && !lacksPrice)) return;
+
     const units = charge - estimatedUnits;
     const key = limit.plans.invoiceIdOf(demand.key, keyId);
     const model = details.model === undefined ? NO_MODEL : modelName(details.model);
-    const estimatedRequests = estimatedUnits > 0 ? 1 : 0;
+    const estimatedRequests = estimatedUnits > 0 || lacksPrice ? 1 : 0;
     this.#context.usage?.add(plan.total, { key, model, units, estimatedUnits, estimatedRequests });
 
     this.billed ??= [];

@@ -19,9 +19,10 @@ export interface Check {
    */
   readonly cost: number;
   /**
-   * The units or permits that must be left for the check to be allowed: at least 1, and by default
-   * the cost. Below the cost, an allowed check is charged its whole cost, even above the limit, so
-   * it takes all that is left in one atomic step. Above the cost, the difference stays spare.
+   * The units or permits that must be left for the check to be allowed: by default the cost, or 1
+   * if that is 0. Below the cost, an allowed check is charged its whole cost, even above the limit,
+   * so it takes all that is left in one atomic step. Above the cost, the difference stays spare.
+   * Needs of 0 are met even by an overdrawn counter.
    */
   readonly needs?: number | undefined;
   /**

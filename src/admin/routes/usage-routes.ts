@@ -42,7 +42,7 @@ const Row = Type.Object({
   ),
   units: Type.Integer({ description: 'The units that were reported, or are otherwise known.' }),
   estimatedUnits: Type.Integer({ description: 'Charged by an estimate, and not part of `units`.' }),
-  estimatedRequests: Type.Integer({ description: 'The number of requests with estimated units.' }),
+  estimatedRequests: Type.Integer({ description: 'Requests with estimated or unpriced parts.' }),
   amount: Type.Optional(
     Type.String({
       description: 'Only for budgets in money: `units` in dollars, as in `1.250000`.',

@@ -10,6 +10,8 @@ import type { ObservedResponse } from './observed-response.ts';
 export interface Gauge {
   /** The units that the request is certain to cost, before it has a response. */
   readonly certain: number;
+  /** Whether the request needs no units left. Its response may still have a cost. */
+  readonly isFree?: boolean;
   /** Whether the response body can change the cost. Otherwise, the header decides. */
   readonly needsBody: boolean;
   /** Returns the most that the request allows, for `reserve: max`. */
@@ -42,6 +44,8 @@ export interface CostReport {
   readonly known: number;
   /** The known units plus an estimate of the rest. */
   readonly likely: number;
+  /** Whether the price of a reported part is unknown, so that the units may be wrong. */
+  readonly lacksPrice?: boolean;
   /** The language model that has answered, if there is one. */
   readonly model?: string | undefined;
 }

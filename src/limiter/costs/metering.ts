@@ -128,6 +128,7 @@ export class Metering implements Meter, Charges {
       call,
       model,
       price,
+      serviceTier: limit.isMoney ? call.serviceTier : undefined,
       pricing,
       maxOutput,
       leastOutput,

@@ -72,7 +72,7 @@ export class OpenCost {
     const hasResponse = response !== undefined;
     const isBodyComplete = request.incompleteBodyBytes === undefined;
     const outcome = { reading, isError, hasResponse, isBodyComplete };
-    this.#replaceReservation(chargeOf(this.#applied.demand, outcome));
+    this.#replaceReservation(chargeOf(this.#applied.demand, outcome), reading.lacksPrice);
   }
 
   /** Gives the reservation back, and charges nothing. */
@@ -80,10 +80,10 @@ export class OpenCost {
     this.#replaceReservation(FREE);
   }
 
-  #replaceReservation({ units, estimatedUnits, model }: Charge): void {
+  #replaceReservation({ units, estimatedUnits, model }: Charge, lacksPrice = false): void {
     const { memory, evaluation } = this.#deps;
     memory.addHeld(this.#applied.demand.keyId, -this.#applied.units);
     evaluation.correct(this.#applied, units);
-    evaluation.countUsage(this.#applied, { estimatedUnits, model });
+    evaluation.countUsage(this.#applied, { estimatedUnits, model, lacksPrice });
   }
 }

@@ -3,8 +3,9 @@
  * millionths of a dollar for `llm-price`.
  */
 import type { CostConfig, LlmPriceConfig } from '../../config/config.ts';
-import type { Tokens } from './llm/tokens.ts';
-import type { TokenPrices } from './price-catalog.ts';
+import type { Extras, Tokens } from './llm/tokens.ts';
+import { NO_EXTRAS } from './llm/tokens.ts';
+import type { ListedModel, PricesAt } from './price-catalog.ts';
 import { findListedModel } from './price-catalog.ts';
 
 /** The refusal of a request whose model has no price. */
@@ -17,10 +18,29 @@ interface MissingPrice {
 
 /** Finds the prices of the requests to one limit. */
 export interface Pricing {
+  /** Whether a request can name a model that needs no units left. */
+  readonly hasFreeModels: boolean;
   /** Returns the price for the model of a request, or the refusal of a model without a price. */
   ofRequest(model: string | undefined): Price | MissingPrice;
-  /** Returns the price of the response's model if it has one of its own, and else `requested`. */
-  ofResponse(model: string | undefined, requested: Price): Price;
+  /**
+   * Returns the price to charge, at the standard service tier.
+   *
+   * @param model the model that the response names
+   * @param tokens decide which price is the highest, if that one applies
+   */
+  ofResponse(model: string | undefined, requested: Price, tokens: Tokens): Price;
+}
+
+/** What providers call the service tier whose prices are the usual ones. */
+const STANDARD_TIERS = new Set(['auto', 'default', 'on_demand', 'standard', 'standard_only']);
+
+/** Where a price comes from. */
+interface PriceSource {
+  readonly pricesAt: PricesAt;
+  /** Without it, the price is the same in all service tiers. */
+  readonly pricesOfTier?: ListedModel['pricesOfTier'];
+  /** Whether the operator has written the price for this model. */
+  readonly isOwn?: boolean;
 }
 
 /**
@@ -28,27 +48,74 @@ export interface Pricing {
  * Long inputs can raise the price of all tokens, so the parts of a call must not be priced apart.
  */
 export class Price {
-  readonly #pricesAt: (inputTokens: number) => TokenPrices;
+  readonly #source: PriceSource;
 
-  constructor(pricesAt: (inputTokens: number) => TokenPrices) {
-    this.#pricesAt = pricesAt;
+  constructor(source: PriceSource) {
+    this.#source = source;
   }
 
-  /** Returns the units that a call with these tokens costs. */
-  unitsOf({ input, cacheRead, cacheWrite, cacheWriteLong = 0, output }: Tokens): number {
-    const prices = this.#pricesAt(input + cacheRead + cacheWrite + cacheWriteLong);
+  /** Whether the operator has written the price for this model. */
+  get isOwn(): boolean {
+    return this.#source.isOwn === true;
+  }
+
+  /** Whether the operator has declared all tokens of this model to cost nothing. */
+  get isFree(): boolean {
+    return this.isOwn && this.mostOf(1, 1) === 0;
+  }
+
+  /** Returns the price in a service tier, or `undefined` if it is unknown. */
+  inTier(serviceTier: string | undefined): Price | undefined {
+    const { pricesOfTier } = this.#source;
+    const tier = serviceTier?.toLowerCase();
+    if (pricesOfTier === undefined || tier === undefined || STANDARD_TIERS.has(tier)) return this;
+
+    const pricesAt = pricesOfTier(tier);
+    return pricesAt && new Price({ pricesAt });
+  }
+
+  /**
+   * Returns the price to expect for a request that asks for a service tier. A cheaper tier does not
+   * count, because the server may ignore the wish.
+   */
+  expectedInTier(serviceTier: string | undefined): Price {
+    const asked = this.inTier(serviceTier) ?? this;
+    return asked.mostOf(1, 1) > this.mostOf(1, 1) ? asked : this;
+  }
+
+  /** Returns the units that a call costs. Without a price, sound is text, and searches are free. */
+  unitsOf(tokens: Tokens, extras = NO_EXTRAS): number {
+    const { input, cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
+    const prices = this.#source.pricesAt(input + cacheRead + cacheWrite + cacheWriteLong);
+    // Responses do not say how much of the sound was cached. It is assumed to be as little as fits.
+    const audioInput = Math.min(extras.audioInput, input);
+    const audioOutput = Math.min(extras.audioOutput, output);
     return (
-      input * prices.input +
+      (input - audioInput) * prices.input +
+      audioInput * (prices.audioInput ?? prices.input) +
       cacheRead * prices.cacheRead +
       cacheWrite * prices.cacheWrite +
       cacheWriteLong * prices.cacheWriteLong +
-      output * prices.output
+      (output - audioOutput) * prices.output +
+      audioOutput * (prices.audioOutput ?? prices.output) +
+      extras.webSearches * (prices.webSearch ?? 0)
     );
   }
 
-  /** Returns the most units that a call within these bounds costs, however its input is cached. */
+  /** Whether each of the extras that a call has used has a price. */
+  covers({ audioInput, audioOutput, webSearches }: Extras): boolean {
+    const prices = this.#source.pricesAt(0);
+    return (
+      (audioInput === 0 || prices.audioInput !== undefined) &&
+      (audioOutput === 0 || prices.audioOutput !== undefined) &&
+      (webSearches === 0 || prices.webSearch !== undefined)
+    );
+  }
+
+  /** Returns the most units that text within these bounds costs, however its input is cached. */
   mostOf(inputTokens: number, outputTokens: number): number {
-    const { input, cacheRead, cacheWrite, cacheWriteLong, output } = this.#pricesAt(inputTokens);
+    const { input, cacheRead, cacheWrite, cacheWriteLong, output } =
+      this.#source.pricesAt(inputTokens);
     const dearestInput = Math.max(input, cacheRead, cacheWrite, cacheWriteLong);
     return inputTokens * dearestInput + outputTokens * output;
   }
@@ -59,8 +126,9 @@ export function pricingOf(limit: string, { llmTokens, llmPrice }: CostConfig): P
   if (llmPrice !== undefined) return new ModelPricing(limit, llmPrice);
   if (llmTokens === undefined) return undefined;
 
-  const price = flatPrice(llmTokens);
-  return { ofRequest: () => price, ofResponse: () => price };
+  // A search is no token, so it is known to cost nothing.
+  const price = new Price({ pricesAt: flatPrices(llmTokens, 0) });
+  return { hasFreeModels: false, ofRequest: () => price, ofResponse: () => price };
 }
 
 /** Prices as the configuration has them. A missing price is that of the input. */
@@ -72,11 +140,13 @@ interface WrittenPrices {
   readonly output: number;
 }
 
-function flatPrice(written: WrittenPrices): Price {
+/** Written prices apply to all tokens, including sound. */
+function flatPrices(written: WrittenPrices, webSearch?: number): PricesAt {
   const { input, cachedInput = input, cacheWrite = input, output } = written;
   const cacheWriteLong = written.cacheWrite1h ?? cacheWrite;
-  const prices = { input, cacheRead: cachedInput, cacheWrite, cacheWriteLong, output };
-  return new Price(() => prices);
+  const text = { input, cacheRead: cachedInput, cacheWrite, cacheWriteLong, output };
+  const prices = { ...text, audioInput: input, audioOutput: output, webSearch };
+  return () => prices;
 }
 
 /** Longer names have no price. This bounds the time of a search. An ARN of Bedrock still fits. */
@@ -86,8 +156,9 @@ const RESOURCE_PREFIX = /^models\//;
 
 /** Prices in money: from the configuration, or else from the catalog, or else the default price. */
 class ModelPricing implements Pricing {
+  readonly hasFreeModels: boolean;
   readonly #limit: string;
-  readonly #provider: string | undefined;
+  readonly #provider: LlmPriceConfig['provider'];
   /** The prices of the configuration, by the name of the model in lower case. */
   readonly #configured: ReadonlyMap<string, Price>;
   readonly #default: Price | undefined;
@@ -95,16 +166,33 @@ class ModelPricing implements Pricing {
   constructor(limit: string, { provider, prices, defaultPrice }: LlmPriceConfig) {
     this.#limit = limit;
     this.#provider = provider;
-    this.#configured = new Map(prices.map((each) => [normalized(each.model), flatPrice(each)]));
-    this.#default = defaultPrice && flatPrice(defaultPrice);
+    this.#configured = new Map(
+      prices.map((each) => [
+        normalized(each.model),
+        new Price({ pricesAt: flatPrices(each), isOwn: true }),
+      ]),
+    );
+    this.#default = defaultPrice && new Price({ pricesAt: flatPrices(defaultPrice) });
+    this.hasFreeModels = this.#configured.values().some(({ isFree }) => isFree);
   }
 
   ofRequest(model: string | undefined): Price | MissingPrice {
     return this.#find(model) ?? this.#default ?? this.#refusal(model);
   }
 
-  ofResponse(model: string | undefined, requested: Price): Price {
-    return this.#find(model) ?? requested;
+  ofResponse(model: string | undefined, requested: Price, tokens: Tokens): Price {
+    if (model === undefined) return requested;
+
+    const answered = this.#find(model);
+    if (answered?.isOwn) return answered;
+    // A server of one's own may ignore the requested model, so the client must not choose by it.
+    if (this.#provider === 'none') return this.#default ?? this.#highest(tokens, requested);
+    return requested.isOwn ? requested : (answered ?? requested);
+  }
+
+  #highest(tokens: Tokens, requested: Price): Price {
+    const higher = (a: Price, b: Price): Price => (b.unitsOf(tokens) > a.unitsOf(tokens) ? b : a);
+    return this.#configured.values().reduce(higher, requested);
   }
 
   #find(model: string | undefined): Price | undefined {
@@ -112,11 +200,11 @@ class ModelPricing implements Pricing {
 
     const name = normalized(model);
     const configured = this.#configured.get(name);
-    if (configured !== undefined) return configured;
+    if (configured !== undefined || this.#provider === 'none') return configured;
 
     // A configured price for `gpt-4o` also applies when the response names `gpt-4o-2024-08-06`.
     const listed = findListedModel(name, this.#provider);
-    return listed && (this.#configured.get(normalized(listed.id)) ?? new Price(listed.pricesAt));
+    return listed && (this.#configured.get(normalized(listed.id)) ?? new Price(listed));
   }
 
   #refusal(model: string | undefined): MissingPrice {

@@ -14,6 +14,8 @@ export interface ReservedUnits {
 }
 
 const NOTHING: ReservedUnits = { cost: 0, needs: undefined };
+/** Passes even if no unit is left. The request is checked all the same, so it can be charged. */
+const NEEDS_NOTHING: ReservedUnits = { cost: 0, needs: 0 };
 
 /**
  * Determines the reservation of a request. With `reserve: max`, refuses a request that could
@@ -26,6 +28,7 @@ export function reservationOf(
   gauge: Gauge,
   capacity: number,
 ): ReservedUnits | InvalidRequest {
+  if (gauge.isFree) return NEEDS_NOTHING;
   if (limit.reserve === 0) return NOTHING;
   if (limit.reserve === 'auto') return reserveGuess(gauge, capacity);
 

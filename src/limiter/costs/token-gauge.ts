@@ -4,6 +4,7 @@ import type { Bound, CostReport, Gauge } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
+import { NO_EXTRAS } from './llm/tokens.ts';
 import type { ObservedResponse } from './observed-response.ts';
 import type { Price, Pricing } from './pricing.ts';
 
@@ -22,6 +23,8 @@ export interface TokenSubject {
   /** The model that the request names, and its price. */
   readonly model: string | undefined;
   readonly price: Price;
+  /** The service tier that the request asks for. */
+  readonly serviceTier: string | undefined;
   readonly pricing: Pricing;
   /** The output tokens that `reserve: max` holds for a call without a known bound. */
   readonly maxOutput: number;
@@ -36,12 +39,17 @@ export class TokenGauge implements Gauge {
   /** Even the input is a guess: its tokens are not counted here, and may be cached. */
   readonly certain = 0;
   readonly needsBody = true;
+  readonly isFree: boolean;
   readonly #subject: TokenSubject;
+  /** The price of reservations: that of the requested model in the requested tier. */
+  readonly #expectedPrice: Price;
   /** The input in the reservation. It stays the same while other responses teach the estimates. */
   readonly #guessedInput: Tokens;
 
   constructor(subject: TokenSubject) {
     this.#subject = subject;
+    this.#expectedPrice = subject.price.expectedInTier(subject.serviceTier);
+    this.isFree = subject.price.isFree;
 
     // What a client only announces must not hold the tokens of others.
     const { call, isShared } = subject;
@@ -51,7 +59,8 @@ export class TokenGauge implements Gauge {
   }
 
   bound(): Bound {
-    const { call, price, maxOutput } = this.#subject;
+    const { call, maxOutput } = this.#subject;
+    const price = this.#expectedPrice;
     return {
       units: price.mostOf(call.input, call.output ?? maxOutput),
       inputUnits: price.mostOf(call.input, 0),
@@ -75,19 +84,30 @@ export class TokenGauge implements Gauge {
   }
 
   read(response: ObservedResponse | undefined): CostReport {
-    const { call, pricing, price: requestedPrice, model: requestedModel } = this.#subject;
-    const report = response?.llm?.report;
-    const price = pricing.ofResponse(report?.model, requestedPrice);
-    const model = report?.model ?? requestedModel;
-
+    const { pricing, price: requestedPrice, serviceTier } = this.#subject;
+    const llm = response?.llm;
+    const report = llm?.report;
+    const model = report?.model ?? this.#subject.model;
+    const extras = llm?.extras ?? NO_EXTRAS;
     const reported = report?.tokens ?? NO_TOKENS;
-    const known = price.unitsOf(reported);
-    if (report?.isFinal) return { report: 'final', known, likely: known, model };
+    const tokens = report?.isFinal ? reported : this.#withEstimates(reported, response);
 
-    const input = inputOf(reported) > 0 ? reported.input : this.#tokensIn(call.arrivedInput);
-    const output = Math.max(reported.output, this.#estimatedOutput(response));
-    const likely = price.unitsOf({ ...reported, input, output });
-    return { report: report === undefined ? 'none' : 'partial', known, likely, model };
+    const standard = pricing.ofResponse(llm?.model, requestedPrice, tokens);
+    const inReportedTier = standard.inTier(llm?.serviceTier);
+    const price = inReportedTier ?? standard;
+    const known = price.unitsOf(reported, extras);
+    const lacksPrice = inReportedTier === undefined || !price.covers(extras);
+    if (report?.isFinal) return { report: 'final', known, likely: known, model, lacksPrice };
+
+    // The tier is only certain at the end: a stream can begin by naming `auto`.
+    const likely = standard.expectedInTier(serviceTier).unitsOf(tokens, extras);
+    return {
+      report: report === undefined ? 'none' : 'partial',
+      known,
+      likely: Math.max(likely, price.unitsOf(tokens, extras)),
+      model,
+      lacksPrice,
+    };
   }
 
   learn({ llm }: ObservedResponse): void {
@@ -102,6 +122,14 @@ export class TokenGauge implements Gauge {
     const isCutOff = call.output !== undefined && tokens.output >= call.output;
     if (isCutOff && tokens.output < estimates.guess(keyId)) return;
     estimates.learnSize(keyId, tokens.output);
+  }
+
+  /** Completes the tokens of a response that has not reported all of them. */
+  #withEstimates(reported: Tokens, response: ObservedResponse | undefined): Tokens {
+    const { arrivedInput } = this.#subject.call;
+    const input = inputOf(reported) > 0 ? reported.input : this.#tokensIn(arrivedInput);
+    const output = Math.max(reported.output, this.#estimatedOutput(response));
+    return { ...reported, input, output };
   }
 
   /** A body that cannot be read, such as a compressed one, can have a token in each byte. */
@@ -128,7 +156,7 @@ export class TokenGauge implements Gauge {
   }
 
   #unitsWithOutput(output: number): number {
-    return this.#subject.price.unitsOf({ ...this.#guessedInput, output });
+    return this.#expectedPrice.unitsOf({ ...this.#guessedInput, output });
   }
 }
 

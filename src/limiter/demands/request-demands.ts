@@ -96,6 +96,8 @@ export class RequestDemands extends Demands {
     rates: readonly PlannedRate[],
   ): Demand | Refusal | undefined {
     if (this.#stage === 'before-body' && hasCostInBody(limit.cost)) {
+      // Only the body tells whether the request needs any units.
+      if (limit.pricing?.hasFreeModels) return undefined;
       return this.#metering().estimateUnread(limit, plan, rates, key);
     }
 

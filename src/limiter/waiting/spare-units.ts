@@ -25,12 +25,12 @@ export function spareForSteps(steps: number, capacity: number): number {
  * @param ofRoute the priority of the request if its route sets it, and not its plan
  */
 export function spareStepsOf(
-  { limit, cost, billedBy }: Demand,
+  { limit, cost, needs, billedBy }: Demand,
   priority: Priority,
   ofRoute: Priority | undefined,
 ): number {
   const { waitMs, clientRank, highestPriority, routePriorities, separatesRoutes } = limit;
-  const isFree = cost === 0 && billedBy !== 'meter';
+  const isFree = needs === 0 || (cost === 0 && billedBy !== 'meter');
   const routesDiffer = routePriorities.length > 1;
   if (waitMs === 0 || isFree || (routesDiffer && separatesRoutes)) return 0;
 

@@ -83,13 +83,45 @@ test('a model without a price for tokens is refused, with the setting to add', a
   }
 });
 
-test('the model of the response decides only if it has a price of its own', async () => {
+function chargesWith(pricing: Pricing): (requested?: string, answered?: string) => number {
+  return (requested, answered) =>
+    pricing
+      .ofResponse(answered, priceOf(pricing, requested), ONE_INPUT_TOKEN)
+      .unitsOf(ONE_INPUT_TOKEN);
+}
+
+test('without list prices, an unknown model in the response costs the default or the most', async () => {
+  const settings = `provider: none, prices: [
+    { model: cheap, input: 1, output: 90 }, { model: dear, input: 9, output: 1 }]`;
+  const pricing = await pricingWith(settings);
+  assert.ok('kind' in pricing.ofRequest('gpt-5-nano'));
+
+  const charge = chargesWith(pricing);
+  assert.equal(charge('cheap', 'gpt-5-nano'), 9);
+  assert.equal(charge('dear', 'cheap'), 1);
+  assert.equal(charge('cheap', undefined), 1);
+
+  const withDefault = await pricingWith(`${settings}, defaultPrice: { input: 5, output: 5 }`);
+  assert.equal(chargesWith(withDefault)('cheap', 'house.gguf'), 5);
+});
+
+test('only own prices that are all zero make a model free', async () => {
+  const pricing = await pricingWith(`defaultPrice: { input: 0, output: 0 }, prices: [
+    { model: free, input: 0, output: 0 }, { model: caching, input: 0, cacheWrite: 1, output: 0 }]`);
+  const free = ['free', 'caching', 'unknown'].filter((model) => priceOf(pricing, model).isFree);
+  assert.deepEqual(free, ['free']);
+});
+
+test('own prices come before list prices, and the response before the request', async () => {
   const pricing = await pricingWith(`
     prices: [{ model: gpt-4o, input: $7, output: 1 }, { model: Org/Mine:8b, input: 9, output: 1 }],
     defaultPrice: { input: 100, output: 100 }`);
-  const charge = (requested: string | undefined, answered: string | undefined): number =>
-    pricing.ofResponse(answered, priceOf(pricing, requested)).unitsOf(ONE_INPUT_TOKEN);
+  const charge = chargesWith(pricing);
 
+  assert.equal(charge('org/mine:8b', 'gpt-4o-2024-08-06'), 7);
+  assert.equal(charge('org/mine:8b', 'gpt-5'), 9);
+  assert.equal(charge('gpt-5-nano', 'gpt-5'), 1.25);
+  assert.equal(charge('unknown', 'gpt-5'), 1.25);
   assert.equal(charge('gpt-4o', 'gpt-4o-2024-08-06'), 7);
   assert.equal(charge('gpt-4o', 'unknown'), 7);
   assert.equal(charge('gpt-4o', undefined), 7);

@@ -39,6 +39,7 @@ export const LLM_REQUEST_PATHS = [
     ...ANSWER_COUNTS,
     'model',
     'prompt',
+    'service_tier',
     'stream',
     STREAM_OPTIONS,
     INCLUDE_USAGE,
@@ -169,6 +170,16 @@ export class LlmRequest {
     throw new AmbiguousField(
       'The body must have the field model as a text, in this spelling: a rate limit depends on it.',
     );
+  }
+
+  /**
+   * The service tier that the body asks for. Read it before the response begins.
+   *
+   * @throws AmbiguousField if the field is repeated
+   */
+  get serviceTier(): string | undefined {
+    const tier = this.#request.body?.field('service_tier');
+    return typeof tier === 'string' ? tier : undefined;
   }
 
   /** Replaces the request body. If it is undefined, the original body is sent. */

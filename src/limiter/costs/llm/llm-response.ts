@@ -11,10 +11,11 @@ import {
   LAST_EVENTS,
   MODEL_FIELDS,
   OPENING_USAGE,
+  SERVICE_TIER_FIELDS,
   TEXT_FIELDS,
 } from './providers.ts';
 import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
-import type { Tokens } from './tokens.ts';
+import type { Extras, Tokens } from './tokens.ts';
 
 /** The average for English text. */
 const BYTES_PER_TOKEN = 4;
@@ -25,6 +26,7 @@ const PATHS = new JsonPaths([
   ...USAGE_PATHS,
   ...TEXT_FIELDS,
   ...MODEL_FIELDS,
+  ...SERVICE_TIER_FIELDS,
   ...LAST_EVENTS.map(([path]) => path),
   'choices',
   'error',
@@ -46,11 +48,14 @@ export class LlmResponse {
   generatedBytes = 0;
   /** The number of events that had generated text. */
   textEvents = 0;
+  /** The model that answers. Streams name it long before they report any usage. */
+  model: string | undefined = undefined;
+  /** The service tier that the response has named last. */
+  serviceTier: string | undefined = undefined;
   readonly #json = new JsonFields(PATHS, () => this.#readObject());
   readonly #usage = new ReportedUsage();
   /** It is undefined if the body is not searched. */
   readonly #decompressor: Decompressor | undefined;
-  #model: string | undefined = undefined;
   /**
    * What the reported numbers are worth. They are `partial` if more must follow, `running` if they
    * are final in case the body ends properly, and `final` once that is certain.
@@ -74,7 +79,12 @@ export class LlmResponse {
 
     // Some servers let the client choose the fields of the response, and so omit a count.
     const omitsOutput = this.generatedBytes > 0 && !this.#usage.coversOutput();
-    return { tokens, model: this.#model, isFinal: this.#state === 'final' && !omitsOutput };
+    return { tokens, model: this.model, isFinal: this.#state === 'final' && !omitsOutput };
+  }
+
+  /** The sound and the searches that have been reported so far. */
+  get extras(): Extras {
+    return this.#usage.extras();
   }
 
   /** An estimate of the tokens in the generated text so far. Each event has at least one. */
@@ -108,10 +118,8 @@ export class LlmResponse {
   #readObject(): void {
     const json = this.#json;
     this.#measureText();
-    for (const path of MODEL_FIELDS) {
-      const { value } = json.field(path);
-      if (typeof value === 'string' && value !== '') this.#model = value;
-    }
+    this.model = this.#nameAt(MODEL_FIELDS) ?? this.model;
+    this.serviceTier = this.#nameAt(SERVICE_TIER_FIELDS) ?? this.serviceTier;
 
     const hasUsage = this.#usage.readObject(json);
     if (this.#state === 'final') return;
@@ -119,6 +127,16 @@ export class LlmResponse {
     if (hasUsage) this.#state = json.field(OPENING_USAGE).names > 0 ? 'partial' : 'running';
     else if (this.#isError()) this.#state = 'partial';
     if (this.#state === 'running' && this.#isLastEvent(hasUsage)) this.#state = 'final';
+  }
+
+  /** Returns the last text at one of the paths that is not empty. */
+  #nameAt(paths: readonly string[]): string | undefined {
+    let name: string | undefined;
+    for (const path of paths) {
+      const { value } = this.#json.field(path);
+      if (typeof value === 'string' && value !== '') name = value;
+    }
+    return name;
   }
 
   #measureText(): void {

@@ -52,6 +52,11 @@ export interface UsageForm {
   readonly cacheWrite?: readonly string[];
   /** The part of `cacheWrite` that is kept for an hour. */
   readonly cacheWriteLong?: string;
+  /** The parts of the input and of the output that are sound. */
+  readonly audioInput?: string;
+  readonly audioOutput?: string;
+  /** The number of searches that the provider has made for the model. */
+  readonly webSearches?: string;
   /** Whether `input` includes the tokens of the cache. */
   readonly inputHasCache?: true;
   /** The field that numbers the results of a request, if each result has its own usage. */
@@ -65,6 +70,8 @@ interface Provider {
   readonly text: readonly string[];
   /** The fields of responses that name the model. */
   readonly model: readonly string[];
+  /** The fields of responses that name the service tier, such as `priority`. */
+  readonly serviceTier?: readonly string[];
   /** Fields of an event, with the values that show that the usage will not grow any more. */
   readonly lastEvents?: Readonly<Record<string, readonly (string | boolean)[]>>;
 }
@@ -159,6 +166,9 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
         total: 'total_tokens',
         cacheRead: ['prompt_tokens_details.cached_tokens', 'cache_read_input_tokens'],
         cacheWrite: ['prompt_tokens_details.cache_write_tokens', 'cache_creation_input_tokens'],
+        audioInput: 'prompt_tokens_details.audio_tokens',
+        audioOutput: 'completion_tokens_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
         inputHasCache: true,
       },
       {
@@ -170,6 +180,9 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
         total: 'total_tokens',
         cacheRead: ['input_tokens_details.cached_tokens'],
         cacheWrite: ['input_tokens_details.cache_write_tokens'],
+        audioInput: 'input_tokens_details.audio_tokens',
+        audioOutput: 'output_tokens_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
         inputHasCache: true,
       },
     ],
@@ -181,6 +194,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
       'output.arguments',
     ],
     model: ['model', 'response.model'],
+    serviceTier: ['service_tier', 'response.service_tier'],
     lastEvents: { type: ['response.completed', 'response.incomplete', 'response.failed'] },
   },
 
@@ -207,10 +221,14 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
           'cacheWriteInputTokenCount',
         ],
         cacheWriteLong: 'cache_creation.ephemeral_1h_input_tokens',
+        // Transcriptions of OpenAI have this form, too.
+        audioInput: 'input_token_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
       },
     ],
     text: ['delta.text', 'delta.thinking', 'delta.partial_json', 'content.text'],
     model: ['message.model'],
+    serviceTier: ['usage.service_tier', 'message.usage.service_tier'],
     lastEvents: { type: ['message_delta'] },
   },
 
@@ -324,6 +342,7 @@ export const ENDPOINTS = ALL.flatMap(({ endpoints }) => endpoints);
 export const USAGE_FORMS = ALL.flatMap(({ usage }) => usage);
 export const TEXT_FIELDS = ALL.flatMap(({ text }) => text);
 export const MODEL_FIELDS = ALL.flatMap(({ model }) => model);
+export const SERVICE_TIER_FIELDS = ALL.flatMap(({ serviceTier = [] }) => serviceTier);
 export const LAST_EVENTS = ALL.flatMap(({ lastEvents = {} }) => Object.entries(lastEvents));
 
 /** Fields that some server prefers to the maximum of the endpoint, as llama.cpp does. */

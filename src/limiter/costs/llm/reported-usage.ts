@@ -4,7 +4,8 @@ import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { amountAt } from '../response-fields.ts';
 import type { UsageForm } from './providers.ts';
 import { USAGE_FORMS } from './providers.ts';
-import type { Tokens } from './tokens.ts';
+import type { Extras, Tokens } from './tokens.ts';
+import { NO_EXTRAS } from './tokens.ts';
 
 /** Bounds the memory for one response. Further results are counted as one. */
 const MAX_RESULTS = 10_000;
@@ -77,6 +78,19 @@ export class ReportedUsage {
     return report && tokensOf(report.form, report.counts);
   }
 
+  /** Returns the sound and the searches so far. */
+  extras(): Extras {
+    const report = this.#firstReport();
+    if (report === undefined) return NO_EXTRAS;
+
+    const { form, counts } = report;
+    return {
+      audioInput: counts.get(form.audioInput ?? '') ?? 0,
+      audioOutput: counts.get(form.audioOutput ?? '') ?? 0,
+      webSearches: counts.get(form.webSearches ?? '') ?? 0,
+    };
+  }
+
   /** Whether a count of the output or a total has been reported, even if it is 0. */
   coversOutput(): boolean {
     const report = this.#firstReport();
@@ -102,7 +116,9 @@ export class ReportedUsage {
 
 function namesOf(form: UsageForm): string[] {
   const { input, output, total, cacheRead, cacheWrite, cacheWriteLong } = form;
-  return [input, output, total, cacheRead, cacheWrite, cacheWriteLong].flatMap((one) => one ?? []);
+  const tokens = [input, output, total, cacheRead, cacheWrite, cacheWriteLong];
+  const extras = [form.audioInput, form.audioOutput, form.webSearches];
+  return [...tokens, ...extras].flatMap((one) => one ?? []);
 }
 
 function sumOf(results: Iterable<Counts>): Counts {
