@@ -1113,8 +1113,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   follow: flag(
     { default: false },
-    'If the upstream responds with 429 and `Retry-After`, Sluice pauses the key for ' +
-      'that time, but for at most 60 seconds.',
+    'If the upstream responds with 429, Sluice pauses the key for its `Retry-After` (at most ' +
+      '60 seconds) or else for a second. With `wait`, it then sends more slowly for a while.',
   ),
   fair: listOrOne(
     value(

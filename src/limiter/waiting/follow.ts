@@ -73,7 +73,7 @@ function readReason(fields: readonly string[], done: (reason: string) => void): 
     reason += plain.toString('latin1', 0, REASON_BYTES - reason.length);
   });
 
-  // Only the start is decompressed, which bounds the work for a body of any size.
+  // A large body, such as an error page, need not be decompressed to its end.
   let unreadBytes = REASON_BYTES;
   return {
     write(chunk) {

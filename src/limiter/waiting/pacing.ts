@@ -23,9 +23,13 @@ const MAX_LATENESS_MS = 5;
 
 /** A 429 widens the gaps at which the process has really been sending by this factor. */
 const WIDENING = 1.5;
-/** Each second without a 429 narrows the gaps by this factor. */
-const NARROWING = 1.02;
-/** Narrowing undoes this slowdown in 210 seconds. */
+/**
+ * Without a 429, a process regains the whole rate of the limit in this time. It does so in equal
+ * steps, so that processes with unequal shares approach each other (D. Chiu and R. Jain, Analysis
+ * of the Increase and Decrease Algorithms for Congestion Avoidance in Computer Networks, 1989).
+ */
+const REGAIN_MS = 240_000;
+/** Bounds the harm of 429s that a client provokes. */
 const MAX_SLOWDOWN = 64;
 /** Idle time looks like slow sending, so real gaps count as at most this many allowed ones. */
 const MAX_UNUSED_FACTOR = 3;
@@ -88,8 +92,8 @@ export class Pacing {
    *
    * @param sentAt when that request was admitted, on the monotonic clock
    */
-  slowDown(limit: string, keyId: string, sentAt: number): void {
-    const pace = this.#paceOf(limit, keyId);
+  slowDown(demand: Demand, sentAt: number): void {
+    const pace = this.#paceOf(demand.limit.name, demand.keyId);
     if (pace === undefined) return;
 
     // Requests that were already on their way at the last slowdown show nothing new.
@@ -97,7 +101,9 @@ export class Pacing {
     if (last !== undefined && sentAt <= last.decidedAt) return;
 
     const now = this.#clock.monotonic();
-    const factor = Math.min(MAX_SLOWDOWN, usedFactorOf(last, now) * WIDENING);
+    // A factor beyond the longest gap would only delay the return, and misstate the slowed rate.
+    const mostUseful = Math.max(factorOf(last, now), MAX_GAP_MS / earningMsOf(demand, pace));
+    const factor = Math.min(MAX_SLOWDOWN, mostUseful, usedFactorOf(last, now) * WIDENING);
     pace.slowdown = { decidedAt: now, startsAt: pace.resumesAt, factor, earnedMs: 0 };
   }
 
@@ -117,11 +123,8 @@ export class Pacing {
     const pace = this.#paceOf(demand.limit.name, demand.keyId);
     if (pace === undefined) return undefined;
 
-    // A reservation is a guess, and often a hundred times what the request will use.
-    const { slowdown, usualCharge } = pace;
-    const units = demand.billedBy === 'meter' ? (usualCharge ?? demand.cost) : demand.cost;
-    const earnedMs = earningMsOf(demand, units);
-
+    const { slowdown } = pace;
+    const earnedMs = earningMsOf(demand, pace);
     const now = this.#clock.monotonic();
     const gapMs = Math.min(MAX_GAP_MS, earnedMs * factorOf(slowdown, now));
     const isOnTime = now - pace.nextTurnAt <= MAX_LATENESS_MS;
@@ -162,8 +165,8 @@ function isOver({ resumesAt, slowdown }: Pace, now: number): boolean {
 function factorOf(slowdown: Slowdown | undefined, now: number): number {
   if (slowdown === undefined) return 1;
 
-  const quietSeconds = Math.max(0, now - slowdown.startsAt) / 1_000;
-  return Math.max(1, slowdown.factor / NARROWING ** quietSeconds);
+  const regainedShare = Math.max(0, now - slowdown.startsAt) / REGAIN_MS;
+  return Math.max(1, 1 / (1 / slowdown.factor + regainedShare));
 }
 
 /**
@@ -178,8 +181,11 @@ function usedFactorOf(slowdown: Slowdown | undefined, now: number): number {
   return Math.min(MAX_UNUSED_FACTOR * allowed, Math.max(allowed, used));
 }
 
-/** Returns the time in which the fastest rate of a demand earns some units. Permits need none. */
-function earningMsOf({ rates }: Demand, units: number): number {
+/** Returns the time in which the fastest rate of a demand earns its cost. Permits need none. */
+function earningMsOf({ rates, cost, billedBy }: Demand, { usualCharge }: Pace): number {
+  // A reservation is a guess, and often a hundred times what the request will use.
+  const units = billedBy === 'meter' ? (usualCharge ?? cost) : cost;
+
   let ms = MAX_GAP_MS;
   for (const { policy } of rates) {
     if (policy.algorithm === 'concurrency') return 0;

@@ -139,13 +139,13 @@ export class WaitingRoom {
   }
 
   /**
-   * Lowers the pace of a key that has just been paused. Only requests that wait for a rate have one.
+   * Lowers the pace of a key that has just been paused, if its requests wait for a rate.
    *
    * @param sentAt when the request that got a 429 was admitted, on the monotonic clock
    */
-  slowDown({ limit, keyId, rates }: Demand, sentAt: number): void {
-    const hasPermits = rates.some(({ policy }) => policy.algorithm === 'concurrency');
-    if (limit.waitMs > 0 && !hasPermits) this.#pacing.slowDown(limit.name, keyId, sentAt);
+  slowDown(demand: Demand, sentAt: number): void {
+    const hasPermits = demand.rates.some(({ policy }) => policy.algorithm === 'concurrency');
+    if (demand.limit.waitMs > 0 && !hasPermits) this.#pacing.slowDown(demand, sentAt);
   }
 
   /** Returns the factor by which this process has lowered the rate of a key, or 1. */

@@ -44,7 +44,6 @@ for (const sharing of ['redis', 'leader'] as const) {
       assertAtMost(redisCallsOf(played), 6, 'the number of Redis calls for each request');
     });
 
-    // A provider with shorter windows misses this target: see docs/concepts/waiting.md.
     it('follow a provider that allows 60% of their calls', async () => {
       const provider = { rate: { count: 0.6 * BATCH_RATE * 10, windowMs: 10_000 } };
       const { requests, problems } = await playHistory(
