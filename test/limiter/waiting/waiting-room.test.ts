@@ -608,16 +608,26 @@ describe('a 429 under follow', () => {
   it('paces a metered limit by what calls cost, not by their reservations', async () => {
     const rates = [{ count: 10_000, windowMs: 1_000 }];
     const cost = { request: 0, response: { header: 'x-cost' } };
-    const { store, send, sendMany } = processWith([{ ...followed, rates, cost, reserve: 3_000 }]);
-    const first = send();
-    await store.run(1);
-    first.decision?.upstreamThrottled?.(['retry-after-ms', '100']);
-    first.decision?.charges?.meter?.begin(200, ['x-cost', '100']);
-    first.decision?.charges?.settle();
+    const { store, send, sendMany } = processWith([{ ...followed, rates, cost }]);
+    const finish = ({ decision }: Call, units: number): void => {
+      decision?.charges?.meter?.begin(200, ['x-cost', String(units)]);
+      decision?.charges?.settle();
+    };
 
+    // This call teaches the limit a high guess.
+    const large = send();
+    await store.run(1);
+    finish(large, 2_000);
+    await store.run(4_998);
+
+    const [small, throttled] = [send(), send()];
+    await store.run(1);
+    throttled.decision?.upstreamThrottled?.(['retry-after-ms', '100']);
     const calls = sendMany(3);
+    finish(small, 100);
+
     await store.run(1_000);
-    assert.deepEqual(outcomes(calls), ['200 at 101', '200 at 111', '200 at 121']);
+    assert.deepEqual(outcomes(calls), ['200 at 5100', '200 at 5110', '200 at 5120']);
   });
 });
 
