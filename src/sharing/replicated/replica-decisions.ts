@@ -256,7 +256,7 @@ export class ReplicaDecisions {
    * charged its `cost`, but is allowed as soon as `needs` units are left.
    */
   #share(
-    { counter: name, cost, needs = cost }: Check,
+    check: Check,
     known: Numbers,
     counter: ReplicaCounter,
     fairShare: FairShare,
@@ -265,6 +265,7 @@ export class ReplicaDecisions {
     level?: TokenBucketState,
     visibleLevel?: TokenBucketState,
   ): Outcome {
+    const { counter: name, cost, needs = cost } = check;
     let { allowed, remaining, retryAfterMs } = known;
     if (allowed) {
       // Spare units belong to no share. A check that needs less than its cost counts as if the cost
@@ -272,7 +273,8 @@ export class ReplicaDecisions {
       const spare = Math.max(0, needs - cost);
       const wanted = Math.min(needs, cost);
       const own = this.#ownUnits(name, cost, wanted, fairShare, remaining + cost - spare, now);
-      if (own < wanted) {
+      // A share can be negative, which must not deny a check that needs nothing.
+      if (own < wanted && needsOf(check) > 0) {
         allowed = false;
         remaining = Math.max(0, Math.floor(own));
         retryAfterMs = untilNextSelection(now, this.propagation.horizonMs);
@@ -456,10 +458,11 @@ function decideWindow(
 
   // More than the limit is never left, so the retry time is a whole window.
   const waitMs = need > limit ? windowMs : (enough + bucketCount) * bucketMs - now;
+  const remaining = Math.max(0, free);
   return {
-    allowed: need <= free,
-    remaining: Math.max(0, free),
-    retryAfterMs: need <= free ? 0 : waitMs,
+    allowed: need <= remaining,
+    remaining,
+    retryAfterMs: need <= remaining ? 0 : waitMs,
     resetMs: last < 0 ? 0 : Math.min(windowMs, (last + bucketCount) * bucketMs - now),
   };
 }

@@ -133,6 +133,21 @@ describe('a key that one instance uses', () => {
 });
 
 describe('the share of an instance', () => {
+  it('is not required of a check that needs nothing, even if the counter is overdrawn', () => {
+    for (const cost of [100, 150]) {
+      const simulation = new Simulation(2);
+      const [instance] = simulation.instances;
+      assert.ok(instance);
+      const c = check(FIXED);
+      simulation.run(c, 1_000, () => 10);
+      const rest = cost - simulation.allowed;
+      assert.equal(instance.check({ ...c, cost: rest, needs: 1 }), true);
+
+      assert.equal(instance.check(c), false);
+      assert.equal(instance.check({ ...c, cost: 0, needs: 0 }), true, `after ${cost} units`);
+    }
+  });
+
   it('never allows more than the known total leaves', () => {
     fc.assert(
       fc.property(
