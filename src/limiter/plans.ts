@@ -48,6 +48,8 @@ export class Plans {
   /** Finds the customer whom a key names. Only limits that follow a calendar need it. */
   readonly #ownerOf: OwnerLookup | undefined;
   readonly #overrides: OverrideLookup<PlanAt | undefined>;
+  /** The overrides whose keys have another ID in the usage list, such as those with `Bearer`. */
+  readonly #overridesByInvoice = new Map<string, PlanAt>();
   readonly #named: ReadonlyMap<string, PlanAt>;
   readonly #all: readonly PlanAt[];
   /** The plans of records. Each is created once, because policies are compared by identity. */
@@ -75,6 +77,12 @@ export class Plans {
     );
     this.#overrides = overrideLookup<PlanAt | undefined>(overrides, undefined, key);
     this.#all = [this.own, ...this.#named.values(), ...overrides.map(({ value }) => value)];
+
+    // The first override of a key applies, so it is set last.
+    for (const { pattern, value } of hasCalendar ? overrides.toReversed() : []) {
+      const id = hashLong(key.asInRecords(pattern));
+      if (id !== key.idOf(pattern)) this.#overridesByInvoice.set(id, value);
+    }
   }
 
   /** Returns the plan for a request with this key. An application can give the plan's name. */
@@ -127,7 +135,8 @@ export class Plans {
    * @param customers what identifies the customer of a request
    */
   ofInvoice(id: string, customers: readonly KeySource[]): Plan | undefined {
-    const plan = this.#recordOf(id) ?? this.#overrides(id) ?? this.#customerPlanOf(id, customers);
+    const override = this.#recordOf(id) ?? this.#overridesByInvoice.get(id) ?? this.#overrides(id);
+    const plan = override ?? this.#customerPlanOf(id, customers);
     return plan?.(this.#firstDayOf(id));
   }
 

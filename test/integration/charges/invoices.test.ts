@@ -231,4 +231,24 @@ describe('the usage list', () => {
       assert.equal(row.quota, undefined);
     }
   });
+
+  it('has the quota of an override that is written with Bearer', async () => {
+    const overrides = [
+      { key: 'partner', rate: '70/1mo' },
+      { key: 'Bearer partner', rate: '50/1mo' },
+    ];
+    await using redis = await startRedis();
+    await using app = await startApp({
+      redis: { url: redis.url, timeout: '5s' },
+      routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
+      limits: { monthly: { key: 'header:authorization', rate: '300/1mo', overrides } },
+    });
+
+    await request({ port: app.port, headers: { authorization: 'Bearer partner' } });
+    const row = await eventually('the request is listed', async () => {
+      const list = await request({ port: app.adminPort, path: '/v1/limits/monthly/usage' });
+      return (list.json() as { usage: Row[] }).usage[0];
+    });
+    assert.deepEqual([row.key, row.quota], [hashText('partner'), 50]);
+  });
 });
