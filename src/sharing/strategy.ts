@@ -22,7 +22,7 @@ export interface Check {
    * The units or permits that must be left for the check to be allowed: by default the cost, or 1
    * if that is 0. Below the cost, an allowed check is charged its whole cost, even above the limit,
    * so it takes all that is left in one atomic step. Above the cost, the difference stays spare.
-   * Needs of 0 are met even by an overdrawn counter.
+   * Needs of 0 are met even by an overdrawn window. Token buckets never get them.
    */
   readonly needs?: number | undefined;
   /**
