@@ -51,6 +51,8 @@ export interface Telemetry {
   queueLength(limit: string, length: number): void;
   /** A request has stopped waiting. `limit` is the last limit that it has waited for. */
   waited(limit: string, outcome: WaitOutcome, seconds: number): void;
+  /** The 429 of an upstream has paused a key of a limit that was not paused. */
+  paused(limit: string): void;
   /** The failure policy of a limit applied to a request. */
   fallback(limit: string, policy: FailurePolicy): void;
   /** A limit decided on a request from leased units, and charged this many. */
@@ -100,6 +102,7 @@ export const silentTelemetry: Telemetry = {
   decisionTime() {},
   queueLength() {},
   waited() {},
+  paused() {},
   fallback() {},
   leased() {},
   leaseUnits() {},

@@ -1,4 +1,5 @@
 /** Explains to operators how a limit applies to a request, for `sluice explain`. */
+import { formatRate } from '../core/units.ts';
 import { readableName } from '../request/keys/key-names.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import { isPreflight } from './demands/preflight.ts';
@@ -8,11 +9,13 @@ import { findPlan, preflightRatesOf } from './demands/subject.ts';
 import type { Limit } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
 import type { LimitExplanation } from './request-decision.ts';
+import { MAX_GAP_MS } from './waiting/pacing.ts';
+import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
-export function explainLimit(limit: Limit, subject: Subject): LimitExplanation {
+export function explainLimit(limit: Limit, subject: Subject, room: WaitingRoom): LimitExplanation {
   try {
-    return explainReadable(limit, subject);
+    return explainReadable(limit, subject, room);
   } catch (error) {
     // A shadow limit skips a request that an enforced limit would reject.
     if (!limit.shadow || !(error instanceof AmbiguousField)) throw error;
@@ -37,7 +40,7 @@ export function explainLimit(limit: Limit, subject: Subject): LimitExplanation {
  *
  * @throws AmbiguousField if they have several
  */
-function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
+function explainReadable(limit: Limit, subject: Subject, room: WaitingRoom): LimitExplanation {
   const { request, caller } = subject;
   const preflight = isPreflight(request);
   const { key, plan } = findPlan(limit, subject, preflight) ?? {};
@@ -45,7 +48,7 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
   const rates = caller.isExempt ? [] : ratesOf(limit, plan, subject);
   const name = key === undefined ? undefined : limit.key.nameOf(key);
 
-  return {
+  const explanation: LimitExplanation = {
     limit: limit.name,
     applies: rates.length > 0 && cost !== undefined,
     reason: preflight && rates.length > 0 ? undefined : reasonOf(limit, subject, plan, cost),
@@ -61,6 +64,39 @@ function explainReadable(limit: Limit, subject: Subject): LimitExplanation {
       key === undefined ? [] : rates.map((rate) => rate.counterPrefix + limit.key.idOf(key)),
     ...explainWaiting(limit, subject, plan),
   };
+  if (key === undefined || preflight || !explanation.applies) return explanation;
+
+  const keyId = limit.key.idOf(key);
+  const pausedMs = Math.ceil(room.remainingPauseMs(limit.name, keyId));
+  const slowedRate = slowedRateOf(rates, room.slowdownOf(limit.name, keyId), explanation.cost);
+  return {
+    ...explanation,
+    ...(pausedMs > 0 && { pausedMs }),
+    ...(slowedRate !== undefined && { slowedRate }),
+  };
+}
+
+/**
+ * Returns what a slowdown leaves of the fastest rate, which sets the pace, such as `30/1s`. Returns
+ * `undefined` if it leaves the whole rate.
+ *
+ * @param cost the units of one request, unless they depend on the response
+ */
+function slowedRateOf(
+  rates: readonly PlannedRate[],
+  slowdown: number,
+  cost = 0,
+): string | undefined {
+  const [fastest] = rates
+    .flatMap(({ policy, item }) => ('windowMs' in policy ? [{ ...policy, item }] : []))
+    .sort((a, b) => b.limit / b.windowMs - a.limit / a.windowMs);
+  if (fastest === undefined) return undefined;
+
+  const { limit, windowMs, item } = fastest;
+  const atLongestGap = (cost * windowMs) / MAX_GAP_MS;
+  const count = Math.round(Math.max(1, limit / slowdown, atLongestGap));
+  if (count >= limit) return undefined;
+  return formatRate({ count, windowMs, isMoney: item.isMoney === true });
 }
 
 /** Returns the settings for waiting, as far as the limit and the plan have them. */

@@ -24,6 +24,7 @@ import { compileLimit, withCost } from './limit.ts';
 import type { LimitSet } from './request-decision.ts';
 import type { RouteLimitsDeps } from './route-limits.ts';
 import { RouteLimits } from './route-limits.ts';
+import { PauseReporter } from './waiting/pause-reporter.ts';
 import { WaitingRoom } from './waiting/waiting-room.ts';
 
 /** Decides which requests are allowed. It is independent of HTTP connections and the proxy. */
@@ -102,6 +103,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     top,
     errors: new ErrorLog(clock, logger),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
+    pauseReporter: new PauseReporter(clock, telemetry, logger),
     memories: new Map(),
     room: new WaitingRoom(clock, telemetry),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: MAX_FALLBACK_KEYS }),

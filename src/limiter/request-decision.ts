@@ -249,6 +249,10 @@ export interface LimitExplanation {
   readonly waitMs?: number;
   /** It is only set if a 429 of the upstream pauses the key. */
   readonly follow?: true;
+  /** The milliseconds for which the key is still paused in this process, if it is. */
+  readonly pausedMs?: number;
+  /** The rate at which this process sends while the key is slowed, such as `30/1s`. */
+  readonly slowedRate?: string;
   /** Who the client is, if the limit has `fair` and the request has that key. */
   readonly fairClient?: string;
   /** The priority of the customer's plan, if it sets one. */

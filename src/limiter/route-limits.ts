@@ -57,6 +57,7 @@ import {
 } from './route-needs.ts';
 import { FairCharges } from './waiting/fair-charges.ts';
 import { following } from './waiting/follow.ts';
+import type { PauseReporter } from './waiting/pause-reporter.ts';
 import { RouteWaitOptions } from './waiting/route-wait-options.ts';
 import type { PreparedDemands, WaitResult } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
@@ -64,6 +65,7 @@ import type { WaitingRoom } from './waiting/waiting-room.ts';
 /** What all routes of one configuration share. */
 export interface RouteLimitsDeps extends EvaluationContext, MeteringContext {
   readonly reporter: DecisionReporter;
+  readonly pauseReporter: PauseReporter;
   readonly room: WaitingRoom;
   readonly headers: HeaderStyle;
   /** Without it, no client is blocked, exempt or a customer. */
@@ -401,7 +403,7 @@ export class RouteLimits implements LimitSet {
   }
 
   explain(request: LimitedRequest, caller = ANONYMOUS): readonly LimitExplanation[] {
-    return this.#limits.map((limit) => explainLimit(limit, { request, caller }));
+    return this.#limits.map((limit) => explainLimit(limit, { request, caller }, this.#deps.room));
   }
 
   quota(request: LimitedRequest, caller: Caller): Promise<ProblemResponse> {

@@ -189,6 +189,8 @@ const LimitExplanation = Type.Object({
   counters: Type.Array(Type.String(), { description: 'Names of the counters in the store.' }),
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that the request would wait.' })),
   follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
+  pausedMs: Type.Optional(Type.Number({ description: 'Rest of the pause of the key.' })),
+  slowedRate: Type.Optional(Type.String({ description: 'Rate of the key after recent pauses.' })),
   fairClient: Type.Optional(Type.String({ description: 'Who the client is, according to fair.' })),
   priority: Type.Optional(Priority),
 });

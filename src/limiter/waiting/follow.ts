@@ -4,6 +4,7 @@ import { fieldValue } from '../../core/network/http.ts';
 import { Decompressor } from '../costs/decompressor.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { RequestDecision, ThrottledBody } from '../request-decision.ts';
+import type { PauseReporter } from './pause-reporter.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 
 /** The longest pause. It bounds the harm of a wrong `Retry-After`, and of a provoked 429. */
@@ -35,6 +36,12 @@ const DECIMAL = /^\d+(?:\.\d+)?$/;
 /** All formats of HTTP dates begin with a weekday. `Date.parse` alone would also accept `-5`. */
 const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)/;
 
+interface FollowDeps {
+  readonly room: WaitingRoom;
+  readonly clock: Clock;
+  readonly pauseReporter: PauseReporter;
+}
+
 /**
  * Lets the decision on an allowed request pause the keys of its limits with `follow`. A key without
  * rates is unlimited or exempt, and is not paused.
@@ -42,14 +49,18 @@ const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)/;
 export function following(
   decision: RequestDecision,
   { demands }: Evaluation,
-  { room, clock }: { readonly room: WaitingRoom; readonly clock: Clock },
+  { room, clock, pauseReporter }: FollowDeps,
 ): RequestDecision {
   const followed = demands.list.filter(({ limit, rates }) => limit.follow && rates.length > 0);
   if (followed.length === 0) return decision;
 
   const sentAt = clock.monotonic();
   const pause = (ms: number): void => {
-    for (const { limit, keyId } of followed) room.pause(limit.name, keyId, ms);
+    for (const { limit, keyId } of followed) {
+      const isNew = room.remainingPauseMs(limit.name, keyId) === 0;
+      room.pause(limit.name, keyId, ms);
+      if (isNew) pauseReporter.started(limit.name, keyId, ms);
+    }
   };
 
   const upstreamThrottled = (fields: readonly string[]): ThrottledBody => {

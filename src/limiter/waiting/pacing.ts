@@ -17,7 +17,7 @@ import { MAX_PAUSES, nameOf } from './pauses.ts';
 /** A key is paced for at least this time after the end of its pause. */
 const PACED_MS = 60_000;
 /** A 429 returns within this time, and a daily quota must not space requests by minutes. */
-const MAX_GAP_MS = 1_000;
+export const MAX_GAP_MS = 1_000;
 /** A turn that is taken at most this late does not delay the next one, because timers are late. */
 const MAX_LATENESS_MS = 5;
 

@@ -112,6 +112,11 @@ export class WaitingRoom {
     return false;
   }
 
+  /** Returns the milliseconds for which a key is still paused, or 0. */
+  remainingPauseMs(limit: string, keyId: string): number {
+    return this.#pauses.remainingMs(limit, keyId);
+  }
+
   /**
    * Evaluates the demands of a request until they are allowed, or the wait ends. Returns a promise
    * only if the request waits or a strategy needs I/O. Never rejects.

@@ -93,6 +93,7 @@ export class LimitSeries {
   readonly name: string;
   readonly used: Histogram;
   readonly unknownCosts: Counter;
+  readonly pauses: Counter;
   readonly leaseDecisions: Counter;
   readonly leaseUnits: Readonly<Record<'acquired' | 'used' | 'returned' | 'expired', Counter>>;
   readonly #families: Families;
@@ -105,6 +106,7 @@ export class LimitSeries {
     families.fallbacks.series(name, onFailure);
     this.used = families.limitUsed.series(name);
     this.unknownCosts = families.unknownCosts.series(name);
+    this.pauses = families.pauses.series(name);
     this.leaseDecisions = families.leaseDecisions.series(name);
     const results = ['acquired', 'used', 'returned', 'expired'] as const;
     this.leaseUnits = eachOf(results, (result) => families.leaseUnits.series(name, result));

@@ -124,6 +124,12 @@ export function createFamilies() {
       ['limit', 'outcome'],
       WAIT_SECONDS,
     ),
+    pauses: new CounterFamily(
+      'sluice_pauses_total',
+      'Total number of times that a 429 of an upstream paused a key of a limit with follow. A ' +
+        '429 during a pause does not count.',
+      ['limit'],
+    ),
     storeRoundtrip: new HistogramFamily(
       'sluice_store_roundtrip_seconds',
       'Round-trip time of calls to the store.',

@@ -349,6 +349,10 @@ export class Metrics implements Telemetry {
     this.#queueOf(limit).waits[outcome].observe(seconds);
   }
 
+  paused(limit: string): void {
+    this.#limits.get(limit).pauses.add(1);
+  }
+
   fallback(limit: string, policy: FailurePolicy): void {
     this.#families.fallbacks.series(this.#limits.get(limit).name, policy).add(1);
   }

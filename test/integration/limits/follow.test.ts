@@ -1,7 +1,8 @@
 /** `follow`: what the 429 of an upstream does to its client, and to later requests. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startApp } from '../../support/app.ts';
+import { logLines, startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
 import type { Handler, Reply } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 
@@ -23,6 +24,7 @@ async function startGateway(settings: object = {}) {
   });
 
   return {
+    app,
     forwarded: () => servers.reduce((sum, { requests }) => sum + requests, 0),
     /** With `throttled`, the provider responds with 429 and these headers. */
     call(key: string, throttled?: Record<string, string>): Promise<Reply> {
@@ -103,6 +105,45 @@ it('with wait, a request waits for the end of a short pause, but not of a long o
   const denied = await gateway.call('a');
   assert.equal(denied.status, 429);
   assert.ok(Number(denied.header('retry-after')) > 45, 'it is denied at once');
+});
+
+it('shows a pause in the log, the metrics, the explanation and the error of a client', async () => {
+  await using gateway = await startGateway({ rate: '6000/1m', wait: '1s' });
+  const { app } = gateway;
+  const explain = async (key: string): Promise<Record<string, unknown>> => {
+    const response = await fetch(`${app.adminUrl}/v1/explain`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ url: app.url, headers: { 'x-api-key': key } }),
+    });
+    const { limits } = (await response.json()) as { limits: [Record<string, unknown>] };
+    return limits[0];
+  };
+  await gateway.call('first-secret', { 'Retry-After': '60' });
+  await gateway.call('second-secret', { 'Retry-After': '60' });
+
+  const lines = logLines(app).filter(({ msg }) => String(msg).includes('paused'));
+  assert.deepEqual(
+    lines.map(({ limit, pauseMs }) => ({ limit, pauseMs })),
+    [{ limit: 'provider', pauseMs: 60_000 }],
+  );
+  assert.doesNotMatch(JSON.stringify(lines), /secret/);
+
+  const metrics = await (await fetch(`${app.adminUrl}/metrics`)).text();
+  assert.match(metrics, /^sluice_pauses_total\{limit="provider"\} 2$/m);
+
+  await eventually('the key is slowed', async () => {
+    const { pausedMs, slowedRate } = await explain('first-secret');
+    assert.ok(Number(pausedMs) > 0 && Number(pausedMs) <= 60_000);
+    assert.equal(slowedRate, '4000/1m');
+    return true;
+  });
+  const other = await explain('other');
+  assert.deepEqual([other['pausedMs'], other['slowedRate']], [undefined, undefined]);
+
+  const headers = { 'X-Api-Key': 'first-secret' };
+  const denied = await request({ port: app.port, path: '/v1/models', headers });
+  assert.match(denied.text(), /"message":"[^"]*paused because the upstream has responded with 429/);
 });
 
 it('pauses nothing without follow, in shadow mode, or for an unlimited key', async () => {

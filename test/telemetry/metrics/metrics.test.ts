@@ -120,6 +120,7 @@ describe('metrics', () => {
         'sluice_request_duration_seconds_count{route="orders",code="5xx"}',
         'sluice_decisions_total{limit="per-client",sharing="redis",result="denied"}',
         'sluice_cached_denials_total{limit="per-client"}',
+        'sluice_pauses_total{limit="per-client"}',
         'sluice_lease_decisions_total{limit="per-client"}',
         'sluice_lease_units_total{limit="per-client",result="returned"}',
         'sluice_fallback_decisions_total{limit="per-client",policy="local"}',

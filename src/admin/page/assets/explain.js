@@ -19,6 +19,8 @@ import { count, isBudget, money, secondsText, span } from './format.js';
  * @property {readonly string[]} counters
  * @property {number} [waitMs]
  * @property {boolean} [follow]
+ * @property {number} [pausedMs]
+ * @property {string} [slowedRate]
  * @property {string} [fairClient]
  * @property {string} [priority] that of the customer's plan
  */
@@ -183,12 +185,14 @@ function keyLine({ key = '', name, cost, override, mode, sharing, onFailure }) {
  * Shows how long the request would wait, and what decides its turn.
  * @param {ExplainedLimit} limit
  */
-function waitingFacts({ waitMs, fairClient, priority, follow }) {
+function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRate }) {
   const facts = [];
   if (waitMs !== undefined) facts.push(fact('Wait', `at most ${secondsText(waitMs / 1_000)}`));
   if (fairClient !== undefined) facts.push(fact('Fair', `takes turns as client ${fairClient}`));
   if (priority !== undefined) facts.push(fact('Priority', `${priority}, unless the route has one`));
   if (follow) facts.push(fact('Follow', 'a 429 of the upstream pauses this key'));
+  if (pausedMs !== undefined) facts.push(fact('Paused', `for ${secondsText(pausedMs / 1_000)}`));
+  if (slowedRate !== undefined) facts.push(fact('Slowed', `to ${slowedRate}`));
 
   return el('dl', { class: 'facts', hidden: facts.length === 0 ? '' : undefined }, ...facts);
 }
