@@ -204,6 +204,8 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
       gateway.logs.some((line) => line.includes('OOM')),
     );
     await sleep(500);
+    // The shard decides again before the command returns, so a time cannot tell the checks apart.
+    const whileFull = [...load.seen];
     await full.cli('CONFIG', 'SET', 'maxmemory', '0');
     const healedAt = performance.now();
     await untilDecided(gateways);
@@ -216,9 +218,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
       ),
       [],
     );
-    const undecided = load.seen.filter(
-      (each) => home.get(each.counter) === full && each.at < healedAt,
-    );
+    const undecided = whileFull.filter((each) => home.get(each.counter) === full);
     assert.ok(undecided.every(({ outcome }) => outcome.startsWith('SLUICE_STORE_')));
     await assertCounts(gateway, load.seen);
   });
