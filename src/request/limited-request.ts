@@ -10,6 +10,8 @@ export interface LimitedRequest {
   readonly method: string;
   /** The normalized path, without the query. */
   readonly path: string;
+  /** The normalized path with its escapes. Unlike `path`, it is read without making a copy. */
+  readonly forwardedPath?: string;
   /** The path that the upstream gets, with its escapes. It is set if limits read the body. */
   readonly upstreamPath?: string | undefined;
   /** Whether the route removes or replaces the Authorization header. Set with `upstreamPath`. */

@@ -20,7 +20,7 @@ const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
 /** Whether a request goes to a known path of an LLM API. This does not read the body. */
 export function hasLlmPath(request: LimitedRequest): boolean {
   if (request.method === 'POST') return endpointOf(request) !== OTHER_ENDPOINT;
-  return MODELS_PATH.test(request.upstreamPath ?? request.path);
+  return MODELS_PATH.test(request.upstreamPath ?? request.forwardedPath ?? request.path);
 }
 
 /** Returns the endpoint of a POST request. */
