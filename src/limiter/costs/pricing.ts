@@ -126,7 +126,7 @@ export function pricingOf(limit: string, { llmTokens, llmPrice }: CostConfig): P
   if (llmPrice !== undefined) return new ModelPricing(limit, llmPrice);
   if (llmTokens === undefined) return undefined;
 
-  // A search is no token, so it is known to cost nothing.
+  // A search is not a token, so it is known to cost nothing.
   const price = new Price({ pricesAt: flatPrices(llmTokens, 0) });
   return { hasFreeModels: false, ofRequest: () => price, ofResponse: () => price };
 }

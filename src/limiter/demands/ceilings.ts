@@ -30,8 +30,8 @@ function isNarrower(own: Demand, shared: Demand): boolean {
 }
 
 /**
- * Different keys of the same rank cap each other, because the name of a header does not tell the
- * key of an organization from that of a member.
+ * Different keys of the same rank cap each other, because the name of a header does not show
+ * whether it identifies an organization or a member.
  */
 function isCappedBy(shared: Demand, own: Demand): boolean {
   const { clientRank, shadow } = own.limit;

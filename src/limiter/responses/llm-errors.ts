@@ -65,8 +65,8 @@ export function forLlmClients(decision: RequestDecision, cause?: DenialCause): R
 }
 
 /**
- * Whether a quota denies for more than a minute. The wait alone does not tell: a sliding minute can
- * ask for 62 seconds.
+ * Whether a quota denies for more than a minute. The wait alone does not show that: a sliding
+ * minute can ask for 62 seconds.
  */
 function isSpentQuota({ policy, retryAfterMs }: AppliedRate): boolean {
   return retryAfterMs > MINUTE_MS && 'windowMs' in policy && policy.windowMs > MINUTE_MS;

@@ -1,4 +1,4 @@
-/** Tells operators when the 429 of an upstream pauses a key. */
+/** Reports to operators when the 429 of an upstream pauses a key. */
 import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
