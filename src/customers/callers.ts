@@ -17,7 +17,7 @@ import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
 import type { MissingClaimLog } from './missing-claim-log.ts';
-import type { Customer } from './records/record.ts';
+import type { Customer, RecordEnd } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
@@ -36,7 +36,8 @@ export interface Caller extends Identity {
 
 /** The reasons to turn a caller away. */
 export type CallerRefusal =
-  | { readonly kind: 'blocked' }
+  // A permanent block has no end.
+  | { readonly kind: 'blocked'; readonly end?: RecordEnd }
   | { readonly kind: 'invalid-token'; readonly problem: string }
   // The route requires a customer, and the caller has no record.
   | { readonly kind: 'unknown-customer' }
@@ -208,7 +209,8 @@ export class Callers {
     const identity = { claims, customer };
     const { blocked, exempt } = this.#readers;
     if (this.#isListed('block', blocked, request, identity)) {
-      return { claims, customer, isUnverified, isExempt: false, refusal: { kind: 'blocked' } };
+      const refusal = this.#refusalOfBlocked(request, identity);
+      return { claims, customer, isUnverified, isExempt: false, refusal };
     }
 
     const isExempt = this.#isListed('exemption', exempt, request, identity);
@@ -216,6 +218,25 @@ export class Callers {
       needs.requiresCustomer && (customer === undefined || this.#hasOtherSpelling(request, needs));
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     return { claims, customer, isUnverified, isExempt, refusal };
+  }
+
+  /** An address and its network can both be blocked. The block that ends last counts. */
+  #refusalOfBlocked(request: LimitedRequest, identity: Identity): CallerRefusal {
+    const { records } = this.#deps;
+    let last: RecordEnd | undefined;
+    for (const read of this.#readers.blocked) {
+      for (const client of read(request, identity)) {
+        if (this.#listedIds.block.has(client)) return { kind: 'blocked' };
+
+        const block = records.ofClient('block', client);
+        if (block === undefined) continue;
+
+        const end = records.endOf(block);
+        if (end === undefined) return { kind: 'blocked' };
+        if (last === undefined || end.remainingMs > last.remainingMs) last = end;
+      }
+    }
+    return { kind: 'blocked', ...(last && { end: last }) };
   }
 
   /** Explains why a caller is not a known customer. A 401 would make a real customer give up. */

@@ -9,7 +9,12 @@ import type { Caller } from '../customers/callers.ts';
 import { customerWith } from '../customers/callers.ts';
 import type { OwnerLookup } from '../customers/key-owners.ts';
 import { ownerLookup } from '../customers/key-owners.ts';
-import type { Customer, OverrideId, OverrideRecord } from '../customers/records/record.ts';
+import type {
+  Customer,
+  OverrideId,
+  OverrideRecord,
+  RecordEnd,
+} from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { KeyReader } from '../request/keys/key.ts';
 import { hasHash, hashLong } from '../request/keys/key-hash.ts';
@@ -229,6 +234,13 @@ export class Plans {
     const plan = compilePlan(config, { ...record, rates }, 'record', clock);
     this.#recorded.set(record, plan);
     return plan;
+  }
+
+  /** Returns when the block of a key ends, if a temporary override blocks it. */
+  endOfBlock(key: string): RecordEnd | undefined {
+    const { records } = this.#deps;
+    const record = records && this.#overrideRecordOf(key, records);
+    return record?.deny === true ? records?.endOf(record) : undefined;
   }
 
   /** An override that names the scheme `Bearer` comes before an override of the bare key. */

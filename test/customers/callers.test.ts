@@ -96,6 +96,33 @@ describe('the ID of a client', () => {
 });
 
 describe('blocked clients', () => {
+  it('learn when the last of their blocks ends, unless one is permanent', async () => {
+    const { clock, records, find } = setup({ block: ['203.0.113.9'] });
+    const after = (ms: number): string => new Date(clock.now() + ms).toISOString();
+    const expires = after(600_000);
+    await records.put([
+      { kind: 'block', client: 'ip=203.0.113.0/24', value: { expires: after(60_000) } },
+      { kind: 'block', client: 'ip=203.0.113.7', value: { expires } },
+      { kind: 'block', client: 'ip=203.0.113.8', value: {} },
+    ]);
+    const decide = async (clientIp: string) => {
+      const { refusal } = await find({ ip: clientIp });
+      assert.ok(refusal);
+      return responseToCaller(refusal);
+    };
+
+    clock.advance(500);
+    const { response, headers } = await decide('203.0.113.7');
+    assert.deepEqual(headers, ['Retry-After', '600']);
+    assert.equal(response?.status, 403);
+    assert.equal(response.detail, `This client is blocked until ${expires}.`);
+    assert.equal(JSON.parse(response.body).expires, expires);
+
+    assert.deepEqual((await decide('203.0.113.1')).headers, ['Retry-After', '60']);
+    assert.deepEqual((await decide('203.0.113.8')).headers, []);
+    assert.deepEqual((await decide('203.0.113.9')).headers, []);
+  });
+
   it('get a 403, whatever else they send', async () => {
     const { status } = setup({
       block: ['203.0.113.0/24', '2001:db8::/32', '192.0.2.9', 'header:x-api-key=stolen'],

@@ -151,6 +151,17 @@ describe('an override made at run time', () => {
     assert.equal(await quota('a'), 10);
   });
 
+  it('tells a client that it blocks when it ends', async () => {
+    const { records, clock, compiled } = plans();
+    const expires = new Date(clock.now() + 60_000).toISOString();
+    await records.put([{ ...overrideId(compiled, 'a'), value: { deny: true, expires } }]);
+
+    const set = compiled.set([{ name: 'per-client', cost: undefined }]);
+    const { response, headers } = await set.decide(facts({ headers: { 'x-api-key': 'a' } }));
+    assert.equal(response?.detail, `This client is blocked until ${expires}.`);
+    assert.deepEqual(headers, ['Retry-After', '60']);
+  });
+
   it('has counters that a reset finds', async () => {
     const { quota, records, compiled, redis, local } = plans();
     await records.put([{ ...overrideId(compiled, 'a'), value: { rate: ['5/1s', '50/1h'] } }]);

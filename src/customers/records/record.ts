@@ -9,6 +9,13 @@ export interface RecordValue {
   readonly expires?: string;
 }
 
+/** When a temporary record stops applying. */
+export interface RecordEnd {
+  /** The date and time in ISO 8601, in UTC. */
+  readonly expires: string;
+  readonly remainingMs: number;
+}
+
 /** The value of a customer's record. */
 export interface Customer extends RecordValue {
   readonly plan?: string;

@@ -11,6 +11,7 @@ import type {
   ClientRecordValues,
   OverrideRecord,
   RecordChange,
+  RecordEnd,
   RecordId,
   RecordValue,
 } from './record.ts';
@@ -169,6 +170,14 @@ export class Records {
   /** Returns the override of a limit for the key with this ID. */
   overrideOf(limit: string, key: string): OverrideRecord | undefined {
     return this.#unlessExpired(this.#overrides.get(limit)?.get(key));
+  }
+
+  /** Returns when a record stops applying, or `undefined` if it is permanent. */
+  endOf({ expires = '' }: RecordValue): RecordEnd | undefined {
+    const at = Date.parse(expires);
+    if (Number.isNaN(at)) return undefined;
+
+    return { expires: new Date(at).toISOString(), remainingMs: at - this.#clock.now() };
   }
 
   /** Returns whether a limit has ever had an override. If not, its keys need no search. */

@@ -3,11 +3,12 @@
 import type { ResponseConfig } from '../../config/config.ts';
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import { formatMoney } from '../../core/money.ts';
+import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { RequestDecision } from '../request-decision.ts';
 import { UNLIMITED } from '../request-decision.ts';
 import { htmlPage } from './error-page.ts';
-import { PROBLEMS } from './rate-limit-headers.ts';
+import { PROBLEMS, retrySeconds } from './rate-limit-headers.ts';
 
 const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
 
@@ -134,16 +135,25 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
 /**
  * Creates the 403 for a blocked client.
  *
+ * @param end when the block ends, unless it is permanent
  * @param limit the name of the limit, if one of its overrides blocks the key
  */
-export function keyBlocked(limit?: string): ProblemResponse {
+export function keyBlocked(
+  end: RecordEnd | undefined,
+  limit?: string,
+): Pick<RequestDecision, 'response' | 'headers'> {
   const type = { type: 'about:blank', title: 'Forbidden' };
-  return problem(
-    403,
-    type,
-    'This client is blocked.',
-    limit === undefined ? {} : { 'violated-policies': [limit] },
-  );
+  const members = limit === undefined ? {} : { 'violated-policies': [limit] };
+  if (end === undefined) {
+    return { response: problem(403, type, 'This client is blocked.', members), headers: [] };
+  }
+
+  const { expires, remainingMs } = end;
+  const detail = `This client is blocked until ${expires}.`;
+  return {
+    response: problem(403, type, detail, { ...members, expires }),
+    headers: ['Retry-After', String(retrySeconds(remainingMs))],
+  };
 }
 
 /**

@@ -60,7 +60,7 @@ export function responseTo(
 export function responseToCaller(refusal: CallerRefusal): RequestDecision {
   switch (refusal.kind) {
     case 'blocked':
-      return { ...UNLIMITED, response: keyBlocked() };
+      return { ...UNLIMITED, ...keyBlocked(refusal.end) };
     case 'invalid-token':
       return { ...UNLIMITED, ...invalidToken(refusal.problem) };
     case 'unknown-customer':
@@ -93,7 +93,8 @@ export function responseToRefusal(refusal: Refusal): RequestDecision {
 
   const keys = [{ limit: limit.name, plain: refusal.key, hashed: limit.key.idOf(refusal.key) }];
   if (refusal.kind === 'blocked-key') {
-    return { ...UNLIMITED, response: keyBlocked(limit.name), denied, keys };
+    const end = limit.plans.endOfBlock(refusal.key);
+    return { ...UNLIMITED, ...keyBlocked(end, limit.name), denied, keys };
   }
   const headers = ['Retry-After', '1'];
   return { ...UNLIMITED, response: reducedCapacity(denied), headers, denied, keys };
