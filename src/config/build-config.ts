@@ -6,6 +6,7 @@
 import assert from 'node:assert';
 import type { Priority, Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';
+import { conditionEntriesOf } from './conditions.ts';
 import type {
   ClientTls,
   Config,
@@ -129,6 +130,12 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     ...limit,
     key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
     fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
+    // A claim of any issuer can bring a request under a limit, but only the named issuer frees it.
+    match: conditionEntriesOf(limit.match).map((entry) => ({
+      ...entry,
+      part: forAllIssuers(entry.part, file.jwt),
+    })),
+    except: conditionEntriesOf(limit.except),
     highestPriority,
     routePriorities: routePrioritiesOf(limit.name, file),
     rates: dated(limit.rates) ?? [],

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/roles/configuring.ts';
 import type { Priority, Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
+import type { ConditionEntry } from './conditions.ts';
 import type { KeySource } from './key-sources.ts';
 import type {
   FileShape,
@@ -120,8 +121,10 @@ export type LlmPriceConfig = NonNullable<CostConfig['llmPrice']>;
 /** The custom 429 response of a limit. */
 export type ResponseConfig = NonNullable<LimitShape['response']>;
 /** A limit, with the defaults that depend on other settings. */
-export type LimitConfig = Omit<LimitShape, 'cost'> &
+export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
   LimitNumbers & {
+    readonly match: readonly ConditionEntry[];
+    readonly except: readonly ConditionEntry[];
     readonly sharing: SharingName;
     readonly cost: CostConfig;
     /** The highest priority that a request can have on the routes with this limit. */

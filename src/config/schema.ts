@@ -27,6 +27,7 @@ import {
   named,
   readAs,
   record,
+  recordBy,
   section,
   size,
   value,
@@ -971,6 +972,16 @@ const overrideSettings = section({}, 'Replaces the numbers of the limit for some
   ...numberSettings,
 });
 
+const conditionPatterns = listOrOne(
+  value(
+    'glob',
+    { examples: ['*bot*', '10.0.0.0/8'] },
+    'Value, pattern with `*`, or address block.',
+  ),
+  {},
+  'Patterns for this part of a key, of which one must match. `"*"`: the part is present.',
+);
+
 const responseSettings = section(
   { unset: 'default', secret: true },
   '429 response of this limit. If several limits deny a request, the first one applies.',
@@ -1022,6 +1033,18 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { examples: ['ip', ['header:x-tenant', 'route']] },
     'What the limit counts by, such as `ip` or `header:x-api-key`. With a list, each ' +
       'combination of values has its own counter.',
+  ),
+  match: recordBy(
+    'keyPart',
+    conditionPatterns,
+    { default: {}, secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
+    'The limit applies only to requests for which all entries hold. Case is ignored.',
+  ),
+  except: recordBy(
+    'keyPart',
+    conditionPatterns,
+    { default: {}, secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
+    'The limit does not apply to requests for which all entries hold. Case matters.',
   ),
   rate: readAs(
     'rates',

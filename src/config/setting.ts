@@ -60,7 +60,8 @@ type Shape =
        */
       readonly short?: string | undefined;
     }
-  | { readonly kind: 'map'; readonly entry: Setting }
+  /** `keys`: the type of the keys. Without it, they are names. */
+  | { readonly kind: 'map'; readonly entry: Setting; readonly keys?: ValueType }
   /** `orOne`: a single entry may be written without a list. */
   | { readonly kind: 'list'; readonly entry: Setting; readonly orOne: boolean };
 
@@ -68,6 +69,8 @@ type Shape =
 export type ValueSetting = Setting & { readonly kind: 'value' };
 /** A setting that is a group of other settings. */
 export type SectionSetting = Setting & { readonly kind: 'section' };
+/** A setting that is a map whose keys the operator chooses. */
+export type MapSetting = Setting & { readonly kind: 'map' };
 /** A setting that is a list. */
 export type ListSetting = Setting & { readonly kind: 'list' };
 
@@ -210,6 +213,17 @@ export function record<T>(
   description: string,
 ): Setting<Readonly<Record<string, T>>, ''> {
   return declare({ kind: 'map', entry }, options, description, mapSchema(entry));
+}
+
+/** Like {@link record}, with keys that are valid values of a type. They are kept as written. */
+export function recordBy<T>(
+  keys: ValueType,
+  entry: Setting<T>,
+  options: Options,
+  description: string,
+): Setting<Readonly<Record<string, T>>, ''> {
+  const schema = { ...mapSchema(entry), propertyNames: writtenSchema(keys, {}) };
+  return declare({ kind: 'map', entry, keys }, options, description, schema);
 }
 
 /** A map of sections whose names the operator chooses. It is read as a `Map`; each gets `name`. */

@@ -480,7 +480,7 @@ const TYPES = {
         ? { value }
         : invalid(
             'bad-text',
-            'the key of an override must not be empty',
+            'a key or pattern must not be empty',
             'use a key, or a pattern with *',
           ),
   }),

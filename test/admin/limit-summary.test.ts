@@ -11,6 +11,8 @@ const BASE = {
   onFailure: 'local',
   mode: 'shadow',
   whenMissing: 'skip',
+  match: [],
+  except: [],
   showKey: undefined,
   ipv4Prefix: undefined,
   ownIpv6Prefix: undefined,

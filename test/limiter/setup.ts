@@ -23,6 +23,8 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     onFailure: 'local',
     mode: 'enforce',
     whenMissing: 'skip',
+    match: [],
+    except: [],
     showKey: undefined,
     ipv4Prefix: undefined,
     ownIpv6Prefix: undefined,

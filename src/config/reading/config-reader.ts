@@ -8,6 +8,7 @@ import { suggest } from '../../core/text/suggest.ts';
 import type { ConfigErrorList, ErrorDescription } from '../config-errors.ts';
 import type {
   ListSetting,
+  MapSetting,
   SectionSetting,
   Setting,
   Settings,
@@ -71,7 +72,7 @@ class Reader {
   #readNode(node: Node, setting: Setting, path: string): unknown {
     if (isScalar(node)) return this.#readScalar(node, setting, path);
     if (isMap(node) && setting.kind === 'section') return this.#readSection(node, setting, path);
-    if (isMap(node) && setting.kind === 'map') return this.#readMap(node, setting.entry, path);
+    if (isMap(node) && setting.kind === 'map') return this.#readMap(node, setting, path);
     if (isSeq(node) && setting.kind === 'list') return this.#readList(node, setting, path);
     return this.#reportWrongKind(node, setting, path);
   }
@@ -162,10 +163,14 @@ class Reader {
     }
   }
 
-  #readMap(node: YAMLMap, entrySetting: Setting, path: string): unknown {
+  #readMap(node: YAMLMap, { entry: entrySetting, keys }: MapSetting, path: string): unknown {
     const values: [string, unknown][] = [];
     for (const [key, entry] of this.#maps.entries(node, path)) {
-      const name = readName(key, `"${messages.shorten(key)}"`);
+      const shown = `"${messages.shorten(key)}"`;
+      const name =
+        keys === undefined
+          ? readName(key, shown)
+          : readValue(keys, { value: key, shown, fromEnv: false }, {});
       if ('error' in name) {
         this.#report(entry.keyAt, path, name.error);
         continue;

@@ -46,6 +46,13 @@ export interface LimitOptions {
    * parameters are hashed. Default: `ip`
    */
   readonly key?: string | readonly string[];
+  /**
+   * Adapters: the limit applies only to requests for which each part of a key matches one of its
+   * patterns, such as `{ 'header:user-agent': '*bot*' }`. Case is ignored.
+   */
+  readonly match?: Readonly<Record<string, string | readonly string[]>>;
+  /** Adapters: like `match`, for requests to which the limit does not apply. Case matters. */
+  readonly except?: Readonly<Record<string, string | readonly string[]>>;
   /** Default: `sliding-window` */
   readonly algorithm?: 'sliding-window' | 'fixed-window' | 'token-bucket' | 'concurrency';
   /** `sliding-window`: precision, from 12 to 60. Default: 36 */
