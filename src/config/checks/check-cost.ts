@@ -4,6 +4,7 @@
  * the response, such as the tokens of an LLM, is corrected after the request was allowed.
  */
 import { ALGORITHMS } from '../../algorithms/registry.ts';
+import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import { formatRate } from '../../core/units.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkMoney } from './check-money.ts';
@@ -33,6 +34,7 @@ export function checkCosts(context: ValidationContext): void {
     const path = `limits/${name}`;
     if (dependsOnResponse(limit.cost)) lateCostPaths.set(name, `${path}/cost`);
     checkCost(limit.cost, limit, `${path}/cost`, context);
+    warnIfChargesDenials(limit, `${path}/charge/status`, context);
 
     const correctionPath = lateCostPaths.get(name) ?? (limit.charge && `${path}/charge`);
     if (correctionPath !== undefined) {
@@ -109,6 +111,19 @@ function checkCorrection(
 
   const message = `${algorithm} cannot correct a charge after the response`;
   reporter(context, 'other-algorithm').atValue(path, message, 'use algorithm: sliding-window');
+}
+
+/** A denied request is never forwarded, so `charge` sees only the 429 of an upstream. */
+function warnIfChargesDenials(
+  { charge }: LimitShape,
+  path: string,
+  context: ValidationContext,
+): void {
+  if (!charge?.status.some(({ from }) => from === TOO_MANY_REQUESTS)) return;
+
+  const message = 'charge sees a 429 of the upstream, but not the denials of Sluice';
+  const hint = 'to lock out clients that exceed a limit, set ban: 10m on that limit';
+  warner(context, 'unseen-denials').atValue(path, message, hint);
 }
 
 function warnIfForwardAuthIgnores(path: string, context: ValidationContext): void {

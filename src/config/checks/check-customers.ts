@@ -5,6 +5,7 @@ import type { Rate } from '../../core/types.ts';
 import { formatRate } from '../../core/units.ts';
 import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
+import { formatSource } from '../key-sources.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
@@ -50,8 +51,24 @@ function checkPlanSource(
   reporter(context, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
 }
 
+/** Checks an entry of `block` or `exempt`. These are found by their exact value. */
+function checkClient(
+  { source, value }: ClientPattern,
+  path: string,
+  context: ValidationContext,
+): void {
+  checkPresence([source], path, context);
+  if (!value.includes('*')) return;
+
+  const message = 'block and exempt compare whole values, so * is not a pattern here';
+  const hint = path.startsWith('block/')
+    ? `use a limit with key: ${formatSource(source)} and an override with deny: true`
+    : 'use except on a limit';
+  reporter(context, 'bad-client').atValue(path, message, hint);
+}
+
 function checkBlock(client: ClientPattern, path: string, context: ValidationContext): void {
-  checkPresence([client.source], path, context);
+  checkClient(client, path, context);
   if (!matchesAllAddresses(client)) return;
 
   warner(context, 'blocked-all').atValue(path, `${client.value} blocks all clients`, 'remove it');
@@ -69,7 +86,7 @@ function checkExemption(client: ClientPattern, path: string, context: Validation
   const warn = (message: string, hint: string): void =>
     warner(context, 'open-exemption').atValue(path, message, hint);
 
-  checkPresence([source], path, context);
+  checkClient(client, path, context);
   if (matchesAllAddresses(client)) {
     warn(`${value} exempts all clients`, 'remove it');
   }

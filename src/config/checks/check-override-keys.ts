@@ -32,7 +32,7 @@ export function checkOverrideKeys(
   }
 }
 
-/** Finds overrides that are hidden by earlier overrides, and patterns that match every key. */
+/** Finds overrides that are hidden by earlier overrides, and a `*` that treats all keys alike. */
 function checkOrder(
   { overrides }: LimitShape,
   limitPath: string,
@@ -52,7 +52,7 @@ function checkOrder(
       const message = `the override in line ${line} matches these keys first`;
       const hint = 'the first matching pattern applies; put the more specific one first';
       reporter(context, 'hidden-override').atValue(keyPath(index), message, hint);
-    } else if (/^\*+$/.test(key)) {
+    } else if (/^\*+$/.test(key) && !hasExceptions(overrides.slice(0, index), unlimited)) {
       const message = unlimited
         ? 'this limit has no effect: the override * exempts every key'
         : 'the numbers of the limit have no effect: the override * matches every key';
@@ -63,6 +63,11 @@ function checkOrder(
     if (key.includes('*')) patterns.push({ key, index });
     else if (!indexByExactKey.has(key)) indexByExactKey.set(key, index);
   }
+}
+
+/** Whether the overrides before a final `*` treat some keys differently from the rest. */
+function hasExceptions(earlier: readonly OverrideShape[], isRestUnlimited: boolean): boolean {
+  return isRestUnlimited ? earlier.some(({ unlimited }) => !unlimited) : earlier.length > 0;
 }
 
 /** Compares the parts of the key of an override, which commas separate, with the limit's key. */
@@ -110,7 +115,13 @@ function mismatchOf(text: string, sources: readonly KeySource[]): Mismatch | und
   }
 
   const ipIndex = sources.findIndex(({ kind }) => kind === 'ip');
-  if (ipIndex === -1) return undefined;
+  if (ipIndex === -1) {
+    // A single address can be the text of a header, but only ip is compared with networks.
+    const isNetwork = text.includes('/') && isAddressBlock(text.replace(IP_PREFIX, ''));
+    if (!isNetwork) return undefined;
+    const hint = 'to leave out a network, use except: { ip: [10.0.0.0/8] } on the limit';
+    return { reason: 'it is a network, and this part of the key is not ip', hint };
+  }
 
   const hasPrefix = text.startsWith(IP_PREFIX);
   if (ipIndex > 0 && !hasPrefix) {

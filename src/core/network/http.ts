@@ -28,3 +28,6 @@ export function fieldValue(flat: readonly string[], name: string): string | unde
   }
   return undefined;
 }
+
+/** The status of a throttled request (RFC 6585, section 4). */
+export const TOO_MANY_REQUESTS = 429;
