@@ -986,6 +986,7 @@ const responseSettings = section(
   { unset: 'default', secret: true },
   '429 response of this limit. If several limits deny a request, the first one applies.',
   {
+    status: value('denialStatus', { default: 429 }, 'Status of the response: 400 to 499, or 503.'),
     contentType: value(
       'fieldValue',
       { default: 'application/json', examples: ['application/json', 'text/plain'] },

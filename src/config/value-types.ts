@@ -421,6 +421,15 @@ const TYPES = {
     read: readStatusRange,
     format: ({ from, to }) => (from === to ? String(from) : `${from / 100}xx`),
   } satisfies TypeDefinition<StatusRange>,
+  /** The status of a denial. Other server errors than 503 would say that something is broken. */
+  denialStatus: {
+    noun: 'a status',
+    schema: () => ({ anyOf: [{ type: 'integer', minimum: 400, maximum: 499 }, { const: 503 }] }),
+    read: ({ value, shown }) =>
+      /^(?:4\d\d|503)$/.test(String(value))
+        ? { value: Number(value) }
+        : invalid('out-of-range', `a limit cannot respond with ${shown}`, 'use 400 to 499, or 503'),
+  } satisfies TypeDefinition<number>,
   /** The fraction of requests to log. */
   access: {
     noun: 'off, or a number from 0 to 1',

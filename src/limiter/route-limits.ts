@@ -338,7 +338,8 @@ export class RouteLimits implements LimitSet {
     const { response } = decision;
     if (response === undefined) return decision;
 
-    const isLlmClient = this.#hasLlmClients || (response.status === 429 && hasLlmPath(request));
+    const isThrottled = response.status === 429 || response.replaces429;
+    const isLlmClient = this.#hasLlmClients || (isThrottled && hasLlmPath(request));
     if (!isLlmClient) return decision;
     if (evaluation?.verdict !== 'denied') return forLlmClients(decision);
 
@@ -358,7 +359,7 @@ export class RouteLimits implements LimitSet {
 
     const respond = (evaluation: Evaluation): RequestDecision => {
       const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
-      if (decision.response?.status === 429) return decision;
+      if (decision.response?.status === 429 || decision.response?.replaces429) return decision;
       // The 503 of `onFailure: deny` would suggest that a retry can succeed.
       if (decision.response !== undefined) return refused;
       return { ...refused, headers: [...refused.headers, ...decision.headers] };

@@ -150,13 +150,13 @@ export class VirtualInstance {
     const decided = limits.decide(request, undefined, undefined, PATIENT);
     // Behind other requests in a queue, a request waits or is throttled without a check.
     const mayBeUnchecked =
-      decided instanceof Promise || (limits.mayWait && decided.response?.status === 429);
+      decided instanceof Promise || (limits.mayWait && decided.denied.length > 0);
     const checked = mayBeUnchecked ? keysToCheck(limits, request) : this.#strategy.checked;
 
     const { clientIp } = request;
     const conclude = ({ response, denied, shadowDenied, charges }: RequestDecision) => {
       if (charges !== undefined) this.#hold(charges, entry);
-      const isMalformed = response?.status === 400;
+      const isMalformed = response?.status === 400 && !response.replaces429;
       return { route: route.name, isMalformed, client: clientIp, denied, shadowDenied, checked };
     };
     const decision =

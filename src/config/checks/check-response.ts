@@ -36,12 +36,13 @@ export function checkResponse(
     }
   }
   checkBody(response, path, context);
+  if (context.places.written(`${path}/status`)) return;
   if (response.body !== undefined || context.places.written(`${path}/contentType`)) return;
   if (Object.keys(response.headers).length > 0) return;
   reporter(context, 'idle-response').atValue(
     path,
     'this response has no effect',
-    'add body or headers, or remove it',
+    'add status, body or headers, or remove it',
   );
 }
 

@@ -1,8 +1,7 @@
 /** Serializes the responses that Sluice generates for clients that use HTTP/1.x. */
 import { BoundedCache } from '../../core/bounded-cache.ts';
-import { STATUS_CODES } from '../../core/network/http.ts';
+import { STATUS_CODES, TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 
-const TOO_MANY_REQUESTS = 429;
 /** The default body of a limit has about 250 variants, which differ in the time to wait. */
 const MAX_TEXTS = 512;
 /** Longer responses are not kept, which bounds the memory of the cache. */

@@ -5,6 +5,8 @@ export interface ProblemResponse {
    * for an invalid key or cost, 401 for an invalid token, and 500 after a bug.
    */
   readonly status: number;
+  /** Set if `status` is the `response.status` of a limit, which stands for a 429. */
+  readonly replaces429?: true;
   /** What happened, as a sentence. */
   readonly detail: string;
   /** The media type of `body`. The default is `application/problem+json`. */

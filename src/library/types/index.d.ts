@@ -117,6 +117,8 @@ export interface LimitOptions {
   readonly response?: {
     readonly body?: string;
     readonly contentType?: string;
+    /** The status instead of 429: 400 to 499, or 503. */
+    readonly status?: number;
     readonly headers?: Readonly<Record<string, string>>;
   };
 }

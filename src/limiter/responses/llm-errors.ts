@@ -3,11 +3,11 @@
  * only the member `error` of a body, and many versions sleep for the whole `Retry-After` of a 429,
  * even for days, unless `x-should-retry` is `false`.
  */
+import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { AppliedRate } from '../applied-limit.ts';
 import type { RequestDecision } from '../request-decision.ts';
 
-const TOO_MANY_REQUESTS = 429;
 const SHOULD_RETRY = 'x-should-retry';
 /** A rate with a longer window is a quota. For it, an error is more useful than a longer wait. */
 const MINUTE_MS = 60_000;
@@ -49,10 +49,11 @@ export function forLlmClients(decision: RequestDecision, cause?: DenialCause): R
   // A 429 has no `Retry-After` if no retry can succeed.
   const canSucceed = headerValue(headers, 'retry-after') !== undefined;
   const isWorthWaiting = canSucceed && !cause?.rates.some(isSpentQuota);
-  const isFinal = response.status === TOO_MANY_REQUESTS && !isWorthWaiting;
+  const status = response.replaces429 ? TOO_MANY_REQUESTS : response.status;
+  const isFinal = status === TOO_MANY_REQUESTS && !isWorthWaiting;
   const forbidsRetry = isFinal && headerValue(headers, SHOULD_RETRY) === undefined;
   const isQuotaUsedUp = isFinal && response.missingKeyPart === undefined;
-  const kind = isQuotaUsedUp ? QUOTA_USED_UP : KINDS_BY_STATUS.get(response.status);
+  const kind = isQuotaUsedUp ? QUOTA_USED_UP : KINDS_BY_STATUS.get(status);
 
   let message = response.detail;
   if (denied.length > 0) message += ` Limit: ${denied.join(', ')}.`;

@@ -3,6 +3,7 @@
 import type { ResponseConfig } from '../../config/config.ts';
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import { formatMoney } from '../../core/money.ts';
+import { fieldValue, TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { RequestDecision } from '../request-decision.ts';
@@ -239,6 +240,8 @@ function problem(
 
 /** The 429 response as configured by the `response` setting of a limit. */
 export interface ThrottledResponse {
+  /** The status that replaces 429, if any. {@link withStatusOf} applies it. */
+  readonly status: number | undefined;
   /** Additional headers, as a flat list of names and values. */
   readonly headers: readonly string[];
   /** Creates the response for a wait in seconds. Without it, the default body is sent. */
@@ -250,14 +253,20 @@ const RETRY_AFTER = '{retryAfter}';
 
 /** Prepares the `response` setting of a limit. */
 export function throttledResponse(config: ResponseConfig | undefined): ThrottledResponse {
-  if (config === undefined) return { headers: [], problem: undefined };
+  if (config === undefined) return { status: undefined, headers: [], problem: undefined };
 
+  const status = config.status === TOO_MANY_REQUESTS ? undefined : config.status;
   const headers = Object.entries(config.headers).flat();
-  if (config.body === undefined) return { headers, problem: undefined };
+  // Caches never store a 429, but they may store a 404 or a 410 and serve it to other clients.
+  if (status !== undefined && fieldValue(headers, 'cache-control') === undefined) {
+    headers.push('Cache-Control', 'no-store');
+  }
+  if (config.body === undefined) return { status, headers, problem: undefined };
 
   const pieces = config.body.split(RETRY_AFTER);
   const contentType = withCharset(config.contentType);
   return {
+    status,
     headers,
     problem: (retryAfter) => ({
       status: 429,
@@ -266,6 +275,21 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
       body: pieces.join(String(retryAfter)),
     }),
   };
+}
+
+/** Gives a 429 the status that its limit is configured with, also in the problem details. */
+export function withStatusOf(
+  { status }: ThrottledResponse,
+  response: ProblemResponse,
+): ProblemResponse {
+  if (status === undefined) return response;
+
+  const isProblemDetails = response.contentType === undefined;
+  // Replacing the text saves parsing JSON for each request of a flood.
+  const body = isProblemDetails
+    ? response.body.replace(`"status":${response.status}`, `"status":${status}`)
+    : response.body;
+  return { ...response, status, body, replaces429: true };
 }
 
 /**

@@ -23,6 +23,7 @@ import {
   reducedCapacity,
   tooManyTokens,
   unknownCustomer,
+  withStatusOf,
 } from './problem.ts';
 import { RateLimitFields, retrySeconds, withCostField } from './rate-limit-headers.ts';
 
@@ -87,7 +88,7 @@ export function responseToRefusal(refusal: Refusal): RequestDecision {
   if (refusal.kind === 'missing-key') {
     // No retry can succeed, so there is no Retry-After. A configured body is not used, because it
     // describes an exceeded limit and would hide the cause.
-    const response = keyMissing(limit.name, refusal.missingPart);
+    const response = withStatusOf(limit.response, keyMissing(limit.name, refusal.missingPart));
     return { ...UNLIMITED, response, headers: limit.response.headers, denied, keys: [] };
   }
 
@@ -120,6 +121,7 @@ function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDe
   else if (configured.problem !== undefined) response = configured.problem(retryAfter);
   else if (canRetry) response = exceeded(fields, retryAfter);
   else response = costTooHigh(fields.violated);
+  if (configured?.status !== undefined) response = withStatusOf(configured, response);
 
   const keys = deniedKeysOf(evaluation);
   return { response, headers, denied, shadowDenied, keys, charges: undefined };

@@ -1,4 +1,4 @@
-# expect: 13:7: this response has no effect (add body or headers, or remove it)
+# expect: 13:7: this response has no effect (add status, body or headers, or remove it)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -5,6 +5,7 @@ import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { API_KEY, bench, facts, field, limit } from '../setup.ts';
 
 const OWN: ResponseConfig = {
+  status: 429,
   contentType: 'text/plain',
   body: 'Retry in {retryAfter} s, not earlier than {retryAfter} s.',
   headers: { 'X-Docs': 'https://example.com/limits' },
@@ -62,6 +63,35 @@ describe('the response to a request over the limit', () => {
     const { response, headers } = await denied(limit({ response: { ...OWN, body: undefined } }));
     assert.match(response?.body ?? '', /quota-exceeded/);
     assert.equal(field(headers, 'X-Docs'), 'https://example.com/limits');
+  });
+
+  it('has the configured status, also in its problem details, and is not cacheable', async () => {
+    const own = { ...OWN, body: undefined, status: 404 };
+    const { response, headers } = await denied(limit({ response: own }));
+    assert.equal(response?.status, 404);
+    assert.equal(JSON.parse(response.body).status, 404);
+    assert.equal(field(headers, 'Retry-After'), '13');
+    assert.equal(field(headers, 'Cache-Control'), 'no-store');
+
+    const ofOtherLimit = await denied(limit());
+    assert.equal(JSON.parse(ofOtherLimit.response?.body ?? '').status, 429);
+  });
+
+  it('has the configured status with a configured body, and without the key', async () => {
+    const response = { ...OWN, status: 503 };
+    assert.equal((await denied(limit({ response }))).response?.status, 503);
+
+    const keyless = await denied(limit({ response, key: [[API_KEY]], whenMissing: 'deny' }));
+    assert.equal(keyless.response?.status, 503);
+  });
+
+  it('names the rate limit to clients of LLM APIs, whatever its status is', async () => {
+    const { set } = bench([limit({ response: { ...OWN, body: undefined, status: 403 } })]);
+    const call = facts({ method: 'POST', path: '/v1/chat/completions' });
+    let { response } = await set.decide(call);
+    while (response === undefined) ({ response } = await set.decide(call));
+
+    assert.equal(JSON.parse(response.body).error.code, 'rate_limit_exceeded');
   });
 
   it('is that of the first limit that denies', async () => {
