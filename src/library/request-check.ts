@@ -68,7 +68,7 @@ export class RequestCheck<R extends object> {
   readonly #context: CheckContext;
   readonly #options: AdapterOptions<R>;
   readonly #limits: readonly string[];
-  /** Whether a limit counts by the host, the path or the query. */
+  /** Whether a limit reads the host, the path or the query. */
   readonly #readsTarget: boolean;
   /** Whether a limit can deny requests, because it is not in shadow mode. */
   readonly #isEnforced: boolean;
@@ -92,6 +92,13 @@ export class RequestCheck<R extends object> {
     if (fairSources.some(isUnreadable)) {
       throw new TypeError('fair: adapters read neither bodies nor routes (use ip or a header)');
     }
+    const conditionSources = limits
+      .flatMap(({ match, except }) => [...match, ...except])
+      .flatMap(({ part }) => part);
+    if (conditionSources.some(isUnreadable)) {
+      const hint = 'add the middleware only where the limit applies';
+      throw new TypeError(`match, except: adapters read neither bodies nor routes (${hint})`);
+    }
     if (keySources.some(isUnreadable)) {
       const hint = 'set the option key: (request) => …';
       throw new TypeError(`key: adapters read neither bodies nor routes (${hint})`);
@@ -102,7 +109,8 @@ export class RequestCheck<R extends object> {
     }
     checkedPriority(options.priority);
 
-    this.#readsTarget = keySources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
+    const sources = [...keySources, ...conditionSources];
+    this.#readsTarget = sources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
     this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');
   }
 

@@ -15,24 +15,30 @@ import type { WaitingRoom } from './waiting/waiting-room.ts';
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
 export function explainLimit(limit: Limit, subject: Subject, room: WaitingRoom): LimitExplanation {
   try {
+    const reason = limit.condition?.whyNot(subject);
+    if (reason !== undefined) return notApplying(limit, reason);
     return explainReadable(limit, subject, room);
   } catch (error) {
     // A shadow limit skips a request that an enforced limit would reject.
     if (!limit.shadow || !(error instanceof AmbiguousField)) throw error;
-    return {
-      limit: limit.name,
-      applies: false,
-      reason: error.message,
-      key: undefined,
-      cost: undefined,
-      override: undefined,
-      policies: [],
-      sharing: limit.sharing,
-      mode: 'shadow',
-      onFailure: limit.onFailure,
-      counters: [],
-    };
+    return notApplying(limit, error.message);
   }
+}
+
+function notApplying(limit: Limit, reason: string): LimitExplanation {
+  return {
+    limit: limit.name,
+    applies: false,
+    reason,
+    key: undefined,
+    cost: undefined,
+    override: undefined,
+    policies: [],
+    sharing: limit.sharing,
+    mode: limit.shadow ? 'shadow' : 'enforce',
+    onFailure: limit.onFailure,
+    counters: [],
+  };
 }
 
 /**

@@ -7,6 +7,7 @@ import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
 import { clientRankOf, namesRoute } from './client-rank.ts';
+import { Condition } from './conditions/condition.ts';
 import type { Pricing } from './costs/pricing.ts';
 import { pricingOf } from './costs/pricing.ts';
 import type { PlanDeps } from './plans.ts';
@@ -24,6 +25,8 @@ export interface Limit {
   readonly shadow: boolean;
   /** Whether strategies may lease units for busy keys ahead of demand. */
   readonly lease: boolean;
+  /** Selects the requests to which the limit applies. Without it, it applies to all. */
+  readonly condition: Condition | undefined;
   readonly key: KeyReader;
   /** How well the key identifies a client, compared with the keys of other limits. */
   readonly clientRank: number;
@@ -53,14 +56,14 @@ export interface Limit {
   /** The calls to LLM APIs that pass although their tokens cannot be counted. */
   readonly allowUnmetered: readonly Unmetered[];
   readonly charge: LimitConfig['charge'];
-  /** The headers and cookies that contain the key, or the client of `fair`. */
+  /** The headers and cookies that the key, `fair` and the condition read. */
   readonly credentials: CredentialNames;
   /** The fields of the request body that contain the key, or the client of `fair`. */
   readonly bodyKeys: readonly string[];
   readonly plans: Plans;
-  /** Whether the key or the plan is in a token. */
+  /** Whether the key, the plan or a value of the condition is in a token. */
   readonly needsToken: boolean;
-  /** Whether the key or the plan can be in the record of a customer. */
+  /** Whether the key, the plan or a value of the condition can be in the record of a customer. */
   readonly needsCustomer: boolean;
 }
 
@@ -71,6 +74,8 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
   const shadow = config.mode === 'shadow';
   const fairKey = shadow ? undefined : config.fair;
   const keySources = [...config.key, ...(fairKey ?? [])].flat();
+  const condition = Condition.ofLimit(config);
+  const sources = [...keySources, ...(condition?.sources ?? [])];
   const planSources = config.plan ?? [];
 
   const limit = {
@@ -80,6 +85,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     onFailure: config.onFailure,
     shadow,
     lease: config.lease === 'auto',
+    condition,
     key,
     clientRank: clientRankOf(config.key),
     requiresKey,
@@ -94,11 +100,11 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     reserve: config.reserve,
     allowUnmetered: config.allowUnmetered ?? [],
     charge: config.charge,
-    credentials: { headers: namesIn(keySources, 'header'), cookies: namesIn(keySources, 'cookie') },
+    credentials: { headers: namesIn(sources, 'header'), cookies: namesIn(sources, 'cookie') },
     bodyKeys: namesIn(keySources, 'body'),
     plans: new Plans(config, key, deps),
-    needsToken: [...keySources, ...planSources].some(({ kind }) => kind === 'jwt'),
-    needsCustomer: config.plans.size > 0 || keySources.some(({ kind }) => kind === 'customer'),
+    needsToken: [...sources, ...planSources].some(({ kind }) => kind === 'jwt'),
+    needsCustomer: config.plans.size > 0 || sources.some(({ kind }) => kind === 'customer'),
   };
   return withCost(limit, config.cost);
 }
@@ -123,6 +129,11 @@ function namesIn(sources: readonly KeySource[], kind: KeySource['kind']): string
 /** Whether a limit can decide without the body of the request, and without the response. */
 export function needsOnlyHeader({ isMetered, bodyKeys }: Limit): boolean {
   return !isMetered && bodyKeys.length === 0;
+}
+
+/** Returns the fields of the request body that the key, `fair` and the condition read. */
+export function bodyPathsOf({ bodyKeys, condition }: Limit): readonly string[] {
+  return [...bodyKeys, ...(condition?.bodyPaths ?? [])];
 }
 
 /** Whether a request may continue after an unexpected error in this limit. */

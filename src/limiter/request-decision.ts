@@ -40,6 +40,8 @@ export interface LimitSet {
   readonly credentials: CredentialNames | undefined;
   /** What limits read of the request body. Without it, call `decide` before the body arrives. */
   readonly body?: NeededBody | undefined;
+  /** Returns the part of `body` for the limits whose conditions may hold. Never throws. */
+  bodyOf(request: LimitedRequest, caller: Caller): NeededBody | undefined;
   /** Whether an enforced limit has `wait`. Otherwise, {@link Waiting} has no effect. */
   readonly mayWait: boolean;
   /**

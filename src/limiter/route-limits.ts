@@ -34,7 +34,7 @@ import { Evaluation, evaluate } from './evaluation.ts';
 import { expectsDenial } from './expected-denial.ts';
 import { explainLimit } from './explain.ts';
 import type { Limit } from './limit.ts';
-import { needsOnlyHeader } from './limit.ts';
+import { bodyPathsOf, needsOnlyHeader } from './limit.ts';
 import type {
   GivenSender,
   LimitExplanation,
@@ -93,6 +93,7 @@ export class RouteLimits implements LimitSet {
   /** The limits whose remaining quota the route shows to callers. */
   readonly #usageLimits: readonly Limit[];
   readonly #hasLlmClients: boolean;
+  readonly #hasConditions: boolean;
   /** Whether a limit has `follow`. */
   readonly #follows: boolean;
   readonly #deps: RouteLimitsDeps;
@@ -116,9 +117,10 @@ export class RouteLimits implements LimitSet {
     this.priority = priority;
     this.#limits = limits;
     this.#headerLimits = limits.filter(needsOnlyHeader);
-    this.#earlyLimits = limits.filter(({ shadow, bodyKeys }) => !shadow && bodyKeys.length === 0);
+    this.#earlyLimits = limits.filter((limit) => !limit.shadow && bodyPathsOf(limit).length === 0);
     this.#usageLimits = usageLimits;
     this.#hasLlmClients = hasLlmClients(limits);
+    this.#hasConditions = limits.some(({ condition }) => condition !== undefined);
     this.#follows = limits.some(({ follow }) => follow);
 
     const { errors, telemetry, memories } = deps;
@@ -171,6 +173,19 @@ export class RouteLimits implements LimitSet {
     const needs = this.#callerNeeds;
     if (!needs.requiresCustomer || !isPreflight(request)) return needs;
     return { ...needs, requiresCustomer: false };
+  }
+
+  bodyOf(request: LimitedRequest, caller: Caller): NeededBody | undefined {
+    if (!this.#hasConditions) return this.body;
+
+    try {
+      const subject = { request, caller };
+      const mayApply = ({ condition }: Limit) => condition?.mayHoldBeforeBody(subject) ?? true;
+      return neededBodyOf(this.#limits.filter(mayApply));
+    } catch (error) {
+      this.#deps.errors.report('limiter', error);
+      return this.body;
+    }
   }
 
   withholdsBody(request: LimitedRequest, { customer }: Caller): boolean {

@@ -5,7 +5,7 @@ import type { NeededBody } from '../request/body/request-fields.ts';
 import { isKnownLlmCall, LLM_REQUEST_PATHS } from './costs/llm/llm-request.ts';
 import type { EvaluationContext, RouteContext } from './evaluation.ts';
 import type { Limit } from './limit.ts';
-import { allowsAfterError, isRemote } from './limit.ts';
+import { allowsAfterError, bodyPathsOf, isRemote } from './limit.ts';
 
 /** Adds what evaluations need to know about the limits of a route to the shared context. */
 export function routeContextOf(limits: readonly Limit[], shared: EvaluationContext): RouteContext {
@@ -52,20 +52,25 @@ export function neededBodyOf(limits: readonly Limit[]): NeededBody | undefined {
   const paths = new Set<string>();
   let isRequired = false;
   for (const limit of limits) {
-    const configured = [...limit.bodyKeys, ...costFieldsOf(limit)];
     const ofLlmCalls = limit.cost.llmTokens === undefined ? [] : LLM_REQUEST_PATHS;
-    for (const path of [...configured, ...ofLlmCalls]) paths.add(path);
+    for (const path of [...bodyPathsOf(limit), ...costFieldsOf(limit), ...ofLlmCalls])
+      paths.add(path);
 
-    if (isEnforced(limit) && configured.length > 0) isRequired = true;
-    if (boundsLlmOutput(limit)) isRequired = true;
+    if (requiresFields(limit) || boundsLlmOutput(limit)) isRequired = true;
   }
   if (paths.size === 0) return undefined;
 
-  const keyPaths = limits.flatMap(({ bodyKeys }) => bodyKeys);
+  const keyPaths = limits.flatMap(bodyPathsOf);
   const countsTokens = limits.some(({ cost }) => cost.llmTokens !== undefined);
   // Ollama and llama.cpp ignore Content-Type. If the body is required, a wrong type is refused.
   const isAlwaysJson = countsTokens && !isRequired ? isKnownLlmCall : undefined;
   return { isRequired, paths: [...paths], keyPaths, needsFiles: countsTokens, isAlwaysJson };
+}
+
+/** Whether a client could escape a limit with a body whose fields cannot be read. */
+function requiresFields(limit: Limit): boolean {
+  const hasFields = limit.bodyKeys.length > 0 || costFieldsOf(limit).length > 0;
+  return isEnforced(limit) && (hasFields || limit.condition?.requiresBody === true);
 }
 
 /** Returns the shortest `wait` of the limits with `fair` in milliseconds, if there are any. */

@@ -248,16 +248,17 @@ export class Exchange
   /** Finds out who sends the request. It waits only while a token is being verified. */
   #identifyCaller(route: Route): void {
     const hasNoBody = this.downstream.received.complete && this.downstream.body === undefined;
-    const needed = hasNoBody ? undefined : route.limits.body;
+    const mayNeedBody = !hasNoBody && route.limits.body !== undefined;
     const caller = route.limits.identify(this.downstream.request);
     if (caller instanceof Promise)
-      void caller.then((found) => this.#identified(route, needed, found));
-    else this.#identified(route, needed, caller);
+      void caller.then((found) => this.#identified(route, mayNeedBody, found));
+    else this.#identified(route, mayNeedBody, caller);
   }
 
   /** Continues with the body if limits need it and it has yet to arrive, or else decides. */
-  #identified(route: Route, needed: NeededBody | undefined, caller: Caller): void {
+  #identified(route: Route, mayNeedBody: boolean, caller: Caller): void {
     this.downstream.caller = caller;
+    const needed = mayNeedBody ? route.limits.bodyOf(this.downstream.request, caller) : undefined;
     const awaitsBody = needed !== undefined || this.#buffersBody(route);
     if (awaitsBody && (this.#isOver || this.downstream.response.started)) return;
 
@@ -314,12 +315,13 @@ export class Exchange
     this.#stopAwaitingBody();
     if (this.#isOver || this.downstream.response.started) return;
 
-    const { upstreamPath } = this.downstream.request;
-    this.#bodyReading = { needed: route.limits.body, upstreamPath, error };
+    const { request, caller } = this.downstream;
+    const needed = route.limits.bodyOf(request, caller);
+    this.#bodyReading = { needed, upstreamPath: request.upstreamPath, error };
     this.#bodyWaitMs = this.#context.clock.monotonic() - this.#startedAt - this.waitedMs;
     // A request that ends before its decision reports the wait instead.
     this.#decisionMs = this.#bodyWaitMs;
-    const isRefused = error !== undefined && route.limits.body?.isRequired === true;
+    const isRefused = error !== undefined && needed?.isRequired === true;
     if (isRefused) void this.#refuseBody(route, error);
     else this.#decide(route);
   }
@@ -456,9 +458,10 @@ export class Exchange
 
   /** Whether "identify" and "receive body" have the same results for both routes. */
   #isPreparedFor({ limits }: Route, previous: Route): boolean {
-    const hasBodyFields =
-      limits.body === undefined || isDeepStrictEqual(limits.body, previous.limits.body);
     const { request, caller } = this.downstream;
+    const needed = limits.bodyOf(request, caller);
+    const hasBodyFields =
+      needed === undefined || isDeepStrictEqual(needed, previous.limits.bodyOf(request, caller));
     return hasBodyFields && isDeepStrictEqual(limits.identify(request), caller);
   }
 

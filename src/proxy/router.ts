@@ -18,25 +18,12 @@ import type { LimitSet } from '../limiter/request-decision.ts';
 import type { NormalPath } from '../request/normalize-path.ts';
 import { normalizePath } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
+import { addShorterReadings } from '../request/path-readings.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 
 /** An escaped `..` segment. In a path with another prefix, it could lead out of that prefix. */
 const HIDDEN_PARENT = /(?:\/|%2F|%5C)\.\.(?:$|;|\/|%2F|%5C)/;
 
-/**
- * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes
- * can surround them. The expressions take linear time.
- */
-const IGNORED_PARTS = [
-  // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
-  /(?<=\/)[^/]+\.php(?:\/|%2f|%5c)*(?!\/|%2f|%5c|$)/,
-  // The format in `/login.json`
-  /(?<=[^/])\.[^./]*(?:\/(?:%2f|%5c)*)*$/,
-  // A format with dots (Symfony)
-  /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
-];
-/** Enough for each combination of the parts. */
-const MAX_READINGS = 8;
 /** The paths of files that pages load, such as styles, scripts, images and fonts. */
 const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
@@ -82,7 +69,7 @@ export class Router {
     if (typeof route === 'object') {
       request.routeTo(route.name, route.match.paths);
       const mayHaveOtherReadings = route.match.paths === 'loose' && route.upstream !== undefined;
-      // Each of the `IGNORED_PARTS` contains a dot.
+      // Each part that frameworks ignore contains a dot.
       if (mayHaveOtherReadings && request.spellings.match.includes('.'))
         route = this.#withLimitsOfReadings(route, request);
     }
@@ -112,7 +99,7 @@ export class Router {
 
   /**
    * Returns the route with the limits of all readings of the path. A reading is the path without
-   * some {@link IGNORED_PARTS}: the upstream may serve `/login.json` as `/login`, so the route of
+   * some ignored parts: the upstream may serve `/login.json` as `/login`, so the route of
    * `/login` covers the request too, if it has the same upstream. A path that its route names
    * explicitly ({@link isNamed}) is not shortened further.
    */
@@ -180,14 +167,6 @@ export class Router {
       if (entry?.loose === first.loose) same = earlier(same, entry);
     }
     return (same ?? first).route;
-  }
-}
-
-/** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
-function addShorterReadings(readings: string[], path: string): void {
-  for (const part of IGNORED_PARTS) {
-    const shorter = path.replace(part, '');
-    if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
   }
 }
 

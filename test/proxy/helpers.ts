@@ -53,6 +53,9 @@ export function limitSet(
     credentials: undefined,
     mayWait: false,
     decide,
+    bodyOf() {
+      return this.body;
+    },
     withholdsBody: () => false,
     decideOnHeader: decide,
     decideWith: async (request) => decide(request),

@@ -27,9 +27,11 @@ export function demandsOfAddress(limits: readonly Limit[], subject: Subject): De
   return demands;
 }
 
-/** Returns the key and the plan of the request, if the key contains the client address. */
+/** Returns the key and the plan of the request, if the limit applies by the client address. */
 function planByAddress(limit: Limit, subject: Subject): KeyAndPlan | undefined {
   try {
+    if (limit.condition?.holds(subject) === false) return undefined;
+
     const hasAddress = limit.key.hasAddress(subject.request, subject.caller);
     return hasAddress ? findPlan(limit, subject, false) : undefined;
   } catch (error) {

@@ -62,6 +62,8 @@ export class RequestDemands extends Demands {
   }
 
   #find(limit: Limit): Demand | Refusal | undefined {
+    if (limit.condition !== undefined && !limit.condition.holds(this.#subject)) return undefined;
+
     const { isExempt } = this.#subject.caller;
     const isPreflight = this.#stage === 'preflight';
 

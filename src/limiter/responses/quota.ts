@@ -34,6 +34,8 @@ export async function quotaResponse(
 ): Promise<ProblemResponse> {
   try {
     const quotas = limits.flatMap((limit) => {
+      if (limit.condition?.mayHoldForSender(subject) === false) return [];
+
       const found = findPlan(limit, subject, false);
       if (found?.plan.rates === undefined) return [];
       return found.plan.rates.map((rate) => readQuota(limit, rate, found.key, clock));

@@ -1,0 +1,160 @@
+/** `match` and `except` of a limit select the requests to which it applies. */
+import assert from 'node:assert/strict';
+import type { ConditionEntry } from '../../config/conditions.ts';
+import type { KeySource, LimitConfig } from '../../config/config.ts';
+import type { Caller } from '../../customers/callers.ts';
+import { isCredential } from '../../request/credential-sources.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+import type { EntryTest } from './entry-tests.ts';
+import { exceptTest, matchTest } from './entry-tests.ts';
+
+/** What a condition reads. Keys and plans that an application gives do not matter to it. */
+interface Subject {
+  readonly request: LimitedRequest;
+  readonly caller: Caller;
+}
+
+/** A compiled entry of `match` or `except`. */
+interface Entry extends ConditionEntry {
+  readonly test: EntryTest;
+  readonly readsBody: boolean;
+  readonly readsToken: boolean;
+  /** Whether the value is usually the same in all requests of a client. */
+  readonly describesSender: boolean;
+}
+
+/** The sources that say what a client asks for, unless they contain a credential. */
+const TARGET_KINDS: ReadonlySet<string> = new Set([
+  'host',
+  'path',
+  'param',
+  'query',
+  'method',
+  'route',
+  'body',
+]);
+
+/** A limit applies if all entries of `match` hold, unless all entries of `except` hold. */
+export class Condition {
+  /** The sources of all entries. */
+  readonly sources: readonly KeySource[];
+  /** The fields of the request body that entries read. */
+  readonly bodyPaths: readonly string[];
+  /**
+   * Whether an unreadable body must be refused, because it could escape `match`. It gains nothing
+   * against `except`, which then does not hold.
+   */
+  readonly requiresBody: boolean;
+  readonly #match: readonly Entry[];
+  readonly #except: readonly Entry[];
+  /** Whether claims match while tokens cannot be verified, because no signing key is loaded. */
+  readonly #matchesUnverified: boolean;
+
+  /** Returns `undefined` for a limit that applies to all requests. */
+  static ofLimit(limit: LimitConfig): Condition | undefined {
+    return limit.match.length + limit.except.length === 0 ? undefined : new Condition(limit);
+  }
+
+  private constructor({ match, except, onFailure }: LimitConfig) {
+    this.#match = compileEntries(match, matchTest);
+    this.#except = compileEntries(except, exceptTest);
+    this.#matchesUnverified = onFailure !== 'allow';
+    this.sources = [...match, ...except].flatMap(({ part }) => part);
+    this.bodyPaths = this.sources.flatMap((source) => (source.kind === 'body' ? source.name : []));
+    this.requiresBody = this.#match.some(({ readsBody }) => readsBody);
+  }
+
+  /**
+   * Returns whether the limit applies to a request.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
+  holds(subject: Subject): boolean {
+    // A request that `except` frees without its body must not be refused for a field of `match`.
+    if (this.requiresBody && !this.#mayHold(subject, isInHeader)) return false;
+    return this.#mayHold(subject, isAnyEntry);
+  }
+
+  /** Returns whether the limit can apply to a request, whatever its body contains. */
+  mayHoldBeforeBody(subject: Subject): boolean {
+    try {
+      return this.#mayHold(subject, isInHeader);
+    } catch (error) {
+      // The decision reads the value again, and refuses the request.
+      if (error instanceof AmbiguousField) return false;
+      throw error;
+    }
+  }
+
+  /**
+   * Returns whether the limit can apply to any request of the same sender.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
+  mayHoldForSender(subject: Subject): boolean {
+    return this.#mayHold(subject, ({ describesSender }) => describesSender);
+  }
+
+  /**
+   * Returns why the limit does not apply, or `undefined` if it does. The reason has neither values
+   * nor patterns, which may be credentials.
+   *
+   * @throws AmbiguousField if the application could read another value than the limit
+   */
+  whyNot(subject: Subject): string | undefined {
+    if (this.holds(subject)) return undefined;
+    if (this.#isExcepted(subject, isAnyEntry)) {
+      return `except holds for ${this.#except.map(({ written }) => written).join(' and ')}`;
+    }
+
+    const failed = this.#failedMatch(subject, isAnyEntry);
+    assert(failed !== undefined, 'a condition fails by match or by except');
+    const lacksBody = failed.readsBody && subject.request.body === undefined;
+    return `match does not hold for ${failed.written}${lacksBody ? ' without a body' : ''}`;
+  }
+
+  /** Tests the entries whose values are known, and assumes that the others let the limit apply. */
+  #mayHold(subject: Subject, isKnown: (entry: Entry) => boolean): boolean {
+    return this.#failedMatch(subject, isKnown) === undefined && !this.#isExcepted(subject, isKnown);
+  }
+
+  #failedMatch(
+    { request, caller }: Subject,
+    isKnown: (entry: Entry) => boolean,
+  ): Entry | undefined {
+    const assumesClaims = caller.isUnverified && this.#matchesUnverified;
+    return this.#match.find((entry) => {
+      if (!isKnown(entry) || (assumesClaims && entry.readsToken)) return false;
+      return !entry.test(request, caller);
+    });
+  }
+
+  #isExcepted({ request, caller }: Subject, isKnown: (entry: Entry) => boolean): boolean {
+    if (this.#except.length === 0) return false;
+    return this.#except.every((entry) => isKnown(entry) && entry.test(request, caller));
+  }
+}
+
+/** Puts the entries that read the body last, so that a body matters only if the others hold. */
+function compileEntries(
+  entries: readonly ConditionEntry[],
+  compile: (entry: ConditionEntry) => EntryTest,
+): readonly Entry[] {
+  const compiled = entries.map((entry) => ({
+    ...entry,
+    test: compile(entry),
+    readsBody: entry.part.some(({ kind }) => kind === 'body'),
+    readsToken: entry.part.some(({ kind }) => kind === 'jwt'),
+    describesSender: entry.part.every((each) => isCredential(each) || !TARGET_KINDS.has(each.kind)),
+  }));
+  return compiled.sort((a, b) => Number(a.readsBody) - Number(b.readsBody));
+}
+
+function isInHeader({ readsBody }: Entry): boolean {
+  return !readsBody;
+}
+
+function isAnyEntry(): boolean {
+  return true;
+}

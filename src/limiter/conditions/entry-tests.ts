@@ -1,0 +1,108 @@
+/**
+ * Compiles one entry of `match` or `except`. The value is read like a key with one part, and the
+ * patterns are those of overrides.
+ *
+ * Both settings err towards limiting. If upstreams may take a value for several others, `match`
+ * holds if any of them matches, and `except` only if the value matches as it was sent.
+ */
+import { unescape as percentDecoded } from 'node:querystring';
+import type { ConditionEntry } from '../../config/conditions.ts';
+import { IPV6_BITS } from '../../core/network/ip-address.ts';
+import { compileGlob } from '../../core/text/patterns.ts';
+import { folded } from '../../request/body/json-fields.ts';
+import { KeyReader } from '../../request/keys/key.ts';
+import { hasHash } from '../../request/keys/key-hash.ts';
+import type { Identity, LimitedRequest } from '../../request/limited-request.ts';
+import type { NormalPath } from '../../request/normalize-path.ts';
+import { normalizePath } from '../../request/normalize-path.ts';
+import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
+import type { OverrideLookup } from '../overrides.ts';
+import { overrideLookup } from '../overrides.ts';
+
+/**
+ * Returns whether an entry holds for a request.
+ *
+ * @throws AmbiguousField if the application could read another value than the limit
+ */
+export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
+
+/** Compiles an entry of `match`, which ignores case. */
+export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
+  const reader = new KeyReader([part], IPV6_BITS);
+  const matchesKey = keyMatcher(patterns, reader);
+  const matchesFolded = anyGlob(patterns.map((each) => foldedText(reader.normalize(each))));
+  const hasPlainValues = part.every(({ kind }) => kind !== 'path' && kind !== 'method');
+
+  return (request, identity) => {
+    const text = reader.read(request, identity);
+    if (text === undefined) return false;
+    if (matchesKey(text, request.clientIp) || matchesFolded(foldedText(text))) return true;
+    if (reader.hasSchemes && matchesFolded(foldedText(reader.bare(text)))) return true;
+    if (hasPlainValues) return false;
+
+    const [source] = reader.sourcesOf(request, identity);
+    const readings = otherReadingsOf(source?.kind, request);
+    return readings.some((reading) => matchesFolded(foldedText(tagIn(text) + reading)));
+  };
+}
+
+/** Compiles an entry of `except`, which respects case. */
+export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
+  const reader = new KeyReader([part], IPV6_BITS);
+  const matchesKey = keyMatcher(patterns, reader);
+  const matchesHash = keyMatcher(patterns.filter(hasHash), reader);
+  const matchesAsSent = anyGlob(patterns.map((each) => percentDecoded(each)));
+
+  return (request, identity) => {
+    const text = reader.read(request, identity);
+    if (text === undefined) return false;
+
+    // Keys have paths and fields of the body without their case.
+    const [source] = reader.sourcesOf(request, identity);
+    if (source?.kind === 'path') {
+      const path = pathOf(request);
+      if (path === undefined || !hasPlainSegments(path)) return false;
+      return matchesAsSent(tagIn(text) + percentDecoded(path.match));
+    }
+    if (source?.kind === 'body') {
+      // A parameter of the query frees nobody: the application may read only the body.
+      const value = request.body?.field(source.name);
+      return value !== undefined && (matchesAsSent(tagIn(text) + value) || matchesHash(text));
+    }
+    return matchesKey(text, request.clientIp);
+  };
+}
+
+function keyMatcher(patterns: readonly string[], reader: KeyReader): OverrideLookup<boolean> {
+  const rules = patterns.map((pattern) => ({ pattern: reader.normalize(pattern), value: true }));
+  return overrideLookup(rules, false, reader);
+}
+
+function anyGlob(patterns: readonly string[]): (text: string) => boolean {
+  const globs = patterns.map(compileGlob);
+  return (text) => globs.some((matches) => matches(text));
+}
+
+/** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
+function foldedText(text: string): string {
+  return folded(percentDecoded(text));
+}
+
+/** Returns the tag at the start of the text of a key, such as `path=`, or '' if it has none. */
+function tagIn(text: string): string {
+  return text.slice(0, text.indexOf('=') + 1);
+}
+
+/** Returns the values that applications may see in place of the request's method or path. */
+function otherReadingsOf(kind: string | undefined, request: LimitedRequest): readonly string[] {
+  // Applications handle HEAD like GET (RFC 9110, 9.3.2).
+  if (kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
+
+  const path = kind === 'path' ? pathOf(request) : undefined;
+  if (path === undefined) return [];
+  return allReadingsOf(path).flatMap((reading) => [reading, `${reading}/`]);
+}
+
+function pathOf(request: LimitedRequest): NormalPath | undefined {
+  return normalizePath(request.forwardedPath ?? request.path);
+}

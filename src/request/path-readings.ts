@@ -1,0 +1,38 @@
+/** Finds what else a framework may serve for a path, such as `/login` for `/login.json`. */
+import type { NormalPath } from './normalize-path.ts';
+
+/**
+ * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes
+ * can surround them. The expressions take linear time.
+ */
+const IGNORED_PARTS = [
+  // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
+  /(?<=\/)[^/]+\.php(?:\/|%2f|%5c)*(?!\/|%2f|%5c|$)/,
+  // The format in `/login.json`
+  /(?<=[^/])\.[^./]*(?:\/(?:%2f|%5c)*)*$/,
+  // A format with dots (Symfony)
+  /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
+];
+/** Enough for each combination of the parts. */
+const MAX_READINGS = 8;
+
+/** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
+export function addShorterReadings(readings: string[], path: string): void {
+  for (const part of IGNORED_PARTS) {
+    const shorter = path.replace(part, '');
+    if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
+  }
+}
+
+/** Returns every path that some upstream may take this path for, including its own spellings. */
+export function allReadingsOf({ match, decoded, loose }: NormalPath): readonly string[] {
+  const shortened = [...new Set([loose?.match ?? match, loose?.decoded ?? decoded])];
+  // The loop also visits the readings that it adds.
+  for (const path of shortened) addShorterReadings(shortened, path);
+  return [...new Set([match, decoded, ...shortened])];
+}
+
+/** Whether all upstreams find the same segments in a path. */
+export function hasPlainSegments({ match, decoded }: NormalPath): boolean {
+  return match === decoded && !match.includes(';');
+}

@@ -1,0 +1,205 @@
+/** `match` and `except` select the requests to which a limit applies. */
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { describe, it } from 'node:test';
+import { conditionEntriesOf } from '../../../src/config/conditions.ts';
+import type { LimitConfig } from '../../../src/config/config.ts';
+import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
+import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
+import type { Echoed } from '../../proxy/helpers.ts';
+import { echo, exchange, startGateway, startUpstream, values } from '../../proxy/helpers.ts';
+import { API_KEY, bench, facts, limit } from '../setup.ts';
+
+type Patterns = Readonly<Record<string, readonly string[]>>;
+
+interface Sent {
+  readonly method?: string;
+  readonly target?: string;
+  readonly fields?: readonly string[];
+  readonly peer?: string;
+}
+
+/** A limit of one request. */
+function conditional(match: Patterns, except: Patterns = {}, extra: Partial<LimitConfig> = {}) {
+  return limit({
+    match: conditionEntriesOf(match),
+    except: conditionEntriesOf(except),
+    rates: [{ count: 1, windowMs: 60_000 }],
+    ...extra,
+  });
+}
+
+function requestOf({ method = 'GET', target = '/', fields = [], peer = '192.0.2.1' }: Sent) {
+  const described = { method, target, fields: ['host', 'api.example', ...fields], peer };
+  return normalizeDescribed(described, new TrustedProxies([], 'x-forwarded-for'));
+}
+
+/** Whether the second of two equal requests is denied. */
+async function applies(config: LimitConfig, sent: Sent): Promise<boolean> {
+  const { set } = bench([config]);
+  assert.equal((await set.decide(requestOf(sent))).response, undefined);
+  return (await set.decide(requestOf(sent))).response?.status === 429;
+}
+
+const agent = (name: string): Sent => ({ fields: ['user-agent', name] });
+
+describe('match', () => {
+  it('needs all entries, and one pattern of each', async () => {
+    const bots = conditional({ 'header:user-agent': ['*bot*', 'python-*'], method: ['GET'] });
+    assert.ok(await applies(bots, agent('a bot/1.0')));
+    assert.ok(await applies(bots, agent('python-requests')));
+    assert.ok(!(await applies(bots, agent('Firefox'))));
+    assert.ok(!(await applies(bots, { ...agent('bot'), method: 'POST' })));
+    assert.ok(!(await applies(bots, {})));
+  });
+
+  it('takes * for a value that is present', async () => {
+    const present = conditional({ 'query:q': ['*'] });
+    assert.ok(await applies(present, { target: '/?q=1' }));
+    assert.ok(!(await applies(present, { target: '/?r=1' })));
+  });
+
+  it('ignores case, also outside ASCII, and finds a word in a long value', async () => {
+    const config = conditional({ 'query:q': ['*Café, Bar*'] });
+    assert.ok(await applies(config, { target: '/?q=CAF%C3%89,+bar' }));
+    assert.ok(await applies(config, { target: `/?q=${'x'.repeat(5_000)}caf%C3%A9%2C%20bar` }));
+  });
+
+  it('covers the paths and methods that frameworks read as the pattern', async () => {
+    const config = conditional({ path: ['/login', '/api/*', '/café'], method: ['GET'] });
+    const paths = ['/Login/', '/login;x', '/login.json', '/index.php/login', '//l%6Fgin', '/api/'];
+    for (const target of [...paths, '/api%2Fx', '/CAF%C3%89']) {
+      assert.ok(await applies(config, { target }), target);
+    }
+    assert.ok(await applies(config, { target: '/login', method: 'HEAD' }));
+    assert.ok(!(await applies(config, { target: '/logins' })));
+  });
+
+  it('finds a credential by its value or its hash, with or without Bearer', async () => {
+    for (const pattern of ['sk-A1', 'SK-*', hashText('sk-A1')]) {
+      const config = conditional({ 'header:authorization': [pattern] });
+      assert.ok(await applies(config, { fields: ['authorization', 'bearer sk-A1'] }), pattern);
+      assert.ok(!(await applies(config, { fields: ['authorization', 'Bearer pk-B'] })), pattern);
+    }
+  });
+
+  it('is asked before a missing key is denied', async () => {
+    const required = { key: [[API_KEY]], whenMissing: 'deny' } as const;
+    assert.ok(!(await applies(conditional({ method: ['POST'] }, {}, required), {})));
+  });
+
+  it('follows onFailure for a claim that cannot be verified yet', () => {
+    const caller = { ...ANONYMOUS, isUnverified: true };
+    for (const onFailure of ['local', 'deny', 'allow'] as const) {
+      const claims = { 'jwt:plan': ['free'] };
+      const { set } = bench([conditional(claims, claims, { onFailure })]);
+      assert.equal(set.explain(facts(), caller)[0]?.applies, onFailure !== 'allow');
+    }
+  });
+});
+
+describe('except', () => {
+  it('needs all entries, in their case', async () => {
+    const config = conditional({}, { 'header:user-agent': ['Monitor/*'], ip: ['192.0.2.0/24'] });
+    assert.ok(!(await applies(config, agent('Monitor/1'))));
+    assert.ok(await applies(config, agent('monitor/1')));
+    assert.ok(await applies(config, { ...agent('Monitor/1'), peer: '198.51.100.1' }));
+  });
+
+  it('compares the whole address, whatever the key counts', async () => {
+    const config = conditional({}, { ip: ['2001:db8::1', '192.0.2.1'] }, { ipv4Prefix: 24 });
+    for (const peer of ['2001:db8::1', '192.0.2.1']) assert.ok(!(await applies(config, { peer })));
+    for (const peer of ['2001:db8::2', '192.0.2.2']) assert.ok(await applies(config, { peer }));
+  });
+
+  it('frees only paths that have one reading', async () => {
+    const config = conditional({}, { path: ['/Static/*', '*.css'] });
+    assert.ok(!(await applies(config, { target: '/Static/a.js' })));
+    const others = ['/static/a', '/Static/../a', '/Static/..;/a', '/Static%2Fa', '/a;.css'];
+    for (const target of others) assert.ok(await applies(config, { target }), target);
+  });
+});
+
+describe('a limit with a condition', () => {
+  it('keeps its counters when the condition changes', () => {
+    const countersOf = (config: LimitConfig) => bench([config]).set.explain(facts())[0]?.counters;
+    assert.deepEqual(countersOf(conditional({ method: ['GET'] })), countersOf(conditional({})));
+  });
+
+  it('explains why it does not apply, without the patterns', () => {
+    const { set } = bench([conditional({ method: ['GET'] }, { 'header:x-pass': ['secret'] })]);
+    const reasonFor = (sent: Sent) => set.explain(requestOf(sent))[0]?.reason;
+    assert.equal(reasonFor({ method: 'PUT' }), 'match does not hold for method');
+    assert.equal(reasonFor({ fields: ['x-pass', 'secret'] }), 'except holds for header:x-pass');
+    assert.equal(reasonFor({}), undefined);
+  });
+
+  it('does not count the invalid requests of an address that it frees', async () => {
+    const { set } = bench([conditional({}, { ip: ['192.0.2.1'] })]);
+    const subject = { request: facts(), caller: ANONYMOUS };
+    await set.chargeAddress(UNLIMITED, subject);
+    assert.equal((await set.chargeAddress(UNLIMITED, subject)).response, undefined);
+  });
+
+  it('does not deny before the body that may free the request', async () => {
+    const { set } = bench([conditional({}, { 'body:model': ['free'] })]);
+    await set.decide(facts());
+    assert.equal(await set.deniesWithoutBody(facts(), ANONYMOUS), undefined);
+  });
+
+  it('appears in the usage of those whom it can limit', async () => {
+    const config = conditional({ method: ['POST'] }, { ip: ['192.0.2.9'] });
+    const usage = bench([config]).compiled.set([], [config.name]);
+    assert.match((await usage.quota(facts(), ANONYMOUS)).body, /per-client/);
+    assert.doesNotMatch((await usage.quota(facts({ ip: '192.0.2.9' }), ANONYMOUS)).body, /per-cl/);
+  });
+});
+
+describe('the gateway', () => {
+  async function start(t: TestContext, config: LimitConfig) {
+    const { origin } = await startUpstream(t, echo);
+    const { port } = await startGateway(t, { servers: [origin], limits: bench([config]).set });
+    return (target: string, body: string, fields = 'Content-Type: application/json') => {
+      const head = `POST ${target} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
+      return exchange(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);
+    };
+  }
+  const TEXT = 'Content-Type: text/plain';
+
+  it('rejects or removes what has two readings', async (t) => {
+    const post = await start(t, conditional({ 'header:x-tier': ['free'] }));
+    assert.equal((await post('/', '', 'X-Tier: free\r\nX-Tier: paid')).status, 400);
+
+    const echoed: Echoed = JSON.parse((await post('/', '', 'X_Tier: free')).body);
+    assert.deepEqual(values(echoed.rawHeaders, 'x_tier'), []);
+  });
+
+  it('reads a body only if the other entries hold, and then requires it', async (t) => {
+    const match = { 'body:model': ['gpt-*'], path: ['/chat'] };
+    const post = await start(t, conditional(match, { 'query:pass': ['secret'] }));
+    const call = '{"model":"GPT-5"}';
+    assert.equal((await post('/upload', call, TEXT)).status, 200);
+    assert.equal((await post('/chat?pass=secret&model=a&model=b', call, TEXT)).status, 200);
+
+    assert.equal((await post('/chat', call, TEXT)).status, 415);
+    for (const body of [`[${call}]`, '{"model":["a","gpt-5"]}', '{"model":"a","Model":"gpt-5"}']) {
+      assert.equal((await post('/chat', body)).status, 400, body);
+    }
+
+    assert.equal((await post('/chat', call)).status, 200);
+    assert.equal((await post('/chat', call)).status, 429);
+    assert.equal((await post('/chat', '{"model":"llama"}')).status, 200);
+  });
+
+  it('frees a request only by a field of its body, in its case', async (t) => {
+    const post = await start(t, conditional({}, { 'body:model': ['Free'] }));
+    assert.equal((await post('/', 'an upload', TEXT)).status, 200);
+
+    assert.equal((await post('/', '{"model":"Free"}')).status, 200);
+    assert.equal((await post('/', '{"model":"free"}')).status, 429);
+    assert.equal((await post('/?model=Free', '{"model":"paid"}', TEXT)).status, 429);
+  });
+});
