@@ -143,6 +143,7 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     plan: planSources && forAllIssuers(planSources, file.jwt),
     plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
+    ban: limit.ban && { ...limit.ban, trustedProxies: file.trustedProxies },
     sharing: sharingOf(limit, file),
     cost: costOf(limit.cost),
     ipv6Prefix: limit.ownIpv6Prefix ?? file.ipv6Prefix,

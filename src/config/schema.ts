@@ -1135,6 +1135,18 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     { min: 0, max: MAX_WAIT_MS, default: 0, examples: ['10s'] },
     'Longest time that a request waits for the limit before it is denied.',
   ),
+  ban: section(
+    { unset: 'none', short: 'for', examples: ['10m'] },
+    'Denies all requests of a key for some time after it has exceeded the limit.',
+    {
+      for: duration({ min: 1_000, examples: ['10m'] }, 'Duration of a ban.'),
+      after: integer(
+        { min: 1, max: 1_000_000, default: 1 },
+        'Number of denials within the window of the limit that start a ban. Each process ' +
+          'counts its own denials.',
+      ),
+    },
+  ),
   follow: flag(
     { default: false },
     'If the upstream responds with 429, Sluice pauses the key for its `Retry-After` (at most ' +

@@ -17,6 +17,7 @@ const BASE = {
   ipv4Prefix: undefined,
   ownIpv6Prefix: undefined,
   waitMs: 0,
+  ban: undefined,
   follow: false,
   fair: undefined,
   highestPriority: 'normal',

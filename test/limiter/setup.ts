@@ -29,6 +29,7 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     ipv4Prefix: undefined,
     ownIpv6Prefix: undefined,
     waitMs: 0,
+    ban: undefined,
     follow: false,
     fair: undefined,
     highestPriority: 'normal',
