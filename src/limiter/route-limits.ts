@@ -51,8 +51,8 @@ import {
   credentialsOf,
   fairWaitMsOf,
   hasLlmClients,
-  maxOutputOf,
   neededBodyOf,
+  outputLimitsOf,
   routeContextOf,
 } from './route-needs.ts';
 import { FairCharges } from './waiting/fair-charges.ts';
@@ -126,7 +126,7 @@ export class RouteLimits implements LimitSet {
     const { errors, telemetry, memories } = deps;
     this.#deps = deps;
     this.#routeContext = routeContextOf(limits, deps);
-    this.#demandContext = { errors, telemetry, memories, maxOutput: maxOutputOf(limits) };
+    this.#demandContext = { errors, telemetry, memories, outputLimits: outputLimitsOf(limits) };
 
     const allLimits = [...limits, ...usageLimits];
     this.#callerNeeds = callerNeedsOf(allLimits, requiresCustomer);

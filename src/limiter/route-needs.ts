@@ -79,9 +79,9 @@ export function fairWaitMsOf(limits: readonly Limit[]): number | undefined {
   return waits.length === 0 ? undefined : Math.min(...waits);
 }
 
-/** Returns the maximum of output tokens to write into LLM calls that set none, if any. */
-export function maxOutputOf(limits: readonly Limit[]): number | undefined {
-  return limits.find(boundsLlmOutput)?.cost.llmTokens?.maxOutput;
+/** Returns the limits that write their maximum of output tokens into LLM calls that set none. */
+export function outputLimitsOf(limits: readonly Limit[]): readonly Limit[] {
+  return limits.filter(boundsLlmOutput);
 }
 
 /** Whether a limit reserves the most that an LLM call can cost, which needs a maximum. */

@@ -119,6 +119,14 @@ for (const [name, start] of Object.entries(FRAMEWORKS)) {
       assert.deepEqual((denied.json() as Record<string, unknown>)['violated-policies'], ['api']);
     });
 
+    it('applies match and except', async () => {
+      const match = { 'header:user-agent': '*bot*' };
+      await using app = await start({ rate: '1/1m', match, except: { 'header:x-pass': ['a'] } });
+      const bot = { 'User-Agent': 'SomeBot' };
+      const statuses = await app.statuses(bot, bot, {}, { ...bot, 'X-Pass': 'a' });
+      assert.deepEqual(statuses, [200, 429, 200, 200]);
+    });
+
     it('counts by header', async () => {
       await using app = await start({ rate: '1/1m', key: 'header:x-api-key' });
       const [a, b] = [{ 'X-Api-Key': 'a' }, { 'X-Api-Key': 'b' }];

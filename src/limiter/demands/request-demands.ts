@@ -20,8 +20,8 @@ export type RequestStage = 'complete' | 'preflight' | 'before-body';
 /** What the searches of one route share. */
 export interface DemandContext extends MeteringContext {
   readonly errors: ErrorLog;
-  /** The output tokens for LLM calls that set no maximum. Without it, such calls are unchanged. */
-  readonly maxOutput: number | undefined;
+  /** The first of these limits that applies gives its `maxOutput` to an LLM call that sets none. */
+  readonly outputLimits: readonly Limit[];
 }
 
 /** The demands on an HTTP request. */
@@ -127,8 +127,15 @@ export class RequestDemands extends Demands {
   }
 
   #metering(): Metering {
-    this.meter ??= new Metering(this.#subject.request, this.#context, this.#context.maxOutput);
+    this.meter ??= new Metering(this.#subject.request, this.#context, this.#maxOutput());
     return this.meter;
+  }
+
+  #maxOutput(): number | undefined {
+    for (const { condition, cost } of this.#context.outputLimits) {
+      if (condition?.holds(this.#subject) ?? true) return cost.llmTokens?.maxOutput;
+    }
+    return undefined;
   }
 }
 

@@ -1,6 +1,7 @@
 /** What requests are charged whose cost is known only after the response. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { conditionEntriesOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import type { Bench } from '../setup.ts';
@@ -321,6 +322,19 @@ describe('LLM tokens', () => {
     meter.data(Buffer.from(JSON.stringify({ response: 'word'.repeat(5_000) })));
     charges?.settle(true);
     assert.deepEqual([...local.used.values()], [102, 5_001]);
+  });
+
+  it('a call gets the maxOutput of the limit whose condition holds', () => {
+    const family = (name: string, maxOutput: number) =>
+      units(10_000, {
+        name,
+        match: conditionEntriesOf({ 'body:model': [`${name}-*`] }),
+        cost: { request: 0, llmTokens: { ...price, maxOutput } },
+        reserve: 'max',
+      });
+    const { set } = bench([family('large', 100), family('small', 700)]);
+    const { meter } = allowed(set.decide(post(set, { model: 'small-1' })));
+    assert.match(String(meter.body), /tokens":700/);
   });
 
   it('text is not free if the client has the count of the output left out', () => {
