@@ -38,4 +38,10 @@ export class BoundedCache<Key, Value extends NonNullable<unknown>> {
     }
     this.#young.set(key, { key, value });
   }
+
+  /** Removes the value of the key, if it has one. */
+  delete(key: Key): void {
+    this.#young.delete(key);
+    this.#old.delete(key);
+  }
 }

@@ -2,6 +2,7 @@
 import type { FailurePolicy } from '../core/types.ts';
 import type { Check, Decision, Strategy } from '../sharing/strategy.ts';
 import { needsOf } from '../sharing/strategy.ts';
+import type { Ban } from './bans/ban.ts';
 import type { Demand } from './demands/demands.ts';
 import type { PlannedRate } from './plan.ts';
 
@@ -16,6 +17,19 @@ export interface AppliedLimit {
   units: number;
   /** It is undefined before the decision, and if another limit has denied the request first. */
   result: LimitResult | undefined;
+  /** It is only set if the limit has a ban, and the sender of the request can be banned. */
+  ban?: AppliedBan;
+  /** Whether the key is banned. All rates then deny until the end of the ban. */
+  isBanned?: boolean;
+}
+
+/** The checks of a ban. They are not among the rates of its limit, so they show in no number. */
+export interface AppliedBan {
+  readonly settings: Ban;
+  /** Is denied while the key is banned. */
+  readonly check: AppliedRate;
+  /** Reads how often the key was reset, while this process counts its denials. */
+  readonly resets: AppliedRate | undefined;
 }
 
 /** How a limit has decided. `unavailable` is a denial by `onFailure: deny`. */

@@ -21,6 +21,7 @@ import {
   resultOf,
   waitOf,
 } from './applied-limit.ts';
+import type { Bans } from './bans/bans.ts';
 import type { Demand, Demands } from './demands/demands.ts';
 
 /** The state that all evaluations of a limiter share. */
@@ -29,6 +30,7 @@ export interface EvaluationContext {
   readonly telemetry: Telemetry;
   readonly errors: ErrorLog;
   readonly top: TopKeys;
+  readonly bans: Bans;
   /** Counts after an unexpected error in another strategy. */
   readonly fallback: LocalStrategy;
   /** Counts what customers really use, for invoices. */
@@ -79,10 +81,12 @@ export type Verdict = 'allowed' | 'denied' | 'refused' | 'failed' | 'unchecked';
 export class Evaluation {
   readonly demands: Demands;
   readonly limits: AppliedLimit[] = [];
-  /** The rates of all limits. */
+  /** The rates of all limits, and the checks of their bans. */
   readonly rates: AppliedRate[] = [];
   /** Whether a concurrency limit applies, whose permits must be released by {@link settle}. */
   readonly hasPermits: boolean = false;
+  /** Whether a limit has `ban`, so that a final decision needs {@link countDenials}. */
+  readonly hasBans: boolean = false;
 
   verdict: Verdict = 'allowed';
   /** The names of the enforced limits that keep the request from passing. */
@@ -133,6 +137,7 @@ export class Evaluation {
         this.rates.push(rate);
         if (rate.policy.algorithm === 'concurrency') this.hasPermits = true;
       }
+      if (demand.limit.ban !== undefined) this.hasBans = true;
     }
   }
 
@@ -151,6 +156,7 @@ export class Evaluation {
     }
 
     try {
+      if (this.hasBans) this.#addBanChecks();
       if (this.#context.strategies.length > 1) this.#findKnownDenials();
       return this.#askRemainingStrategies();
     } catch (error) {
@@ -197,6 +203,58 @@ export class Evaluation {
       this.shadowDenied = [];
     }
     return this;
+  }
+
+  /** Exempt and unlimited clients have no rates, and are never banned. */
+  #addBanChecks(): void {
+    for (const applied of this.limits) {
+      const { demand } = applied;
+      const { limit } = demand;
+      if (limit.ban === undefined || demand.rates.length === 0) continue;
+      if (this.demands.spared?.includes(limit)) continue;
+
+      applied.ban = this.#context.bans.apply(demand, limit.ban);
+      // A strategy stops at the first denial that it knows, and a ban says most about the wait.
+      this.rates.unshift(applied.ban.check);
+      if (applied.ban.resets !== undefined) this.rates.push(applied.ban.resets);
+    }
+  }
+
+  /**
+   * Counts the denials of the request towards bans. Call it once, if the decision is final, and
+   * before it is reported: the denial that starts a ban already tells the client its end.
+   */
+  countDenials(): void {
+    if (this.verdict !== 'denied' && this.verdict !== 'allowed') return;
+
+    for (const applied of this.limits) {
+      const { ban, demand } = applied;
+      if (ban === undefined || applied.isBanned) continue;
+      if (!this.#context.bans.countDenial(applied, ban)) continue;
+
+      this.#denyBanned(applied, ban.settings.forMs);
+      if (!demand.limit.shadow) this.#addNumbers(applied);
+    }
+  }
+
+  #observeBans(): void {
+    for (const applied of this.limits) {
+      const bannedMs = applied.ban ? this.#context.bans.observe(applied, applied.ban) : 0;
+      if (bannedMs > 0) this.#denyBanned(applied, bannedMs);
+    }
+  }
+
+  /** Lets all rates of a limit deny until its ban ends, so that no number promises any quota. */
+  #denyBanned(applied: AppliedLimit, bannedMs: number): void {
+    applied.isBanned = true;
+    // The ban of a shadow limit has not kept its rates from being charged.
+    this.refund(applied.rates);
+
+    for (const rate of applied.rates) {
+      const ms = Math.max(bannedMs, rate.decision?.retryAfterMs ?? 0);
+      const { by } = applied.ban?.check.decision ?? rate.decision ?? {};
+      rate.decision = { allowed: false, remaining: 0, retryAfterMs: ms, resetMs: ms, at: 0, by };
+    }
   }
 
   /** Finds denials that a store would repeat, before other strategies charge in vain. */
@@ -327,6 +385,7 @@ export class Evaluation {
       this.refund();
     }
 
+    if (this.hasBans) this.#observeBans();
     for (const { name } of shadowRefusals) this.shadowDenied.push(name);
     for (const applied of this.limits) {
       const { name, shadow } = applied.demand.limit;

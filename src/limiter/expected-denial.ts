@@ -1,22 +1,26 @@
 /** Predicts a denial from what this instance knows, without I/O and without a charge. */
+import type { Check, Strategy } from '../sharing/strategy.ts';
 import { needsOf } from '../sharing/strategy.ts';
-import type { AppliedRate } from './applied-limit.ts';
 import { applyDemand } from './applied-limit.ts';
+import { banCheckOf } from './bans/ban.ts';
 import type { Demands } from './demands/demands.ts';
 import { isRemote } from './limit.ts';
 
-/** Whether a rate of the demands is used up. Does not ask Redis or a leader. */
+/** Whether a rate is used up or a key is banned. Does not ask Redis or a leader. */
 export async function expectsDenial(demands: Demands): Promise<boolean> {
   for (const demand of demands.list) {
+    const { strategy, ban } = demand.limit;
+    if (ban && (await isUsedUp(strategy, banCheckOf(demand, ban.rate)))) return true;
+
     for (const rate of applyDemand(demand).rates) {
-      if (await isUsedUp(rate)) return true;
+      if (await isUsedUp(strategy, rate)) return true;
     }
   }
   return false;
 }
 
-async function isUsedUp(rate: AppliedRate): Promise<boolean> {
-  const { strategy, needs, policy } = rate;
+async function isUsedUp(strategy: Strategy, rate: Check): Promise<boolean> {
+  const { needs, policy } = rate;
   if (isRemote(strategy)) return strategy.knownDenial?.(rate) !== undefined;
 
   const { remaining } = await strategy.peek(rate);

@@ -2,6 +2,7 @@
 import type { KeySource } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
+import { banCheckOf } from './bans/ban.ts';
 import type { Limit } from './limit.ts';
 import type { PlannedRate } from './plan.ts';
 
@@ -13,7 +14,10 @@ export interface KeyAdmin {
    * @throws StoreError if the store is unavailable
    */
   peek(limit: string, key: string): Promise<readonly KeyCounterView[] | undefined>;
-  /** Resets a key's counters. Returns whether any existed, or `undefined` for an unknown limit. */
+  /**
+   * Resets the counters of a key, and ends its ban. Returns whether any existed, or `undefined` for
+   * an unknown limit.
+   */
   reset(limit: string, key: string): Promise<boolean | undefined>;
   /**
    * Returns the units that a key of the usage list may use in a period. The result is `undefined`
@@ -60,12 +64,15 @@ export class LimitKeys implements KeyAdmin {
     const limit = this.#limits.get(name)?.();
     if (limit === undefined) return undefined;
 
+    const keys = keysMeantBy(text, limit);
+    const wereBanned = await Promise.all(keys.map((key) => endBan(limit, key)));
+
     // Reset the counters of all overrides, because an ID does not reveal which one applies.
-    const checks = keysMeantBy(text, limit).flatMap((key) =>
+    const checks = keys.flatMap((key) =>
       limit.plans.ratesOf(key).map((rate) => checkOf(limit, rate, key)),
     );
     const existed = await Promise.all(checks.map((check) => limit.strategy.reset(check)));
-    return existed.includes(true);
+    return existed.includes(true) || wereBanned.includes(true);
   }
 
   quotaOf(
@@ -89,6 +96,16 @@ export class LimitKeys implements KeyAdmin {
 function keysMeantBy(text: string, limit: Limit): string[] {
   const key = limit.key.normalize(text);
   return [...new Set([key, limit.key.withBearer(key)])];
+}
+
+/** Ends the ban of a key, and its counts of denials. Resolves with whether it was banned. */
+async function endBan(limit: Limit, key: string): Promise<boolean> {
+  const { ban, strategy } = limit;
+  if (ban === undefined) return false;
+
+  const target = { limit, keyId: limit.key.idOf(key) };
+  if (ban.resets !== undefined) await strategy.reserve([banCheckOf(target, ban.resets)]);
+  return strategy.reset(banCheckOf(target, ban.rate));
 }
 
 function viewsOf(limit: Limit, key: string): Promise<KeyCounterView[]> {

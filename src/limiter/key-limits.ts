@@ -89,6 +89,7 @@ export class KeyLimits {
 
   #report(evaluation: Evaluation): Evaluation {
     try {
+      if (evaluation.hasBans) evaluation.countDenials();
       this.#reporter.reportEvaluation(evaluation);
       return evaluation;
     } catch (error) {

@@ -6,6 +6,8 @@ import type { FailurePolicy, Priority, SharingName, Unmetered } from '../core/ty
 import type { CredentialNames } from '../http/credential-names.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import type { Strategy } from '../sharing/strategy.ts';
+import type { Ban } from './bans/ban.ts';
+import { compileBan } from './bans/ban.ts';
 import { clientRankOf, namesRoute } from './client-rank.ts';
 import { Condition } from './conditions/condition.ts';
 import type { Pricing } from './costs/pricing.ts';
@@ -44,6 +46,7 @@ export interface Limit {
   readonly routePriorities: readonly (Priority | undefined)[];
   /** Whether the key has the path or the route, so that routes do not share its counters. */
   readonly separatesRoutes: boolean;
+  readonly ban: Ban | undefined;
   readonly response: ThrottledResponse;
   readonly cost: CostConfig;
   /** Converts tokens into units, if the cost is that of LLM calls. */
@@ -95,6 +98,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     highestPriority: config.highestPriority,
     routePriorities: config.routePriorities,
     separatesRoutes: config.key.some((part) => part.every(namesRoute)),
+    ban: compileBan(config),
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
     reserve: config.reserve,

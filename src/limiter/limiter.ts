@@ -13,6 +13,7 @@ import { ALL_LIMITS, TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Strategy } from '../sharing/strategy.ts';
+import { Bans } from './bans/bans.ts';
 import { DecisionReporter } from './decision-reporter.ts';
 import { MissingKeyLog } from './demands/missing-key-log.ts';
 import type { EvaluationContext } from './evaluation.ts';
@@ -96,12 +97,14 @@ const MAX_FALLBACK_KEYS = 10_000;
 export function createLimiter(deps: LimiterDeps): Limiter {
   const { clock, telemetry, logger, usage } = deps;
   const top = new TopKeys(clock);
+  const errors = new ErrorLog(clock, logger);
   const shared: Omit<RouteLimitsDeps, 'headers' | 'callers'> = {
     clock,
     telemetry,
     usage,
     top,
-    errors: new ErrorLog(clock, logger),
+    errors,
+    bans: new Bans(clock, errors, () => {}),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
     pauseReporter: new PauseReporter(clock, telemetry, logger),
     memories: new Map(),

@@ -71,6 +71,9 @@ const COUNTED = {
   requests: { prefix: '', label: '' },
   preflights: { prefix: 'preflight.', label: 'CORS preflights: ' },
   share: { prefix: 'share.', label: 'CORS preflights of one address: ' },
+  ban: { prefix: 'ban.', label: 'ban: ' },
+  shadowBan: { prefix: 'ban.shadow.', label: 'ban: ' },
+  banResets: { prefix: 'ban-resets.', label: 'resets: ' },
 } as const;
 
 const DEFAULT_CALENDAR = { timeZone: 'UTC', firstDay: 1 };
@@ -178,6 +181,15 @@ function policiesOf(
     return { algorithm: 'calendar-window', limit: count, windowMs: end - start, end };
   });
   return [...rolling, ...dated];
+}
+
+/** Prepares a rate that belongs to no plan of the limit, and that clients never see. */
+export function internalRate(
+  config: LimitConfig,
+  policy: Policy,
+  counted: keyof typeof COUNTED,
+): PlannedRate {
+  return plannedRate(config, policy, policyItem(config.name, policy, false), COUNTED[counted]);
 }
 
 function plannedRate(

@@ -330,6 +330,7 @@ export class RouteLimits implements LimitSet {
   ): RequestDecision {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
+      if (evaluation.hasBans) evaluation.countDenials();
       this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
       const decision = this.#forClients(
         responseTo(evaluation, style, charges),
@@ -408,6 +409,7 @@ export class RouteLimits implements LimitSet {
       // if units have just returned.
       const evaluation = await evaluate(demands, this.#routeContext);
       if (evaluation.verdict === 'denied' || evaluation.verdict === 'refused') {
+        evaluation.countDenials();
         this.#deps.reporter.reportEvaluation(evaluation, request.route);
         return this.#forClients(responseTo(evaluation, this.#deps.headers), request, evaluation);
       }

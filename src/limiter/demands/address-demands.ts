@@ -1,5 +1,6 @@
 /** Finds what limits demand of a request that is refused for its credentials, cost or body. */
 import { AmbiguousField } from '../../request/limited-request.ts';
+import { hitsOthers } from '../bans/ban.ts';
 import type { Limit } from '../limit.ts';
 import { needsOnlyHeader } from '../limit.ts';
 import { Demands } from './demands.ts';
@@ -20,6 +21,7 @@ export function demandsOfAddress(limits: readonly Limit[], subject: Subject): De
     const rates = found.plan.rates.filter(({ policy }) => policy.algorithm !== 'concurrency');
     if (rates.length === 0) continue;
 
+    if (limit.ban && hitsOthers(limit, limit.ban, subject)) demands.spare(limit);
     const { key, plan } = found;
     const keyId = limit.key.idOf(key);
     demands.add(limit, { limit, plan, key, keyId, rates, cost: 1, billedBy: 'nobody' });

@@ -69,6 +69,8 @@ export class Demands {
   readonly failed: string[] = [];
   /** The highest priority that the plan of any enforced limit sets. */
   priority: Priority | undefined = undefined;
+  /** The limits whose ban neither denies the request nor counts its denial, if there are any. */
+  spared?: readonly Limit[];
 
   /** Whether no limit has anything to say about the request. */
   get isEmpty(): boolean {
@@ -88,6 +90,11 @@ export class Demands {
     if (!('kind' in found)) this.list.push(found);
     else if (!limit.shadow) this.refusal = found;
     else if (found.kind !== 'invalid') this.shadowRefusals.push(limit);
+  }
+
+  /** Exempts the request from the ban of a limit. */
+  spare(limit: Limit): void {
+    this.spared = [...(this.spared ?? []), limit];
   }
 
   /** Notes the priority of a plan. It also counts if the plan is unlimited. */

@@ -1,6 +1,7 @@
 /** The first phase of a decision on an HTTP request: what does each limit of its route demand? */
 import type { ErrorLog } from '../../core/logger.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
+import { hitsOthers } from '../bans/ban.ts';
 import { opensWebSocket } from '../costs/llm/llm-request.ts';
 import { refusalOfLlmCall } from '../costs/llm/refusals.ts';
 import type { MeteringContext } from '../costs/metering.ts';
@@ -73,6 +74,9 @@ export class RequestDemands extends Demands {
     const { key, plan } = found;
     this.addPriority(limit, plan);
     if (plan.block !== undefined && !isExempt) return { kind: plan.block, limit, key };
+    // A page can only read the 429 of a ban if its preflight passes.
+    if (limit.ban && (isPreflight || hitsOthers(limit, limit.ban, this.#subject)))
+      this.spare(limit);
     if (isPreflight) return isExempt ? undefined : preflightDemand(limit, found, this.#subject);
 
     const rates = isExempt ? undefined : plan.rates;

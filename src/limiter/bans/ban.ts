@@ -1,0 +1,83 @@
+/** Compiles the `ban` of a limit into the counters that store it. */
+import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import { CidrSet } from '../../core/network/ip-address.ts';
+import type { Check } from '../../sharing/strategy.ts';
+import type { Demand } from '../demands/demands.ts';
+import type { Subject } from '../demands/subject.ts';
+import type { Limit } from '../limit.ts';
+import type { PlannedRate } from '../plan.ts';
+import { internalRate } from '../plan.ts';
+
+/** The ban of a limit. Its counters depend on the limit and the key, but not on rates or plans. */
+export interface Ban {
+  /** The shortest duration of a ban in milliseconds. */
+  readonly forMs: number;
+  /** The number of denials within one window that start a ban. */
+  readonly after: number;
+  /** Allows one unit in `forMs`. A key is banned while that unit is used. */
+  readonly rate: PlannedRate;
+  /**
+   * Counts how often a key was reset, which tells all processes to drop their counts of denials.
+   * If the first denial starts a ban, there are no such counts.
+   */
+  readonly resets: PlannedRate | undefined;
+  readonly trustedProxies: CidrSet;
+}
+
+/** A unit outlasts its window by up to one bucket, which is 3% of the window. */
+const BUCKETS = 36;
+/** More resets than an operator makes for one key. */
+const MAX_RESETS = 1_000_000;
+/** A reset stays visible at least this long, also if the limit has shorter windows. */
+const MIN_RESETS_WINDOW_MS = 60_000;
+
+/** Returns the ban of a limit, or `undefined` if it has none. */
+export function compileBan(config: LimitConfig): Ban | undefined {
+  if (config.ban === undefined) return undefined;
+
+  const { forMs, after, trustedProxies } = config.ban;
+  // Enforcing a shadow limit must not turn its reports into bans.
+  const name = config.mode === 'shadow' ? 'shadowBan' : 'ban';
+  const resetsMs = Math.max(MIN_RESETS_WINDOW_MS, ...config.rates.map(({ windowMs }) => windowMs));
+  const resets = internalRate(config, slidingPolicy(MAX_RESETS, resetsMs), 'banResets');
+  return {
+    forMs,
+    after,
+    rate: internalRate(config, slidingPolicy(1, forMs), name),
+    resets: after > 1 ? resets : undefined,
+    trustedProxies: new CidrSet(trustedProxies),
+  };
+}
+
+/** Returns the policy that allows `limit` units in any `windowMs` milliseconds. */
+export function slidingPolicy(limit: number, windowMs: number): SlidingWindowPolicy {
+  return { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
+}
+
+/** Returns the check that charges one unit to a counter of a ban. */
+export function banCheckOf(
+  { limit, keyId }: Pick<Demand, 'limit' | 'keyId'>,
+  { counterPrefix, policy }: PlannedRate,
+): Check {
+  return {
+    limit: limit.name,
+    counter: counterPrefix + keyId,
+    policy,
+    cost: 1,
+    shadow: false,
+    // An outage neither bans a key nor ends the bans that this instance knows.
+    onFailure: 'local',
+    lease: false,
+  };
+}
+
+/**
+ * Whether a ban of the limit would hit others than the sender of a request: all clients of a
+ * trusted proxy, or an address that stands in for a token that cannot be verified.
+ */
+export function hitsOthers(limit: Limit, ban: Ban, { request, caller, keys }: Subject): boolean {
+  if (keys !== undefined) return false;
+  if (limit.needsToken && caller.isUnverified) return true;
+  return ban.trustedProxies.contains(request.clientIp) && limit.key.hasAddress(request, caller);
+}

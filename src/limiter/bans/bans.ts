@@ -1,0 +1,178 @@
+/**
+ * Bans the keys that keep exceeding a limit.
+ *
+ * A ban is an ordinary counter of one unit, in the strategy of its limit. Each request checks it
+ * at no cost, together with the rates of the limit. The denial that starts a ban charges the unit,
+ * and no later charge fits, so nothing extends a ban. Sharing, cached denials and the recovery of
+ * lost counters therefore need to know nothing about bans.
+ *
+ * Denials are counted in each process, so that a flood does not reach the store. For each key, a
+ * process is in one of these states:
+ *
+ *               a denial               the `after`-th            the store has replied
+ *     (none) ─────────────▶ counting ─────────────────▶ starting ─────────────────────▶ banned
+ *        ▲                                                                                │
+ *        └──────────────────────── the counter of the ban allows ─────────────────────────┘
+ *
+ * A denial by the counter of the ban leads to `banned` from any state. Only that counter turns an
+ * allowed request into a denied one. `starting` and `banned` explain a denial by a rate for which
+ * the store has not said yet whether the key is banned, such as a cached denial.
+ */
+import { BoundedCache } from '../../core/bounded-cache.ts';
+import type { Clock } from '../../core/clock.ts';
+import type { ErrorLog } from '../../core/logger.ts';
+import { detached } from '../../core/text/detached.ts';
+import type { Check, Decision } from '../../sharing/strategy.ts';
+import type { AppliedBan, AppliedLimit, AppliedRate } from '../applied-limit.ts';
+import { exceedsCapacity, failurePolicyOf, isCounted } from '../applied-limit.ts';
+import type { Demand } from '../demands/demands.ts';
+import type { PlannedRate } from '../plan.ts';
+import type { Ban } from './ban.ts';
+import { banCheckOf } from './ban.ts';
+import { DenialCount } from './denial-count.ts';
+
+type KeyState =
+  | { readonly kind: 'counting'; readonly denials: DenialCount }
+  | { readonly kind: 'starting' | 'banned'; readonly endsAt: number };
+
+/** A process that evicts a key forgets its denials, but not its ban. */
+const MAX_KEYS = 50_000;
+
+/** The bans of all limits of a process. It survives reloads. */
+export class Bans {
+  readonly #clock: Clock;
+  readonly #errors: ErrorLog;
+  readonly #onStart: (demand: Demand) => void;
+  /** By the name of the counter of the ban. */
+  readonly #states = new BoundedCache<string, KeyState>(MAX_KEYS);
+
+  /** @param onStart is called when this process has banned a key, also in shadow mode */
+  constructor(clock: Clock, errors: ErrorLog, onStart: (demand: Demand) => void) {
+    this.#clock = clock;
+    this.#errors = errors;
+    this.#onStart = onStart;
+  }
+
+  /** Creates the checks that read whether the key of a demand is banned. They charge nothing. */
+  apply(demand: Demand, ban: Ban): AppliedBan {
+    const check = readingOf(demand, ban.rate, demand.limit.shadow);
+    const isCounting = this.#denialsOf(check) !== undefined;
+    const resets = isCounting && ban.resets ? readingOf(demand, ban.resets, true) : undefined;
+    return { settings: ban, check, resets };
+  }
+
+  /** Learns from the decided checks of a limit. Returns the milliseconds left of its ban, or 0. */
+  observe({ rates }: AppliedLimit, { check, resets }: AppliedBan): number {
+    const now = this.#clock.now();
+    const { decision } = check;
+    if (decision?.allowed === false && isCounted(decision)) {
+      this.#remember(check, { kind: 'banned', endsAt: now + decision.retryAfterMs });
+      return decision.retryAfterMs;
+    }
+
+    const state = this.#states.get(check.counter);
+    if (state === undefined) return 0;
+    if (state.kind === 'counting') {
+      if (isByCounter(resets?.decision)) state.denials.observeResets(resets.decision.remaining);
+      return 0;
+    }
+    if (state.kind === 'banned' && decision !== undefined) {
+      this.#states.delete(check.counter);
+      return 0;
+    }
+    return rates.some(isExcess) ? Math.max(0, state.endsAt - now) : 0;
+  }
+
+  /**
+   * Counts the final denial of a request by a limit, if it shows the excess of a key that is not
+   * banned. Returns whether the denial starts a ban.
+   */
+  countDenial(applied: AppliedLimit, { settings, check }: AppliedBan): boolean {
+    const windows = applied.rates
+      .filter(isExcess)
+      .flatMap(({ policy }) => ('windowMs' in policy ? [policy.windowMs] : []));
+    // In an outage, an instance denies above its share, although the key may be within its limit.
+    if (windows.length === 0 || failurePolicyOf(applied) !== undefined) return false;
+
+    const { demand } = applied;
+    const now = this.#clock.now();
+    const denials = this.#denialsOf(check) ?? this.#startCounting(demand, settings, check);
+    if (!windows.some((windowMs) => denials.add(windowMs, settings.after, now))) return false;
+
+    void this.#start(demand, settings);
+    return true;
+  }
+
+  #startCounting(demand: Demand, { resets }: Ban, check: Check): DenialCount {
+    const denials = new DenialCount();
+    this.#remember(check, { kind: 'counting', denials });
+    if (resets === undefined) return denials;
+
+    // The following requests of the key read the counter of resets too, and compare it with this.
+    const { strategy, sharing } = demand.limit;
+    strategy.peek(banCheckOf(demand, resets)).then(
+      ({ remaining }) => denials.observeResets(remaining),
+      (error: unknown) => this.#errors.reportIfBug(sharing, error),
+    );
+    return denials;
+  }
+
+  /** Charges the counter of the ban. That fails if another process was first. Never rejects. */
+  async #start(demand: Demand, { rate, forMs }: Ban): Promise<void> {
+    const { strategy, sharing } = demand.limit;
+    const charge = banCheckOf(demand, rate);
+    const endsAt = this.#clock.now() + forMs;
+    this.#remember(charge, { kind: 'starting', endsAt });
+
+    try {
+      const result = strategy.reserve([charge]);
+      const { allowed } = result instanceof Promise ? await result : result;
+      this.#remember(charge, { kind: 'banned', endsAt });
+      if (allowed) this.#onStart(demand);
+    } catch (error) {
+      this.#states.delete(charge.counter);
+      this.#errors.report(sharing, error);
+    }
+  }
+
+  #denialsOf({ counter }: Check): DenialCount | undefined {
+    const state = this.#states.get(counter);
+    if (state?.kind !== 'counting') return undefined;
+    return state.denials.isExpired(this.#clock.now()) ? undefined : state.denials;
+  }
+
+  #remember({ counter }: Check, state: KeyState): void {
+    this.#states.set(detached(counter), state);
+  }
+}
+
+/** Returns a check without a cost, which is denied if the counter has no unit left. */
+function readingOf(demand: Demand, planned: PlannedRate, shadow: boolean): AppliedRate {
+  const { limit, counter, policy, lease, onFailure } = banCheckOf(demand, planned);
+  return {
+    limit,
+    counter,
+    policy,
+    cost: 0,
+    needs: undefined,
+    shadow,
+    onFailure: demand.limit.onFailure === 'allow' ? 'allow' : onFailure,
+    lease,
+    planned,
+    strategy: demand.limit.strategy,
+    decision: undefined,
+    isCharged: false,
+    remaining: Number.POSITIVE_INFINITY,
+    retryAfterMs: 0,
+  };
+}
+
+/** Whether a rate denies because of what the key has used, and not for the size of one request. */
+function isExcess(rate: AppliedRate): boolean {
+  const { decision } = rate;
+  return decision?.allowed === false && isCounted(decision) && !exceedsCapacity(rate);
+}
+
+function isByCounter(decision: Decision | undefined): decision is Decision {
+  return decision !== undefined && decision.by === undefined;
+}

@@ -1,0 +1,172 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { LimitConfig } from '../../../src/config/config.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { createLimiter } from '../../../src/limiter/limiter.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import type { FactParts } from '../setup.ts';
+import { API_KEY, facts, field, limit } from '../setup.ts';
+
+const BAN_MS = 600_000;
+const CLIENT = '192.0.2.1';
+const PREFLIGHT = {
+  method: 'OPTIONS',
+  headers: { origin: 'https://app.example', 'access-control-request-method': 'GET' },
+};
+
+/** A limit of one request per second, with a ban of ten minutes. */
+function banning(after: number, extra: Partial<LimitConfig> = {}): LimitConfig {
+  const ban = { forMs: BAN_MS, after, trustedProxies: ['10.0.0.0/8'] };
+  return limit({ rates: [{ count: 1, windowMs: 1_000 }], ban, ...extra });
+}
+
+/** Creates processes that share their counters and their clock. */
+function fleet(...limits: LimitConfig[]) {
+  const clock = new VirtualClock();
+  const deps = { clock, telemetry: silentTelemetry, logger: silentLogger };
+  const strategy = new LocalStrategy({ ...deps, maxKeys: 1_000 });
+
+  function start() {
+    const strategies = new Map([['local', strategy] as const]);
+    const limiter = createLimiter({ ...deps, strategies, headers: 'draft' });
+    const compiled = limiter.compile(limits);
+    let set = compiled.set(limits);
+    const decide = async (parts?: FactParts, caller = ANONYMOUS) =>
+      set.decide(facts(parts), undefined, caller);
+
+    /** Sends requests, and returns for each whether it passes, is denied, or is banned. */
+    async function send(count: number, parts?: FactParts): Promise<string> {
+      const results: string[] = [];
+      for (let i = 0; i < count; i++) {
+        const { response, headers } = await decide(parts);
+        const denial = Number(field(headers, 'Retry-After')) > 60 ? 'banned' : 'denied';
+        results.push(response === undefined ? 'ok' : denial);
+      }
+      return results.join(' ');
+    }
+    function reload(...changed: LimitConfig[]): void {
+      set = limiter.compile(changed).set(changed);
+    }
+    return { limiter, compiled, set, decide, send, reload };
+  }
+  return { clock, start, ...start() };
+}
+
+describe('a ban', () => {
+  it('starts with the last of `after` denials, for that key, in all processes', async () => {
+    const { clock, send, start } = fleet(banning(3));
+    assert.equal(await send(5), 'ok denied denied banned banned');
+
+    await clock.advance(5_000);
+    assert.equal(await start().send(1), 'banned');
+    assert.equal(await send(1, { ip: '192.0.2.2' }), 'ok');
+  });
+
+  it('counts only the denials within one window', async () => {
+    const { clock, send } = fleet(banning(3));
+    for (let i = 0; i < 3; i++) {
+      assert.equal(await send(3), 'ok denied denied');
+      await clock.advance(1_100);
+    }
+  });
+
+  it('is not extended by requests, and lasts at most 10% longer', async () => {
+    const { clock, send, decide } = fleet(banning(1));
+    await send(2);
+    for (let i = 0; i < 10; i++) {
+      await clock.advance(BAN_MS / 10);
+      assert.equal((await decide()).response?.status, 429);
+    }
+    await clock.advance(BAN_MS / 10);
+    assert.equal(await send(1), 'ok');
+  });
+
+  it('is no quota, and leaves none', async () => {
+    const { clock, decide } = fleet(banning(1));
+    assert.equal(field((await decide()).headers, 'RateLimit-Policy'), '"per-client";q=1;w=1');
+    await decide();
+    await clock.advance(5_000);
+
+    const { headers, denied } = await decide();
+    assert.deepEqual(denied, ['per-client']);
+    assert.equal(field(headers, 'RateLimit-Policy'), '"per-client";q=1;w=1');
+    assert.equal(
+      field(headers, 'RateLimit'),
+      `"per-client";a=0;w=${field(headers, 'Retry-After')}`,
+    );
+  });
+
+  it('ends with a reset, like the counts of denials in other processes', async () => {
+    const { send, start } = fleet(banning(3));
+    const { keys } = start().compiled;
+    assert.equal(await send(2), 'ok denied');
+    await keys.reset('per-client', CLIENT);
+    assert.equal(await send(4), 'ok denied denied banned');
+
+    assert.equal(await keys.reset('per-client', CLIENT), true);
+    assert.equal(await send(4), 'ok denied denied banned');
+  });
+
+  it('survives a reload with other rates, as do the counts of denials', async () => {
+    const { send, reload } = fleet(banning(2));
+    assert.equal(await send(2), 'ok denied');
+    reload(banning(2));
+    assert.equal(await send(1), 'banned');
+    reload(banning(2, { rates: [{ count: 100, windowMs: 10_000 }] }));
+    assert.equal(await send(1), 'banned');
+  });
+
+  it('does not count the denials of another limit', async () => {
+    const generous = banning(1, { rates: [{ count: 9, windowMs: 1_000 }] });
+    const { send } = fleet(generous, limit({ name: 'all', rates: [{ count: 1, windowMs: 900 }] }));
+    assert.equal(await send(3), 'ok denied denied');
+  });
+
+  it('neither counts nor denies preflights', async () => {
+    const { clock, send } = fleet(banning(1));
+    assert.match(await send(12, PREFLIGHT), /ok denied denied$/);
+    assert.equal(await send(2), 'ok banned');
+    await clock.advance(5_000);
+    assert.equal(await send(1, PREFLIGHT), 'ok');
+  });
+
+  it('does not count the denials of a pause', async () => {
+    const { clock, send, compiled } = fleet(banning(1));
+    compiled.forKeys(['per-client']).pause(new Map([['per-client', CLIENT]]), 2_000);
+    assert.equal(await send(2), 'denied denied');
+    await clock.advance(10_000);
+    assert.equal(await send(1), 'ok');
+  });
+
+  it('spares the address of a trusted proxy, but not a credential that it sends', async () => {
+    const proxy = { ip: '10.1.2.3', headers: { 'x-api-key': 'secret' } };
+    assert.equal(await fleet(banning(1)).send(3, proxy), 'ok denied denied');
+    assert.equal(await fleet(banning(1, { key: [[API_KEY]] })).send(2, proxy), 'ok banned');
+  });
+
+  it('spares an exempt client', async () => {
+    const { send, decide } = fleet(banning(1));
+    await send(2);
+    assert.equal((await decide({}, { ...ANONYMOUS, isExempt: true })).response, undefined);
+  });
+
+  it('is only reported in shadow mode, and does not begin with enforcement', async () => {
+    const { clock, send, decide, reload } = fleet(banning(1, { mode: 'shadow' }));
+    assert.equal(await send(3), 'ok ok ok');
+    await clock.advance(5_000);
+    assert.deepEqual((await decide()).shadowDenied, ['per-client']);
+
+    reload(banning(1));
+    assert.equal(await send(1), 'ok');
+  });
+
+  it('denies a request before its body has arrived', async () => {
+    const { clock, send, set } = fleet(banning(1));
+    await send(2);
+    await clock.advance(5_000);
+    assert.equal((await set.deniesWithoutBody(facts(), ANONYMOUS))?.response?.status, 429);
+  });
+});
