@@ -1,4 +1,5 @@
 /** The state of an instance in one response, `GET /v1/snapshot`, which the dashboard polls. */
+import { withAlternatives } from '../config/config.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
@@ -221,7 +222,7 @@ function snapshotUpstreams(
   rates: Rates,
 ): Pick<Snapshot, 'upstreams' | 'upstreamsLeftOut'> {
   const upstreams = deps.upstreams();
-  const routes = Map.groupBy(deps.config().routes, ({ upstream }) => upstream);
+  const routes = Map.groupBy(withAlternatives(deps.config().routes), ({ upstream }) => upstream);
   const worst = ({ name, servers }: UpstreamState): number =>
     Number(deps.slowUpstream(name) !== undefined) +
     (rates.upstream(name).failedShare ?? 0) +

@@ -143,6 +143,7 @@ function limitLines(limit: Explanation['limits'][number]): string[] {
   if (limit.fairClient !== undefined) lines.push(`  fair     client ${limit.fairClient}`);
   if (limit.priority !== undefined)
     lines.push(`  priority ${limit.priority}, unless the route has one`);
+  if (limit.otherwise !== undefined) lines.push(`  denied   ${limit.otherwise}`);
   if (limit.follow) lines.push('  follow   a 429 of the upstream pauses this key');
   for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
   return lines;

@@ -95,7 +95,12 @@ export type RouteConfig = Omit<RouteShape, 'requestHeaders' | 'responseHeaders' 
   readonly limits: readonly RouteLimit[];
 };
 /** A limit on a route. `cost` replaces the cost of the limit. */
-export type RouteLimit = { readonly name: string; readonly cost?: CostConfig | undefined };
+export interface RouteLimit {
+  readonly name: string;
+  readonly cost?: CostConfig | undefined;
+  /** The route that gets the requests that the limit denies. It lists only its own limits. */
+  readonly otherwise?: RouteConfig | undefined;
+}
 /** `requestHeaders` or `responseHeaders` of a route, prepared for requests. */
 export interface HeaderChanges {
   /** Replaces the host that the upstream receives. */
@@ -140,6 +145,14 @@ export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
 /** Returns the key that says who a client is. With `fair: none`, there is no such key. */
 export function fairKeyOf({ fair }: Pick<LimitShape, 'fair'>): LimitShape['fair'] {
   return fair?.some((part) => part.length > 0) ? fair : undefined;
+}
+
+/** Returns the routes, each followed by the alternative routes of its limits. */
+export function withAlternatives(routes: readonly RouteConfig[]): RouteConfig[] {
+  return routes.flatMap((route) => [
+    route,
+    ...route.limits.flatMap(({ otherwise }) => otherwise ?? []),
+  ]);
 }
 
 /** The name of the route at `index`, from 0. */

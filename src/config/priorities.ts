@@ -1,6 +1,7 @@
 /** Finds the priorities with which requests can arrive at a limit. */
 import type { Priority } from '../core/types.ts';
 import { PRIORITIES } from '../core/types.ts';
+import { effectiveRoutes } from './alternative-routes.ts';
 import type { FileShape, RouteShape } from './schema.ts';
 
 type Routing = Pick<FileShape, 'routes' | 'limits'>;
@@ -8,7 +9,7 @@ type Routing = Pick<FileShape, 'routes' | 'limits'>;
 /** Returns the priorities that requests can have, by the name of each limit that a route uses. */
 export function prioritiesByLimit(file: Routing): ReadonlyMap<string, ReadonlySet<Priority>> {
   const byLimit = new Map<string, Set<Priority>>();
-  for (const route of file.routes) {
+  for (const route of effectiveRoutes(file)) {
     const priorities = prioritiesOn(route, file);
     for (const { name } of route.limits) {
       byLimit.set(name, new Set([...(byLimit.get(name) ?? []), ...priorities]));
@@ -18,7 +19,8 @@ export function prioritiesByLimit(file: Routing): ReadonlyMap<string, ReadonlySe
 }
 
 /** Returns the different settings of `priority` among the routes that use a limit. */
-export function routePrioritiesOf(limit: string, { routes }: Routing): (Priority | undefined)[] {
+export function routePrioritiesOf(limit: string, file: Routing): (Priority | undefined)[] {
+  const routes = effectiveRoutes(file);
   const using = routes.filter(({ limits }) => limits.some(({ name }) => name === limit));
   return [...new Set(using.map(({ priority }) => priority))];
 }

@@ -776,6 +776,85 @@ const costSettings = <U extends string = never>(options: Options<U>, description
     'llm-price': readAs('llmPrice', llmPriceSettings),
   });
 
+/** Where a route sends its requests. */
+const targetSettings = {
+  upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
+  redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
+    to: value(
+      'location',
+      { examples: ['https://example.com', '/new'] },
+      'URL, or a path on the same host. If it has no path or no query, Sluice takes ' +
+        'them from the request.',
+    ),
+    status: word(
+      [301, 302, 303, 307, 308],
+      { default: 308 },
+      '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
+        'browsers remember them.',
+    ),
+  }),
+  respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
+    status: integer({ min: 200, max: 599, default: 200 }, 'Status of the response.'),
+    body: value(
+      'body',
+      { unset: 'empty', examples: ['Back in an hour.'] },
+      'Body of the response. If unset: empty.',
+    ),
+    contentType: value(
+      'fieldValue',
+      { default: 'text/plain', examples: ['text/html', 'application/json'] },
+      'Media type of the body.',
+    ),
+  }),
+};
+
+/** What a route changes in requests and responses. */
+const rewriteSettings = {
+  replacePrefix: value(
+    'prefix',
+    { unset: 'none', examples: ['/', '/v2'] },
+    'Replaces the part of the path that `match.path` names, without its `/*`. If ' +
+      '`match.path` is unset: added to the path.',
+  ),
+  requestHeaders: headerChanges(
+    value(
+      'fieldTemplate',
+      { examples: ['{clientIp}'] },
+      'Value of the header. {clientIp}, ' +
+        '{host} and {scheme} are replaced by those of the request.',
+    ),
+    'requests to the upstream',
+  ),
+  responseHeaders: headerChanges(
+    value('fieldValue', { examples: ['nosniff'] }, 'Value of the header.'),
+    'all responses of the route, including errors',
+  ),
+};
+
+const routeLimitSettings = {
+  limit: readAs('name', value('reference', {}, 'Name of a limit.')),
+  cost: costSettings({ unset: 'of the limit' }, 'Replaces the cost of the limit.'),
+};
+
+const otherwiseSettings = section(
+  { unset: 'none', oneOf: ['upstream', 'redirect', 'respond'] },
+  'A route for the requests that this limit denies. The other limits of the route still apply.',
+  {
+    name: value(
+      'name',
+      { unset: 'default' },
+      'Name in metrics and logs. If unset: `<route>/<limit>`.',
+    ),
+    ...targetSettings,
+    ...rewriteSettings,
+    limits: list(
+      section({ short: 'limit' }, 'A limit, with its cost on this route.', routeLimitSettings),
+      { default: [] },
+      'Names of the limits that apply in place of the limit that has denied the request.',
+    ),
+  },
+);
+
 const routeSettings = section(
   { oneOf: ['upstream', 'redirect', 'respond', 'usage'] },
   'Upstream and limits for some requests. The first matching route applies.',
@@ -786,59 +865,14 @@ const routeSettings = section(
       'Name in metrics and logs. If unset: `route-1`, `route-2`, … by position.',
     ),
     match: matchSettings,
-    upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
-    redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
-      to: value(
-        'location',
-        { examples: ['https://example.com', '/new'] },
-        'URL, or a path on the same host. If it has no path or no query, Sluice takes ' +
-          'them from the request.',
-      ),
-      status: word(
-        [301, 302, 303, 307, 308],
-        { default: 308 },
-        '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
-          'browsers remember them.',
-      ),
-    }),
-    respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
-      status: integer({ min: 200, max: 599, default: 200 }, 'Status of the response.'),
-      body: value(
-        'body',
-        { unset: 'empty', examples: ['Back in an hour.'] },
-        'Body of the response. If unset: empty.',
-      ),
-      contentType: value(
-        'fieldValue',
-        { default: 'text/plain', examples: ['text/html', 'application/json'] },
-        'Media type of the body.',
-      ),
-    }),
+    ...targetSettings,
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },
       'Names of limits. Instead of forwarding, the route responds with the quota that ' +
         'the caller has left under these limits, as JSON.',
     ),
-    replacePrefix: value(
-      'prefix',
-      { unset: 'none', examples: ['/', '/v2'] },
-      'Replaces the part of the path that `match.path` names, without its `/*`. If ' +
-        '`match.path` is unset: added to the path.',
-    ),
-    requestHeaders: headerChanges(
-      value(
-        'fieldTemplate',
-        { examples: ['{clientIp}'] },
-        'Value of the header. {clientIp}, ' +
-          '{host} and {scheme} are replaced by those of the request.',
-      ),
-      'requests to the upstream',
-    ),
-    responseHeaders: headerChanges(
-      value('fieldValue', { examples: ['nosniff'] }, 'Value of the header.'),
-      'all responses of the route, including errors',
-    ),
+    ...rewriteSettings,
     requireCustomer: flag(
       { default: false },
       'Responds with 401 unless the client has the record of a customer.',
@@ -851,8 +885,8 @@ const routeSettings = section(
     ),
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', {
-        limit: readAs('name', value('reference', {}, 'Name of a limit.')),
-        cost: costSettings({ unset: 'of the limit' }, 'Replaces the cost of the limit.'),
+        ...routeLimitSettings,
+        otherwise: otherwiseSettings,
       }),
       { default: [] },
       'Names of the limits that apply. All of them must allow a request, and they are ' +

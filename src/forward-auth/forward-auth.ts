@@ -8,14 +8,17 @@
  * request. Neither have limits that need its body or response.
  */
 
+import { worksInForwardAuth } from '../config/alternative-routes.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import type { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
-import { badRequest, INTERNAL_ERROR } from '../limiter/responses/problem.ts';
-import type { Router } from '../proxy/router.ts';
+import { badRequest, INTERNAL_ERROR, withCharset } from '../limiter/responses/problem.ts';
+import { changedFields } from '../proxy/forwarding/header-changes.ts';
+import type { Route, Router } from '../proxy/router.ts';
+import { redirectLocation } from '../proxy/target-path.ts';
 import { otherSpelling } from '../request/credential-spellings.ts';
 import { normalizeHost } from '../request/host.ts';
 import type { DescribedRequest, NormalizedRequest } from '../request/normalized-request.ts';
@@ -61,8 +64,47 @@ export function decideForProxy(
 
   const decision = applied?.decideOnHeader(request) ?? UNLIMITED;
   if (decision instanceof Promise)
-    return decision.then((decided) => withOwnResponse(decided, fields));
-  return withOwnResponse(decision, fields);
+    return decision.then((decided) => conclude(decided, request, route));
+  return conclude(decision, request, route);
+}
+
+/** Completes a decision. A denial stands if its `otherwise` needs more than forward auth can do. */
+function conclude(
+  decision: RequestDecision,
+  request: NormalizedRequest,
+  route: Route | undefined,
+): RequestDecision | Promise<RequestDecision> {
+  const { otherwise } = decision;
+  if (otherwise === undefined || route === undefined || !worksInForwardAuth(otherwise, route)) {
+    return withOwnResponse(decision, request.head.raw);
+  }
+  return decideOnAlternative(otherwise, request);
+}
+
+async function decideOnAlternative(
+  route: Route,
+  request: NormalizedRequest,
+): Promise<RequestDecision> {
+  const problem = spellingProblem(request, route.limits);
+  const decision =
+    problem === undefined
+      ? await route.limits.decideOnHeader(request)
+      : { ...UNLIMITED, response: badRequest('bad_request', problem) };
+  if (decision.response !== undefined) return withOwnResponse(decision, request.head.raw);
+
+  const { redirect, respond, responseHeaders } = route;
+  if (redirect !== undefined) {
+    const fields = [...decision.headers, 'Location', redirectLocation(request, route)];
+    const response = { status: redirect.status, detail: '', body: '', contentType: 'text/plain' };
+    return { ...decision, response, headers: changedFields(fields, responseHeaders) };
+  }
+  if (respond === undefined) return decision;
+
+  // The calling proxy would read a 2xx as permission to forward the request.
+  const status = respond.status < 300 ? 429 : respond.status;
+  const contentType = withCharset(respond.contentType);
+  const response = { status, detail: '', body: respond.body ?? '', contentType };
+  return { ...decision, response, headers: changedFields([...decision.headers], responseHeaders) };
 }
 
 /**

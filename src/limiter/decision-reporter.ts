@@ -36,11 +36,17 @@ export class DecisionReporter {
    *
    * @param route the name of the request's route; calls of an application have none
    */
-  reportEvaluation({ verdict, limits }: Evaluation, route?: string, trace?: DecisionTrace): void {
+  reportEvaluation(
+    { verdict, limits }: Pick<Evaluation, 'verdict' | 'limits'>,
+    route?: string,
+    trace?: DecisionTrace,
+  ): void {
     if (verdict !== 'allowed' && verdict !== 'denied') return;
 
     for (const applied of limits) {
       const { limit } = applied.demand;
+      if (limit.keepsOnlyBan && !applied.isBanned) continue;
+
       this.#rank(applied, route);
 
       const used = usedRatio(applied);

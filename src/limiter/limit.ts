@@ -47,6 +47,8 @@ export interface Limit {
   /** Whether the key has the path or the route, so that routes do not share its counters. */
   readonly separatesRoutes: boolean;
   readonly ban: Ban | undefined;
+  /** Whether only its ban still applies, because the request has taken its `otherwise`. */
+  readonly keepsOnlyBan: boolean;
   readonly response: ThrottledResponse;
   readonly cost: CostConfig;
   /** Converts tokens into units, if the cost is that of LLM calls. */
@@ -99,6 +101,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     routePriorities: config.routePriorities,
     separatesRoutes: config.key.some((part) => part.every(namesRoute)),
     ban: compileBan(config),
+    keepsOnlyBan: false,
     response: throttledResponse(config.response),
     isMoney: countsMoney(config),
     reserve: config.reserve,

@@ -1,4 +1,5 @@
 /** The limiter of a process. It compiles configurations, and keeps what must survive a reload. */
+
 import type { HeaderStyle, LimitConfig, RouteLimit } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
@@ -22,6 +23,7 @@ import { LimitKeys } from './key-admin.ts';
 import { KeyLimits } from './key-limits.ts';
 import type { Limit } from './limit.ts';
 import { compileLimit, withCost } from './limit.ts';
+import type { Otherwise } from './otherwise.ts';
 import type { LimitSet } from './request-decision.ts';
 import type { RouteLimitsDeps } from './route-limits.ts';
 import { RouteLimits } from './route-limits.ts';
@@ -171,7 +173,13 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
   return {
     keys: new LimitKeys(limits),
     set(used, usage = [], requiresCustomer = false, priority = undefined) {
-      return new RouteLimits(choose(used), deps, usage.map(limitNamed), requiresCustomer, priority);
+      const otherwise = new Map<string, Otherwise>();
+      for (const { name, otherwise: route } of used) {
+        if (route !== undefined) otherwise.set(name, { route, limits: choose(route.limits) });
+      }
+
+      const shown = usage.map(limitNamed);
+      return new RouteLimits(choose(used), deps, shown, requiresCustomer, priority, otherwise);
     },
     forKeys(names) {
       const used = names.map((name) => ({ name, cost: undefined }));

@@ -1,4 +1,5 @@
 /** What entry points ask of the limits of a route, and the answers that they get. */
+import type { RouteConfig } from '../config/config.ts';
 import type { BilledUnits, DecisionTrace, DeniedKey } from '../core/telemetry.ts';
 import type { FailurePolicy, Mode, Priority, SharingName } from '../core/types.ts';
 import type { Caller } from '../customers/callers.ts';
@@ -138,7 +139,15 @@ export interface RequestDecision {
   readonly waitedMs?: number | undefined;
   /** Who has sent an allowed request, if limits apply to it. */
   readonly sender?: Sender | undefined;
+  /**
+   * It is set if the limit that denies has `otherwise`. The request holds no charges, and is to be
+   * decided once more, on this route. An entry point that cannot do that sends `response`.
+   */
+  readonly otherwise?: AlternativeRoute | undefined;
 }
+
+/** The `otherwise` of a limit, with all limits that apply to it. It has no alternatives itself. */
+export type AlternativeRoute = Omit<RouteConfig, 'limits'> & { readonly limits: LimitSet };
 
 /** Reads the body of an upstream's 429, which tells whether a lower rate would help. */
 export interface ThrottledBody {
@@ -249,6 +258,8 @@ export interface LimitExplanation {
   readonly counters: readonly string[];
   /** The longest time that the request would wait, if the limit has `wait`. */
   readonly waitMs?: number;
+  /** Where the request goes if the limit denies it, in words, if the limit has `otherwise`. */
+  readonly otherwise?: string;
   /** It is only set if a 429 of the upstream pauses the key. */
   readonly follow?: true;
   /** The milliseconds for which the key is still paused in this process, if it is. */

@@ -6,9 +6,11 @@
  *     it?          which costs?  counters say and body
  *
  * If a limit has `wait`, the waiting room repeats the evaluation until the request is admitted.
+ * A denial by a limit with `otherwise` names the route on which the entry point decides again.
  * Each phase returns its result. A promise is only created if a phase needs I/O or waits, because
  * it would cost more than a whole decision in memory.
  */
+
 import assert from 'node:assert/strict';
 import type { HeaderStyle } from '../config/config.ts';
 import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
@@ -35,7 +37,10 @@ import { expectsDenial } from './expected-denial.ts';
 import { explainLimit } from './explain.ts';
 import type { Limit } from './limit.ts';
 import { bodyPathsOf, needsOnlyHeader } from './limit.ts';
+import type { Otherwise } from './otherwise.ts';
+import { describeOtherwise, isEnforcedBan, isOverQuota, remainingLimits } from './otherwise.ts';
 import type {
+  AlternativeRoute,
   GivenSender,
   LimitExplanation,
   LimitSet,
@@ -74,6 +79,8 @@ export interface RouteLimitsDeps extends EvaluationContext, MeteringContext {
 
 type Decided = RequestDecision | Promise<RequestDecision>;
 
+const NO_OTHERWISE: ReadonlyMap<string, Otherwise> = new Map();
+const NO_ALTERNATIVES: ReadonlyMap<string, AlternativeRoute> = new Map();
 const NO_CREDENTIALS: CredentialNames = { headers: [], cookies: [] };
 const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_NAMES };
 
@@ -92,6 +99,10 @@ export class RouteLimits implements LimitSet {
   readonly #earlyLimits: readonly Limit[];
   /** The limits whose remaining quota the route shows to callers. */
   readonly #usageLimits: readonly Limit[];
+  /** The `otherwise` of each limit that has one, by the name of the limit. */
+  readonly #otherwise: ReadonlyMap<string, Otherwise>;
+  /** The same, with all limits that apply. It is undefined if no limit has `otherwise`. */
+  readonly #alternatives: ReadonlyMap<string, AlternativeRoute> | undefined;
   readonly #hasLlmClients: boolean;
   readonly #hasConditions: boolean;
   /** Whether a limit has `follow`. */
@@ -109,6 +120,7 @@ export class RouteLimits implements LimitSet {
     usageLimits: readonly Limit[] = [],
     requiresCustomer = false,
     priority: Priority | undefined = undefined,
+    otherwise = NO_OTHERWISE,
   ) {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
@@ -117,7 +129,10 @@ export class RouteLimits implements LimitSet {
     this.priority = priority;
     this.#limits = limits;
     this.#headerLimits = limits.filter(needsOnlyHeader);
-    this.#earlyLimits = limits.filter((limit) => !limit.shadow && bodyPathsOf(limit).length === 0);
+    // The alternative route of a denied request may need the body.
+    this.#earlyLimits = limits
+      .filter(({ name }) => !otherwise.has(name))
+      .filter((limit) => !limit.shadow && bodyPathsOf(limit).length === 0);
     this.#usageLimits = usageLimits;
     this.#hasLlmClients = hasLlmClients(limits);
     this.#hasConditions = limits.some(({ condition }) => condition !== undefined);
@@ -132,6 +147,23 @@ export class RouteLimits implements LimitSet {
     this.#callerNeeds = callerNeedsOf(allLimits, requiresCustomer);
     this.#credentials = credentialsOf(allLimits, NO_CREDENTIALS);
     this.#credentialsWithApiKeys = credentialsOf(allLimits, API_KEYS);
+
+    this.#otherwise = otherwise;
+    this.#alternatives = otherwise.size === 0 ? undefined : this.#compileAlternatives();
+  }
+
+  /** In an alternative route, its own limits take the place of the limit that has denied. */
+  #compileAlternatives(): Map<string, AlternativeRoute> {
+    const { requiresCustomer } = this.#callerNeeds;
+    const alternatives = new Map<string, AlternativeRoute>();
+    for (const [denying, { route, limits: own }] of this.#otherwise) {
+      const others = remainingLimits(this.#limits, denying);
+      // After `and`, the route can already have a limit of its alternative.
+      const all = [...others, ...own.filter(({ name }) => !this.names.includes(name))];
+      const limits = new RouteLimits(all, this.#deps, [], requiresCustomer, this.priority);
+      alternatives.set(denying, { ...route, limits });
+    }
+    return alternatives;
   }
 
   get credentials(): CredentialNames | undefined {
@@ -152,6 +184,7 @@ export class RouteLimits implements LimitSet {
       [],
       requiresCustomer,
       this.priority,
+      this.#otherwise,
     );
   }
 
@@ -327,9 +360,13 @@ export class RouteLimits implements LimitSet {
     style: HeaderStyle,
     trace?: DecisionTrace,
     meter?: Metering,
+    alternatives = this.#alternatives,
   ): RequestDecision {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
+      const diverted = alternatives && this.#divert(evaluation, request, alternatives, trace);
+      if (diverted !== undefined) return diverted;
+
       if (evaluation.hasBans) evaluation.countDenials();
       this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
       const decision = this.#forClients(
@@ -343,6 +380,34 @@ export class RouteLimits implements LimitSet {
     } catch (error) {
       return responseTo(evaluation.abort(error), style, charges);
     }
+  }
+
+  /**
+   * Returns a denial with the alternative route of the first limit whose quota is used up, if there
+   * is one. Only that limit is reported: the others decide again, and are reported then.
+   */
+  #divert(
+    evaluation: Evaluation,
+    request: LimitedRequest,
+    alternatives: ReadonlyMap<string, AlternativeRoute>,
+    trace: DecisionTrace | undefined,
+  ): RequestDecision | undefined {
+    if (evaluation.verdict !== 'denied' || isPreflight(request)) return undefined;
+    if (evaluation.limits.some(isEnforcedBan)) return undefined;
+
+    for (const applied of evaluation.limits) {
+      const otherwise = alternatives.get(applied.demand.limit.name);
+      if (otherwise === undefined || !isOverQuota(applied)) continue;
+
+      this.#deps.reporter.reportEvaluation(
+        { verdict: 'denied', limits: [applied] },
+        request.route,
+        trace,
+      );
+      const denial = responseTo(evaluation, this.#deps.headers);
+      return { ...this.#forClients(denial, request, evaluation), otherwise };
+    }
+    return undefined;
   }
 
   /** Puts a refusal into the form that the client of a request understands. */
@@ -374,7 +439,16 @@ export class RouteLimits implements LimitSet {
     if (subject.caller.isExempt) return refused;
 
     const respond = (evaluation: Evaluation): RequestDecision => {
-      const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
+      // An invalid request takes no alternative route.
+      const { headers } = this.#deps;
+      const decision = this.#respond(
+        evaluation,
+        subject.request,
+        headers,
+        trace,
+        undefined,
+        NO_ALTERNATIVES,
+      );
       if (decision.response?.status === 429 || decision.response?.replaces429) return decision;
       // The 503 of `onFailure: deny` would suggest that a retry can succeed.
       if (decision.response !== undefined) return refused;
@@ -421,7 +495,11 @@ export class RouteLimits implements LimitSet {
   }
 
   explain(request: LimitedRequest, caller = ANONYMOUS): readonly LimitExplanation[] {
-    return this.#limits.map((limit) => explainLimit(limit, { request, caller }, this.#deps.room));
+    return this.#limits.map((limit) => {
+      const explanation = explainLimit(limit, { request, caller }, this.#deps.room);
+      const otherwise = this.#otherwise.get(limit.name);
+      return otherwise ? { ...explanation, otherwise: describeOtherwise(otherwise) } : explanation;
+    });
   }
 
   quota(request: LimitedRequest, caller: Caller): Promise<ProblemResponse> {

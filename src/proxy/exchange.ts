@@ -20,6 +20,8 @@
  *   8 finish ◀────────────────────────┘
  * ```
  *
+ * If the limit that denies has `otherwise`, the request returns to "identify" with that route.
+ *
  * A phase calls the next one directly unless it has to wait, so a decision in memory needs no
  * promise. While a phase waits, the exchange can be interrupted by a disconnect, a time limit or a
  * shutdown. Each phase therefore checks after its wait whether it is still wanted. Every path
@@ -107,6 +109,8 @@ export class Exchange
   /** The request and its response. The exchange shares them with the objects of its phases. */
   readonly downstream: Downstream;
   #route: Route | undefined = undefined;
+  /** The route that the request has matched, while `#route` is an alternative of that route. */
+  #matchedRoute: Route | undefined = undefined;
   readonly #startedAt: number;
   #awaitedBody: AwaitedBody | undefined = undefined;
   /** It is kept for a request that starts again after a reload, because parsing is expensive. */
@@ -383,14 +387,35 @@ export class Exchange
       return;
     }
 
+    if (decision.otherwise !== undefined) {
+      this.#takeAlternative(route, decision.otherwise);
+      return;
+    }
+
     this.#decision = decision;
     const now = this.#context.clock.monotonic();
     this.#decisionMs = now - this.#startedAt - this.#bodyWaitMs - this.waitedMs;
     this.downstream.trace?.decisionEnded(now, route.limits.names, this.#outcome());
 
     const denial = decision.response;
-    if (denial === undefined) this.#forward(route, decision, now);
-    else this.#respond(denial.status, denial);
+    if (denial === undefined) {
+      this.#forward(route, decision, now);
+      return;
+    }
+
+    // A request that is denied again has gone nowhere, and gets the headers of its own route.
+    this.#route = this.#matchedRoute ?? route;
+    this.#respond(denial.status, denial);
+  }
+
+  /** Decides once more. The new limits may need to know other things about sender and body. */
+  #takeAlternative(route: Route, alternative: Route): void {
+    if (this.downstream.response.started) return;
+
+    this.#matchedRoute = route;
+    this.#route = alternative;
+    if (alternative.limits.body !== undefined) this.#describeForwarding(alternative);
+    this.#identifyCaller(alternative);
   }
 
   // Phase 5: wait
@@ -436,14 +461,16 @@ export class Exchange
    * Moves a waiting request to its route in the active configuration, and returns that route.
    *
    * Returns undefined if the request has no route now, or if the new limits need to know other
-   * things about its sender or its body. The request then leaves its queue and starts again.
+   * things about its sender or its body, or if it waits on an alternative route. The request then
+   * leaves its queue and starts again.
    */
   followReload(previous: Route): Route | undefined {
     const { snapshot } = this.#context;
     if (snapshot === this.#snapshot) return previous;
 
     const route = snapshot.router.find(this.downstream.request);
-    if (route === undefined || !this.#isPreparedFor(route, previous)) {
+    const isOnAlternative = this.#matchedRoute !== undefined;
+    if (route === undefined || isOnAlternative || !this.#isPreparedFor(route, previous)) {
       this.#abortWait();
       // The queue does not expect a request to enter while it applies a reload.
       queueMicrotask(() => this.#startAgain());
@@ -470,6 +497,7 @@ export class Exchange
     if (this.#isOver || this.downstream.response.started) return;
 
     this.#snapshot = this.#context.snapshot;
+    this.#matchedRoute = undefined;
     this.start();
   }
 

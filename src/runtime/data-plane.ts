@@ -5,7 +5,7 @@
  */
 
 import type { Address, Config, RedisConfig } from '../config/config.ts';
-import { deepFreeze } from '../config/config.ts';
+import { deepFreeze, withAlternatives } from '../config/config.ts';
 import { partsOf } from '../config/config-parts.ts';
 import type { Clock } from '../core/clock.ts';
 import { mapInSteps } from '../core/clock.ts';
@@ -256,7 +256,11 @@ export class DataPlane {
   }
 
   #declare({ routes, limits, upstreams }: Config): void {
-    this.metrics.declare({ routes, limits: limits.values(), upstreams: upstreams.values() });
+    this.metrics.declare({
+      routes: withAlternatives(routes),
+      limits: limits.values(),
+      upstreams: upstreams.values(),
+    });
   }
 }
 

@@ -95,6 +95,7 @@ const READER_ONLY = new Set([
   'out-of-range--timer',
   'duplicate-entry--header',
   'duplicate-entry--cost',
+  'duplicate-entry--otherwise',
   'bad-address--port',
   'bad-redis-url--no-password',
   'one-of--cost',

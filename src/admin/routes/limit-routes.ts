@@ -3,9 +3,11 @@
  * the counters of one key, and to explain a request: to see which route, limits and keys it would
  * get. The routes validate and format; the running instance does the work, through `AdminDeps`.
  */
+
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
 import type { Config } from '../../config/config.ts';
+import { withAlternatives } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
 import { suggest } from '../../core/text/suggest.ts';
@@ -191,6 +193,7 @@ const LimitExplanation = Type.Object({
   follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
   pausedMs: Type.Optional(Type.Number({ description: 'Rest of the pause of the key.' })),
   slowedRate: Type.Optional(Type.String({ description: 'Rate of the key after recent pauses.' })),
+  otherwise: Type.Optional(Type.String({ description: 'Where a denied request goes instead.' })),
   fairClient: Type.Optional(Type.String({ description: 'Who the client is, according to fair.' })),
   priority: Type.Optional(Priority),
 });
@@ -269,7 +272,7 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
 export function summarizeLimits(config: Config): LimitSummary[] {
   const routes = new Map<string, string[]>();
   for (const name of config.limits.keys()) routes.set(name, []);
-  for (const route of config.routes) {
+  for (const route of withAlternatives(config.routes)) {
     for (const limit of route.limits) routes.get(limit.name)?.push(route.name);
   }
 

@@ -1,7 +1,9 @@
 /** Checks that clients and other programs cannot get around the authentication of the admin API. */
+
 import { MAIN_TOKEN_NAME } from '../../core/admin-scopes.ts';
 import { canonicalIp } from '../../core/network/ip-address.ts';
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
+import { writtenRoutes } from '../alternative-routes.ts';
 import type { Address } from '../config.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
@@ -91,14 +93,15 @@ function checkPeerSecret(context: ValidationContext): void {
 
 /** Warns of routes that publish an admin listener without a token. */
 function checkRoutesToAdmin({ file, places, warnings }: ValidationContext): void {
-  for (const [i, { upstream, match, replacePrefix }] of file.routes.entries()) {
+  for (const { route, path: routePath } of writtenRoutes(file)) {
+    const { upstream, match, replacePrefix } = route;
     if (upstream === undefined) continue;
     if (replacePrefix === undefined && PUBLIC_PATHS.has(match.path)) continue;
 
     const servers = file.upstreams.get(upstream)?.servers;
     if (!servers?.some((server) => leadsTo(server, file.admin.listen))) continue;
 
-    const path = `routes/${i}/upstream`;
+    const path = `${routePath}/upstream`;
     warnings.add(places.valueAt(path), path, {
       code: 'route-to-admin',
       message: 'this route leads to the admin listener, which has no token',

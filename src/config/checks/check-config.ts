@@ -3,7 +3,9 @@
  * an unknown limit. The checks run once each setting is valid by itself. {@link checkSemantics}
  * calls the checks in this folder; those without a file of their own follow it here.
  */
+
 import { didYouMean } from '../../core/text/suggest.ts';
+import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkAdmin } from './check-admin.ts';
@@ -13,6 +15,7 @@ import { checkDurability } from './check-durability.ts';
 import { checkFleetSize } from './check-fleet-size.ts';
 import { checkLimit } from './check-limit.ts';
 import { checkListeners } from './check-listeners.ts';
+import { checkOtherwise } from './check-otherwise.ts';
 import { checkRequiredCustomers } from './check-required-customers.ts';
 import { checkRoute } from './check-route.ts';
 import { checkRouteOrder } from './check-route-order.ts';
@@ -51,6 +54,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkUpstreams(context);
   checkRouteOrder(context);
   checkReferences(context);
+  checkOtherwise(context);
   checkInventedKeys(context);
   checkCosts(context);
   checkCustomers(context);
@@ -58,7 +62,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkLowerLimits(context);
   checkWaiting(context);
 
-  for (const [i, route] of file.routes.entries()) checkRoute(route, `routes/${i}`, context);
+  for (const { route, path } of writtenRoutes(file)) checkRoute(route, path, context);
   for (const [name, limit] of file.limits) {
     const path = `limits/${name}`;
     checkLimit(limit, path, context);
@@ -135,8 +139,8 @@ interface Reference {
 function checkReferences(context: ValidationContext): void {
   const toUpstreams: Reference[] = [];
   const toLimits: Reference[] = [];
-  for (const [routeIndex, { upstream, limits, usage = [] }] of context.file.routes.entries()) {
-    const route = `routes/${routeIndex}`;
+  for (const { route: written, path: route } of writtenRoutes(context.file)) {
+    const { upstream, limits, usage = [] } = written;
     if (upstream !== undefined) toUpstreams.push({ path: `${route}/upstream`, name: upstream });
     for (const [i, { name }] of limits.entries()) {
       toLimits.push({ path: `${route}/limits/${i}/limit`, name });

@@ -3,9 +3,11 @@
  * of a limit a request uses. A limit has a cost, and a route can replace it. A cost that depends on
  * the response, such as the tokens of an LLM, is corrected after the request was allowed.
  */
+
 import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import { formatRate } from '../../core/units.ts';
+import { writtenRoutes } from '../alternative-routes.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkMoney } from './check-money.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -15,15 +17,15 @@ type Cost = LimitShape['cost'];
 
 /** Reports costs that a limit cannot charge, and warns of costs that have no effect. */
 export function checkCosts(context: ValidationContext): void {
-  const { limits, routes } = context.file;
+  const { limits } = context.file;
   /** For each limit with a cost that depends on the response, the path of that cost. */
   const lateCostPaths = new Map<string, string>();
 
-  for (const [routeIndex, route] of routes.entries()) {
+  for (const { route, path: routePath } of writtenRoutes(context.file)) {
     for (const [limitIndex, { name, cost }] of route.limits.entries()) {
       if (cost === undefined) continue;
 
-      const path = `routes/${routeIndex}/limits/${limitIndex}/cost`;
+      const path = `${routePath}/limits/${limitIndex}/cost`;
       if (dependsOnResponse(cost)) lateCostPaths.set(name, path);
       checkCost(cost, limits.get(name), path, context);
       checkCostOfRoute(cost, limits.get(name), path, context);

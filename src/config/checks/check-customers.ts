@@ -1,8 +1,10 @@
 /** Checks what identifies customers and blocked clients, and whether their plans have an effect. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
 import type { Rate } from '../../core/types.ts';
 import { formatRate } from '../../core/units.ts';
+import { effectiveRoutes } from '../alternative-routes.ts';
 import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
@@ -136,7 +138,9 @@ function exceptionsByPath(limit: LimitShape): ReadonlyMap<string, Exception> {
 
 /** Lists all limits of the routes that have the given limit. */
 function limitsOnRoutesOf(limit: LimitShape, file: FileShape): ReadonlySet<LimitShape> {
-  const routes = file.routes.filter(({ limits }) => limits.some(({ name }) => name === limit.name));
+  const routes = effectiveRoutes(file).filter(({ limits }) =>
+    limits.some(({ name }) => name === limit.name),
+  );
   const uses = routes.flatMap(({ limits }) => limits);
   return new Set(uses.flatMap(({ name }) => file.limits.get(name) ?? []));
 }

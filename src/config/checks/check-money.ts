@@ -2,7 +2,9 @@
  * Checks that the rates and costs of a limit are either all in money, or none of them. A mix would
  * be wrong by a factor of a million.
  */
+
 import { formatRate } from '../../core/units.ts';
+import { writtenRoutes } from '../alternative-routes.ts';
 import type { LlmPriceConfig } from '../config.ts';
 import { countsMoney } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
@@ -11,14 +13,14 @@ import { reporter } from './validation-context.ts';
 
 /** Reports the rates and costs of each limit whose unit differs from that of its first rate. */
 export function checkMoney(context: ValidationContext): void {
-  const { limits, routes } = context.file;
+  const { limits } = context.file;
   /** The limits that a route applies without replacing their cost. */
   const withOwnCost = new Set<string>();
 
-  for (const [routeIndex, route] of routes.entries()) {
+  for (const { route, path: routePath } of writtenRoutes(context.file)) {
     for (const [index, { name, cost }] of route.limits.entries()) {
       const limit = limits.get(name);
-      const path = `routes/${routeIndex}/limits/${index}/cost`;
+      const path = `${routePath}/limits/${index}/cost`;
       if (cost === undefined) withOwnCost.add(name);
       else if (limit !== undefined) checkUnitOfCost(cost, limit, path, context);
     }

@@ -1,6 +1,8 @@
 /** Checks the routes with `requireCustomer`. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
+import { alternativesOf } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { customersOf, fairKeyOf } from '../config.ts';
 import { formatPart, identifiesClient } from '../key-sources.ts';
@@ -19,7 +21,8 @@ export function checkRequiredCustomers(context: ValidationContext): void {
   for (const [i, route] of file.routes.entries()) {
     if (!route.requireCustomer) continue;
 
-    for (const { name } of route.limits) limitNames.add(name);
+    const alternativeLimits = alternativesOf(route, i).flatMap((other) => other.route.limits);
+    for (const { name } of [...route.limits, ...alternativeLimits]) limitNames.add(name);
     const reason = whyNobodyIsKnown(customers);
     if (reason === undefined) continue;
 

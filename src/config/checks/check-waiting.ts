@@ -5,6 +5,7 @@
  * upstream pauses the key.
  */
 
+import { alternativesOf, effectiveRoutes } from '../alternative-routes.ts';
 import { fairKeyOf } from '../config.ts';
 import { formatPart } from '../key-sources.ts';
 import type { FileShape, LimitShape, RouteShape } from '../schema.ts';
@@ -129,6 +130,7 @@ function hasQueue(route: RouteShape, { limits }: FileShape): boolean {
 function checkRoutePriorities(context: ValidationContext): void {
   for (const [i, route] of context.file.routes.entries()) {
     if (route.priority === undefined || hasQueue(route, context.file)) continue;
+    if (alternativesOf(route, i).some((other) => hasQueue(other.route, context.file))) continue;
 
     const message = 'priority has no effect: no request waits on this route';
     const hint = 'add an enforced limit with wait, or remove priority';
@@ -139,7 +141,9 @@ function checkRoutePriorities(context: ValidationContext): void {
 /** The priority of a plan applies on the routes of its limit that have a queue and no priority. */
 function checkPlanPriorities(context: ValidationContext): void {
   const { file } = context;
-  const routes = file.routes.filter((each) => each.priority === undefined && hasQueue(each, file));
+  const routes = effectiveRoutes(file).filter(
+    (each) => each.priority === undefined && hasQueue(each, file),
+  );
   const effective = limitNamesOf(routes);
 
   for (const { name, mode, plans } of file.limits.values()) {

@@ -293,6 +293,7 @@ export class Forwarding implements UpstreamHandler, BodyReader {
     this.#body =
       this.#downstream.body ??
       new RequestBody(this.#request, this.#downstream.user, server.maxBodyBytes, this.#route);
+    this.#body.route = this.#route;
 
     const length = framing === 'length' ? head.contentLength : undefined;
     const maybeSmall =

@@ -36,7 +36,8 @@ export class RequestBody implements BodyConsumer {
    */
   #reader: BodyReader | undefined = undefined;
   readonly #maxBytes: number;
-  readonly #route: Route;
+  /** Decides which trailers are removed. It can change until the request is forwarded. */
+  route: Route;
   /** Everything received so far. It is dropped once no retry can use it. */
   #chunks: Buffer[] | undefined = [];
   /** Chunks at the end that are not joined. */
@@ -55,7 +56,7 @@ export class RequestBody implements BodyConsumer {
     this.#user = user;
     this.#request = request;
     this.#maxBytes = maxBytes ?? Number.POSITIVE_INFINITY;
-    this.#route = route;
+    this.route = route;
   }
 
   /** The bytes that are held in memory. */
@@ -141,7 +142,7 @@ export class RequestBody implements BodyConsumer {
     this.#reader?.bodyMoved();
     const { trailers } = this.#request;
     if (this.#collectBytes === 0) {
-      const { requestHeaders, limits } = this.#route;
+      const { requestHeaders, limits } = this.route;
       const removed = [...(requestHeaders?.names ?? []), ...(limits.credentials?.headers ?? [])];
       this.#call?.end(trailers.length === 0 ? trailers : forwardableTrailers(trailers, removed));
     } else if (this.#chunks !== undefined) {

@@ -22,6 +22,7 @@ import { count, isBudget, money, secondsText, span } from './format.js';
  * @property {number} [pausedMs]
  * @property {string} [slowedRate]
  * @property {string} [fairClient]
+ * @property {string} [otherwise]
  * @property {string} [priority] that of the customer's plan
  */
 /**
@@ -170,11 +171,12 @@ function limitDetails(limit, counters) {
  * Shows the key, and the settings that apply to it.
  * @param {ExplainedLimit} limit
  */
-function keyLine({ key = '', name, cost, override, mode, sharing, onFailure }) {
+function keyLine({ key = '', name, cost, override, otherwise, mode, sharing, onFailure }) {
   const settings = [];
   if (name !== undefined && name !== key) settings.push(`shown as: ${name}`);
   if (cost !== 1) settings.push(`cost: ${cost ?? 'depends on the response'}`);
   if (override !== undefined) settings.push(`override: ${override}`);
+  if (otherwise !== undefined) settings.push(`if denied: ${otherwise}`);
   if (mode === 'shadow') settings.push('shadow mode');
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
 

@@ -1,0 +1,47 @@
+/** Finds the denials after which a request takes the `otherwise` of a limit instead of a 429. */
+import type { RouteConfig } from '../config/config.ts';
+import type { AppliedLimit } from './applied-limit.ts';
+import { failurePolicyOf, throttles } from './applied-limit.ts';
+import type { Limit } from './limit.ts';
+import { withCost } from './limit.ts';
+
+/** The `otherwise` of a limit on one route. */
+export interface Otherwise {
+  readonly route: RouteConfig;
+  /** The limits that it adds to the other limits of its route. */
+  readonly limits: readonly Limit[];
+}
+
+/**
+ * Whether the counters of an enforced limit have denied a request. A denial by `onFailure` is no
+ * proof that the quota is used up, so it must not start overage or change the upstream.
+ */
+export function isOverQuota(applied: AppliedLimit): boolean {
+  if (applied.demand.limit.shadow) return false;
+  return throttles(applied) && failurePolicyOf(applied) === undefined;
+}
+
+/** Whether an enforced limit has banned the key of a request. */
+export function isEnforcedBan({ demand, isBanned }: AppliedLimit): boolean {
+  return isBanned === true && !demand.limit.shadow;
+}
+
+/**
+ * Returns the limits of a route that apply on the alternative of the limit `denying`. That limit
+ * keeps its ban, because a cached denial by its rate may have kept the ban from being read.
+ */
+export function remainingLimits(limits: readonly Limit[], denying: string): Limit[] {
+  return limits.flatMap((limit) => {
+    if (limit.name !== denying) return limit;
+    return limit.ban ? { ...withCost(limit, { request: 0 }), keepsOnlyBan: true } : [];
+  });
+}
+
+/** Describes for `explain` where a denied request goes. */
+export function describeOtherwise({ route, limits }: Otherwise): string {
+  const { name, upstream, redirect, respond } = route;
+  const status = (redirect ?? respond)?.status;
+  const target = upstream === undefined ? `response ${status}` : `upstream ${upstream}`;
+  const added = limits.map((limit) => `, limit ${limit.name}`).join('');
+  return `takes route ${name}: ${target}${added}`;
+}

@@ -1,0 +1,261 @@
+/** Tests where requests go that a limit with `otherwise` denies, with a real instance. */
+import assert from 'node:assert/strict';
+import { text } from 'node:stream/consumers';
+import { after, describe, test } from 'node:test';
+import type { RunningApp } from '../support/app.ts';
+import { logLines, startApp, startAppWithForwardAuth } from '../support/app.ts';
+import { eventually } from '../support/eventually.ts';
+import { freePort } from '../support/free-port.ts';
+import type { Reply, RequestOptions, Upstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/http.ts';
+import { startRedis } from '../support/redis.ts';
+
+interface Received {
+  readonly by: string;
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string | undefined>>;
+  readonly body: string;
+}
+
+function startEcho(by: string): Promise<Upstream> {
+  return startUpstream(async (message, response) => {
+    const { url, headers } = message;
+    response.end(JSON.stringify({ by, url, headers, body: await text(message) }));
+  });
+}
+
+const main = await startEcho('main');
+const spare = await startEcho('spare');
+after(() => Promise.all([main.close(), spare.close()]));
+
+const ONE = { key: 'global', rate: '1/1h' };
+const TO_SPARE = { limit: 'calm', otherwise: { upstream: 'spare' } };
+
+/** A configuration with one route to `main`. The limit `calm` allows one request. */
+function configOf(route: object, limits: object = {}): object {
+  const usesSpare = JSON.stringify(route).includes('"spare"');
+  return {
+    upstreams: {
+      main: { servers: [main.url] },
+      ...(usesSpare && { spare: { servers: [spare.url] } }),
+    },
+    routes: [{ name: 'site', upstream: 'main', ...route }],
+    limits: { calm: ONE, ...limits },
+  };
+}
+
+function received(reply: Reply): Received {
+  assert.equal(reply.status, 200, reply.text());
+  return reply.json() as Received;
+}
+
+/** Sends requests one after the other, and returns the upstream or the status of each. */
+async function destinations(
+  { port }: RunningApp,
+  count: number,
+  options: Partial<RequestOptions> = {},
+): Promise<(string | number)[]> {
+  const found = [];
+  for (let i = 0; i < count; i++) {
+    const reply = await request({ port, ...options });
+    found.push(reply.status === 200 ? received(reply).by : reply.status);
+  }
+  return found;
+}
+
+describe('otherwise', () => {
+  test('gets the denied requests up to its own limit, and shows in metrics and log', async () => {
+    const otherwise = { upstream: 'spare', limits: ['extra'] };
+    await using app = await startApp({
+      ...configOf(
+        { limits: ['all', { limit: 'calm', otherwise }] },
+        { all: { key: 'ip', rate: '9/1h' }, extra: { key: 'global', rate: '2/1h' } },
+      ),
+      log: { access: 1 },
+    });
+    assert.deepEqual(await destinations(app, 4), ['main', 'spare', 'spare', 429]);
+
+    const metrics = (await request({ port: app.adminPort, path: '/metrics' })).text();
+    assert.match(metrics, /^sluice_\w*requests_total\{route="site\/calm",.*allowed.*\} 2$/m);
+    assert.match(metrics, /^sluice_\w*decisions_total\{limit="calm",.*"denied".*\} 3$/m);
+    const lines = () => logLines(app).filter((line) => line['route'] === 'site/calm');
+    await eventually('two lines in the access log', () => lines().length === 2);
+    assert.equal(lines()[0]?.['upstream'], 'spare');
+  });
+
+  test('charges the other limits of the route once, and their denial is final', async () => {
+    const limits = { all: { key: 'ip', rate: '3/1h' } };
+    await using app = await startApp(configOf({ limits: ['all', TO_SPARE] }, limits));
+    assert.deepEqual(await destinations(app, 4), ['main', 'spare', 'spare', 429]);
+  });
+
+  test('never passes on the headers that the route sets or removes', async () => {
+    const requestHeaders = {
+      set: { Authorization: 'Bearer main', 'X-Key': 'main', Host: 'main.example' },
+      remove: ['X-Admin'],
+    };
+    const otherwise = {
+      upstream: 'spare',
+      replacePrefix: '/v2',
+      requestHeaders: { set: { 'x-key': 'spare' } },
+    };
+    await using app = await startApp(
+      configOf({ requestHeaders, limits: [{ limit: 'calm', otherwise }] }),
+    );
+    await destinations(app, 1);
+
+    const sent = { Host: 'a.example', Authorization: 'mine', X_Admin: '1', 'X-Key': 'mine' };
+    const { url, headers } = received(await request({ port: app.port, path: '/a', headers: sent }));
+    assert.equal(url, '/v2/a');
+    assert.equal(headers['host'], 'a.example');
+    assert.equal(headers['x-key'], 'spare');
+    assert.equal(headers['authorization'] ?? headers['x_admin'], undefined);
+  });
+
+  test('redirects and responds without letting caches keep the response', async () => {
+    for (const [otherwise, status] of [
+      [{ redirect: { to: 'https://queue.example', status: 302 } }, 302],
+      [{ respond: { body: 'Busy' } }, 200],
+    ] as const) {
+      const responseHeaders = { set: { 'Cache-Control': 'max-age=60' } };
+      await using app = await startApp(
+        configOf({ responseHeaders, limits: [{ limit: 'calm', otherwise }] }),
+      );
+      await destinations(app, 1);
+
+      const reply = await request({ port: app.port });
+      assert.equal(reply.status, status);
+      assert.equal(reply.header('cache-control'), 'no-store');
+    }
+  });
+
+  test('reads other fields of a body that was held, and forwards all of it', async () => {
+    const otherwise = { upstream: 'spare', limits: ['per-model'] };
+    await using app = await startApp(
+      configOf(
+        { limits: ['per-user', { limit: 'calm', otherwise }] },
+        {
+          'per-user': { key: 'body:user', rate: '9/1h' },
+          'per-model': { key: 'body:model', rate: '1/1h' },
+        },
+      ),
+    );
+    const post = (model: string) => ({
+      method: 'POST',
+      headers: { 'Content-Type': 'application/json' },
+      body: JSON.stringify({ user: 'u', model, text: 'x'.repeat(200_000) }),
+    });
+    assert.deepEqual(await destinations(app, 3, post('a')), ['main', 'spare', 429]);
+    assert.equal(received(await request({ port: app.port, ...post('b') })).body, post('b').body);
+  });
+
+  test('applies after the wait of the limit', async () => {
+    const limits = { calm: { key: 'global', algorithm: 'concurrency', max: 1, wait: '50ms' } };
+    const held = Promise.withResolvers<void>();
+    await using slow = await startUpstream(async (_message, response) => {
+      await held.promise;
+      response.end();
+    });
+    await using app = await startApp({
+      ...configOf({ limits: [TO_SPARE] }, limits),
+      upstreams: { main: { servers: [slow.url] }, spare: { servers: [spare.url] } },
+    });
+    const first = request({ port: app.port });
+    await eventually('the first request is in flight', () => slow.requests === 1);
+
+    const start = performance.now();
+    assert.deepEqual(await destinations(app, 1), ['spare']);
+    assert.ok(performance.now() - start >= 45);
+    held.resolve();
+    await first;
+  });
+
+  test('does not count towards a ban, and obeys one that another instance starts', async () => {
+    await using redis = await startRedis();
+    const config = {
+      ...configOf({}, { calm: { key: 'ip', rate: '1/1h', ban: '10m' } }),
+      upstreams: { main: { servers: [main.url] }, spare: { servers: [spare.url] } },
+      routes: [
+        { match: { path: '/strict' }, upstream: 'main', limits: ['calm'] },
+        { upstream: 'main', limits: [TO_SPARE] },
+      ],
+      redis: { url: redis.url, timeout: '10s' },
+    };
+    await using first = await startApp(config);
+    await using second = await startApp(config);
+    assert.deepEqual(await destinations(first, 4), ['main', 'spare', 'spare', 'spare']);
+    assert.equal((await request({ port: first.port })).header('ratelimit'), undefined);
+
+    assert.deepEqual(await destinations(second, 1, { path: '/strict' }), [429]);
+    await eventually('the ban applies', async () => (await destinations(first, 1))[0] === 429);
+    assert.deepEqual(await destinations(second, 1), [429]);
+  });
+
+  test('does not deny a request for its own charge in Redis', async () => {
+    await using redis = await startRedis();
+    await using app = await startApp({
+      ...configOf({ limits: ['all', TO_SPARE] }, { all: { key: 'ip', rate: '3/1h' } }),
+      redis: { url: redis.url, timeout: '10s' },
+    });
+    assert.deepEqual(await destinations(app, 4), ['main', 'spare', 'spare', 429]);
+  });
+
+  test('is not for preflights', async () => {
+    await using app = await startApp(configOf({ limits: [TO_SPARE] }));
+    const headers = { Origin: 'https://a.example', 'Access-Control-Request-Method': 'PUT' };
+    const found = await destinations(app, 30, { method: 'OPTIONS', headers });
+    assert.deepEqual([...new Set(found)], ['main', 429]);
+  });
+
+  test('is not for missing keys', async () => {
+    const calm = { ...ONE, key: 'header:x-key', whenMissing: 'deny' };
+    await using app = await startApp(configOf({ limits: [TO_SPARE] }, { calm }));
+    assert.notEqual((await request({ port: app.port })).status, 200);
+  });
+
+  test('is not for decisions by onFailure', async () => {
+    for (const [onFailure, status] of [
+      ['local', 429],
+      ['deny', 503],
+    ] as const) {
+      await using app = await startApp({
+        ...configOf({ limits: [TO_SPARE] }, { calm: { ...ONE, onFailure } }),
+        redis: { url: `redis://127.0.0.1:${await freePort()}` },
+      });
+      assert.equal((await destinations(app, 2))[1], status);
+    }
+  });
+});
+
+describe('otherwise in forward auth', () => {
+  async function secondCheck(otherwise: object): Promise<Reply> {
+    await using app = await startAppWithForwardAuth(
+      configOf({ limits: [{ limit: 'calm', otherwise }] }),
+    );
+    const headers = {
+      'X-Forwarded-Method': 'GET',
+      'X-Forwarded-Host': 'a.example',
+      'X-Forwarded-Uri': '/a?b',
+      'X-Forwarded-For': '192.0.2.1',
+    };
+    assert.equal((await request({ port: app.forwardAuthPort, headers })).status, 200);
+    return await request({ port: app.forwardAuthPort, headers });
+  }
+
+  test('redirects', async () => {
+    const reply = await secondCheck({ redirect: { to: 'https://queue.example', status: 302 } });
+    assert.equal(reply.status, 302);
+    assert.equal(reply.header('location'), 'https://queue.example/a?b');
+    assert.equal(reply.header('cache-control'), 'no-store');
+  });
+
+  test('responds, but never with a status that allows the request', async () => {
+    const reply = await secondCheck({ respond: { body: 'Busy' } });
+    assert.deepEqual([reply.status, reply.text()], [429, 'Busy']);
+  });
+
+  test('allows overage at the same upstream, and denies what needs another', async () => {
+    assert.equal((await secondCheck({ upstream: 'main' })).status, 200);
+    assert.equal((await secondCheck({ upstream: 'spare' })).status, 429);
+  });
+});
