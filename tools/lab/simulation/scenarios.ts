@@ -1,4 +1,5 @@
 /** The kinds of histories that each seed stands for, with their checks. */
+import { checkBans, drawBans } from './bans-scenario.ts';
 import { checkFleet } from './check-fleet.ts';
 import { checkHistory } from './check-history.ts';
 import { checkQuota } from './check-quota.ts';
@@ -41,4 +42,5 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'fleets', draw: drawFleet, check: checkFleet },
   { name: 'partitions', draw: drawPartition, check: checkFleet },
   { name: 'waiting', draw: drawWaiting, check: checkWaiting },
+  { name: 'bans', draw: drawBans, check: checkBans },
 ];
