@@ -80,6 +80,12 @@ export interface LimitOptions {
    * setting, which has the syntax of `key`; calls name their `client`. Requires `wait`.
    */
   readonly fair?: string | readonly string[];
+  /**
+   * Denies all calls and requests of a key for this time, once the limit has denied it `after`
+   * times within its window (default: 1). `reset` ends a ban. It excludes `wait`, `lease` and
+   * `concurrency`.
+   */
+  readonly ban?: Duration | { readonly for: Duration; readonly after?: number };
   /** `shadow`: count, but never deny. Default: `enforce` */
   readonly mode?: 'enforce' | 'shadow';
   /**
