@@ -50,6 +50,12 @@ export const Quantiles = Type.Object(
   { description: 'In seconds, from a histogram. Left out: no observations.' },
 );
 
+/** The setting `ban` of a limit. */
+export const BanSchema = Type.Object({
+  forMs: Type.Number({ description: 'Duration of a ban.' }),
+  after: Type.Integer({ description: 'Denials within the window that start a ban.' }),
+});
+
 /** The schema of a limit in `GET /v1/limits` and in a snapshot. */
 export const LimitSummarySchema = Type.Object({
   name: LimitName,
@@ -67,6 +73,7 @@ export const LimitSummarySchema = Type.Object({
   mode: ModeSchema,
   onFailure: OnFailure,
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that a request waits.' })),
+  ban: Type.Optional(BanSchema),
   follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
   fair: Type.Optional(Type.Array(Type.String(), { description: 'Who a client is, as in key.' })),
   overrides: Type.Integer({ description: 'Number of overrides.' }),

@@ -144,6 +144,11 @@ function limitLines(limit: Explanation['limits'][number]): string[] {
   if (limit.priority !== undefined)
     lines.push(`  priority ${limit.priority}, unless the route has one`);
   if (limit.otherwise !== undefined) lines.push(`  denied   ${limit.otherwise}`);
+  if (limit.ban !== undefined) {
+    const { forMs, after } = limit.ban;
+    const denials = after === 1 ? '1 denial' : `${after} denials`;
+    lines.push(`  ban      for ${formatDuration(forMs)} after ${denials}`);
+  }
   if (limit.follow) lines.push('  follow   a 429 of the upstream pauses this key');
   for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
   return lines;

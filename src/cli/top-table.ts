@@ -42,6 +42,8 @@ interface TopKey {
   /** The label in the record of the customer. */
   readonly label?: string;
   readonly count: number;
+  /** It is only set in the list of denied keys. */
+  readonly banned?: boolean;
 }
 
 /** The number of missing instances that are named. */
@@ -61,6 +63,7 @@ interface Row {
   /** Requests or units. The number is unknown for a throttled key that is not among the busiest. */
   readonly checked: number | undefined;
   readonly denied: number;
+  readonly isBanned: boolean;
 }
 
 /**
@@ -83,8 +86,11 @@ export function topLines(
   const most = Math.max(1, busiest[0]?.count ?? 0);
   const bar = (count = 0): string => (columns === undefined ? '' : `${barOf(count / most)} `);
   const usedCell = isMoney ? moneyCell : cell;
-  const lineOf = ({ key, checked, denied }: Row): string =>
-    `${usedCell(checked)}${cell(denied)}  ${bar(checked)}${printable(key)}`;
+  const banMark = limit.mode === 'shadow' ? '  would be banned' : '  banned';
+  const lineOf = ({ key, checked, denied, isBanned }: Row): string => {
+    const title = `${printable(key)}${isBanned ? banMark : ''}`;
+    return `${usedCell(checked)}${cell(denied)}  ${bar(checked)}${title}`;
+  };
 
   // Each ranking gets half of the lines, and the second one needs a line for its heading.
   const times = timeLines(top, Math.floor((rows - 1) / 2), columns !== undefined);
@@ -123,16 +129,16 @@ function timeText(ms: number): string {
 
 /** Lists the busiest keys, followed by the throttled keys that are not among them. */
 function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[] {
-  const denials = new Map(throttled.map(({ key, count }) => [key, count]));
+  const denials = new Map(throttled.map((entry) => [entry.key, entry]));
   const busyKeys = new Set(busiest.map(({ key }) => key));
   const others = throttled.filter(({ key }) => !busyKeys.has(key));
+  const rowOf = (entry: TopKey, checked: number | undefined): Row => {
+    const { count = 0, banned = false } = denials.get(entry.key) ?? {};
+    return { key: titleOf(entry), checked, denied: count, isBanned: banned };
+  };
   return [
-    ...busiest.map((entry) => ({
-      key: titleOf(entry),
-      checked: entry.count,
-      denied: denials.get(entry.key) ?? 0,
-    })),
-    ...others.map((entry) => ({ key: titleOf(entry), checked: undefined, denied: entry.count })),
+    ...busiest.map((entry) => rowOf(entry, entry.count)),
+    ...others.map((entry) => rowOf(entry, undefined)),
   ];
 }
 

@@ -1,5 +1,11 @@
 /** The events that all parts of Sluice report for metrics, logs and traces. */
-import type { FailurePolicy, LeaderSharingName, ReplicatedSharing, SharingName } from './types.ts';
+import type {
+  FailurePolicy,
+  LeaderSharingName,
+  Mode,
+  ReplicatedSharing,
+  SharingName,
+} from './types.ts';
 
 /** Why a charge in a store may be wrong. docs/concepts/guarantees.md explains each reason. */
 export const UNCERTAIN_CHARGE_REASONS = [
@@ -53,6 +59,8 @@ export interface Telemetry {
   waited(limit: string, outcome: WaitOutcome, seconds: number): void;
   /** The 429 of an upstream has paused a key of a limit that was not paused. */
   paused(limit: string): void;
+  /** A limit has banned a key, or would have if it were not in shadow mode. */
+  banned(limit: string, mode: Mode): void;
   /** The failure policy of a limit applied to a request. */
   fallback(limit: string, policy: FailurePolicy): void;
   /** A limit decided on a request from leased units, and charged this many. */
@@ -103,6 +111,7 @@ export const silentTelemetry: Telemetry = {
   queueLength() {},
   waited() {},
   paused() {},
+  banned() {},
   fallback() {},
   leased() {},
   leaseUnits() {},

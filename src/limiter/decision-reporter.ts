@@ -70,6 +70,7 @@ export class DecisionReporter {
     // A request that reaches the middleware of an application has an empty route.
     if (throttles(applied)) top.countDenied(keyId, route === '' ? undefined : route);
     else top.countAllowed(keyId);
+    if (applied.isBanned) top.markBanned(keyId);
     if (limit.key.hasNames) top.learnName(keyId, key, limit.key);
   }
 

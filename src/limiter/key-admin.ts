@@ -15,6 +15,12 @@ export interface KeyAdmin {
    */
   peek(limit: string, key: string): Promise<readonly KeyCounterView[] | undefined>;
   /**
+   * Returns the milliseconds for which a key is still banned, or 0 if it is not.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  remainingBanMs(limit: string, key: string): Promise<number>;
+  /**
    * Resets the counters of a key, and ends its ban. Returns whether any existed, or `undefined` for
    * an unknown limit.
    */
@@ -58,6 +64,18 @@ export class LimitKeys implements KeyAdmin {
 
     const views = await Promise.all(keysMeantBy(text, limit).map((key) => viewsOf(limit, key)));
     return views.find((counters) => counters.some(({ present }) => present)) ?? views[0];
+  }
+
+  async remainingBanMs(name: string, text: string): Promise<number> {
+    const limit = this.#limits.get(name)?.();
+    if (limit?.ban === undefined) return 0;
+
+    const { rate } = limit.ban;
+    const checks = keysMeantBy(text, limit).map((key) =>
+      banCheckOf({ limit, keyId: limit.key.idOf(key) }, rate),
+    );
+    const views = await Promise.all(checks.map((check) => limit.strategy.peek(check)));
+    return Math.ceil(views.find(({ remaining }) => remaining === 0)?.resetMs ?? 0);
   }
 
   async reset(name: string, text: string): Promise<boolean | undefined> {

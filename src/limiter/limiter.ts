@@ -14,6 +14,7 @@ import { ALL_LIMITS, TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Strategy } from '../sharing/strategy.ts';
+import { BanReporter } from './bans/ban-reporter.ts';
 import { Bans } from './bans/bans.ts';
 import { DecisionReporter } from './decision-reporter.ts';
 import { MissingKeyLog } from './demands/missing-key-log.ts';
@@ -106,7 +107,7 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     usage,
     top,
     errors,
-    bans: new Bans(clock, errors, () => {}),
+    bans: new Bans(clock, errors, new BanReporter(clock, telemetry, logger)),
     reporter: new DecisionReporter(telemetry, top, new MissingKeyLog(clock, logger)),
     pauseReporter: new PauseReporter(clock, telemetry, logger),
     memories: new Map(),

@@ -260,6 +260,8 @@ export interface LimitExplanation {
   readonly waitMs?: number;
   /** Where the request goes if the limit denies it, in words, if the limit has `otherwise`. */
   readonly otherwise?: string;
+  /** How long the limit bans a key, and after how many denials, if it can ban this client. */
+  readonly ban?: { readonly forMs: number; readonly after: number };
   /** It is only set if a 429 of the upstream pauses the key. */
   readonly follow?: true;
   /** The milliseconds for which the key is still paused in this process, if it is. */

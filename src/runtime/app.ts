@@ -158,6 +158,7 @@ export class App {
       keys: {
         peek: (limit, key) => limiter.limits.keys.peek(limit, key),
         reset: (limit, key) => limiter.limits.keys.reset(limit, key),
+        remainingBanMs: (limit, key) => limiter.limits.keys.remainingBanMs(limit, key),
         quotaOf: (...query) => limiter.limits.keys.quotaOf(...query),
       },
       records: limiter.records,

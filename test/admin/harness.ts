@@ -101,7 +101,12 @@ export async function startAdmin({
       render: () => metrics.render(),
       totals: () => metrics.totals(),
     },
-    keys: { peek: async () => [], reset: async () => false, quotaOf: () => undefined },
+    keys: {
+      peek: async () => [],
+      reset: async () => false,
+      remainingBanMs: async () => 0,
+      quotaOf: () => undefined,
+    },
     records: new Records(systemClock),
     recordId: (limit, key) => (limit === LIMIT.name ? { kind: 'override', limit, key } : undefined),
     config: () => CONFIG,

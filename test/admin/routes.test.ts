@@ -70,6 +70,7 @@ describe('a key', () => {
       keys: {
         peek: async (_limit, key) => (seen.push(key) > 0 ? [counter] : undefined),
         reset: async (_limit, key) => seen.push(key) > 0,
+        remainingBanMs: async () => 0,
         quotaOf: () => undefined,
       },
     });
@@ -102,7 +103,12 @@ describe('a key', () => {
 
   it('of an unknown limit gets a 404 that suggests the nearest name', async () => {
     await using running = await startAdmin({
-      keys: { peek: async () => undefined, reset: async () => undefined, quotaOf: () => undefined },
+      keys: {
+        peek: async () => undefined,
+        reset: async () => undefined,
+        remainingBanMs: async () => 0,
+        quotaOf: () => undefined,
+      },
     });
     const near = await running.call({ path: '/v1/limits/per-clint/keys/a' });
     assert.equal(near.status, 404);
@@ -117,7 +123,12 @@ describe('a key', () => {
       throw new StoreError('SLUICE_STORE_TIMEOUT', 'no answer within 50ms');
     };
     await using running = await startAdmin({
-      keys: { peek: failing, reset: failing, quotaOf: () => undefined },
+      keys: {
+        peek: failing,
+        reset: failing,
+        remainingBanMs: async () => 0,
+        quotaOf: () => undefined,
+      },
     });
     for (const method of ['GET', 'DELETE']) {
       const reply = await running.call({ path: '/v1/limits/per-client/keys/a', method });

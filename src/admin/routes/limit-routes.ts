@@ -9,17 +9,19 @@ import { Type } from 'typebox';
 import type { Config } from '../../config/config.ts';
 import { withAlternatives } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
-import { reasonOf, SluiceError } from '../../core/errors.ts';
+import { reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
 import { suggest } from '../../core/text/suggest.ts';
 import { formatRate } from '../../core/units.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
+import type { LimitExplanation as ExplainedLimit } from '../../limiter/request-decision.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import type { LimitSummary } from '../schemas.ts';
 import {
+  BanSchema,
   LimitName,
   LimitSummarySchema,
   ModeSchema,
@@ -85,6 +87,8 @@ const Counter = Type.Object({
   present: Type.Boolean({ description: 'False if there is no counter: never used, or expired.' }),
 });
 
+const BannedMs = Type.Number({ description: 'Rest of the ban of the key, also in shadow mode.' });
+
 /** Adds the routes that read and reset the counters at `/v1/limits/:limit/keys/:key`. */
 export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
@@ -106,6 +110,7 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
                 description: 'One for each rate; none if the key is unlimited.',
               }),
               override: Type.Optional(Override),
+              bannedMs: Type.Optional(BannedMs),
             },
             { description: 'The key’s counters.' },
           ),
@@ -119,7 +124,14 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
 
       const id = deps.recordId(limit, key);
       const override = id && deps.records.read(id);
-      return { limit, key, counters: [...counters], ...(override && { override }) };
+      const bannedMs = await orUnavailable(deps.keys.remainingBanMs(limit, key));
+      return {
+        limit,
+        key,
+        counters: [...counters],
+        ...(override && { override }),
+        ...(bannedMs > 0 && { bannedMs }),
+      };
     },
   );
 
@@ -139,7 +151,7 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
               key: Type.String(),
               existed: Type.Boolean({ description: 'Whether there was a counter.' }),
             },
-            { description: 'The key has its full quota again.' },
+            { description: 'The key has its full quota again, and is not banned.' },
           ),
           ...problems(400, 401, 404, 503),
         },
@@ -190,6 +202,8 @@ const LimitExplanation = Type.Object({
   onFailure: OnFailure,
   counters: Type.Array(Type.String(), { description: 'Names of the counters in the store.' }),
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that the request would wait.' })),
+  ban: Type.Optional(BanSchema),
+  bannedMs: Type.Optional(BannedMs),
   follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
   pausedMs: Type.Optional(Type.Number({ description: 'Rest of the pause of the key.' })),
   slowedRate: Type.Optional(Type.String({ description: 'Rate of the key after recent pauses.' })),
@@ -252,12 +266,14 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
       }
 
       try {
-        return await deps.explain({
+        const explanation = await deps.explain({
           method: (body.method ?? 'GET').toUpperCase(),
           url: body.url,
           headers,
           clientIp: body.clientIp,
         });
+        const limits = await Promise.all(explanation.limits.map((each) => withBan(each, deps)));
+        return { ...explanation, limits };
       } catch (error) {
         if (error instanceof SluiceError && error.code === 'SLUICE_USAGE') {
           throw new ProblemError({ status: 400, detail: reasonOf(error) });
@@ -266,6 +282,20 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
       }
     },
   );
+}
+
+/** Adds the rest of the ban of the key. During an outage, an explanation is useful without it. */
+async function withBan(explained: ExplainedLimit, { keys }: AdminDeps) {
+  const { limit, key, ban } = explained;
+  if (ban === undefined || key === undefined) return explained;
+
+  try {
+    const bannedMs = await keys.remainingBanMs(limit, key);
+    return bannedMs > 0 ? { ...explained, bannedMs } : explained;
+  } catch (error) {
+    if (error instanceof StoreError) return explained;
+    throw error;
+  }
 }
 
 /** Returns what `GET /v1/limits` lists: each limit, with the names of the routes that use it. */
@@ -288,6 +318,7 @@ export function summarizeLimits(config: Config): LimitSummary[] {
     mode: limit.mode,
     onFailure: limit.onFailure,
     ...(limit.waitMs > 0 && { waitMs: limit.waitMs }),
+    ...(limit.ban && { ban: { forMs: limit.ban.forMs, after: limit.ban.after } }),
     ...(limit.follow && { follow: true }),
     ...(limit.fair && { fair: limit.fair.map(formatPart) }),
     overrides: limit.overrides.length,

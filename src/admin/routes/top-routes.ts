@@ -69,6 +69,9 @@ const DeniedKey = Type.Object({
   routes: Type.Optional(
     Type.Array(Type.String(), { description: 'Where it was denied. At most 3.' }),
   ),
+  banned: Type.Optional(
+    Type.Boolean({ description: 'It was banned in this time, or would have been in shadow mode.' }),
+  ),
 });
 
 /** The schema of the busiest keys of a limit. */
@@ -134,6 +137,7 @@ export function topReport(
       ...definedFields({ name: shownName(name, reader) }),
       ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
+      ...(denials?.wasBanned && { banned: true }),
     }));
   const { seconds, requested, denied, used, upstreamMs } = top;
   return {

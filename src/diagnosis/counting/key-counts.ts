@@ -26,6 +26,8 @@ export interface Denials {
   /** When the denials began, in Unix milliseconds. A pause of a minute or two resets this time. */
   readonly since: number;
   readonly routes: string[];
+  /** It is set if the key has been banned during the time that the list covers. */
+  wasBanned?: true;
 }
 
 /**
@@ -55,7 +57,8 @@ export function mergeKeyCounts(lists: readonly KeyCounts[]): KeyCounts {
 
 function mergeDenials(a: Denials, b: Denials): Denials {
   const routes = [...new Set([...a.routes, ...b.routes])].slice(0, MAX_ROUTES);
-  return { since: Math.min(a.since, b.since), routes };
+  const wasBanned = a.wasBanned ?? b.wasBanned;
+  return { since: Math.min(a.since, b.since), routes, ...(wasBanned && { wasBanned }) };
 }
 
 /** Orders keys by descending count. Ties are broken so that all instances agree on the order. */

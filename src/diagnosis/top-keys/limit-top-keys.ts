@@ -53,6 +53,12 @@ export class LimitTopKeys {
     if (isNewRoute && routes.length < MAX_ROUTES) routes.push(route);
   }
 
+  /** Marks a key whose denial has just been counted as banned. */
+  markBanned(keyId: string): void {
+    const denials = this.#periods.current(this.#clock.monotonic()).denied.get(keyId)?.denials;
+    if (denials !== undefined) denials.wasBanned = true;
+  }
+
   /** Counts the units that a request has used. */
   countUnits(keyId: string, units: number): void {
     this.#periods.current(this.#clock.monotonic()).used.add(keyId, units);

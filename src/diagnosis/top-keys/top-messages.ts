@@ -14,7 +14,7 @@ import {
   tuple,
   where,
 } from '../../core/json-readers.ts';
-import type { KeyCount, KeyCounts } from '../counting/key-counts.ts';
+import type { Denials, KeyCount, KeyCounts } from '../counting/key-counts.ts';
 import { MAX_ROUTES } from '../counting/key-counts.ts';
 import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
 import type { SentTop } from './fleet-top.ts';
@@ -58,7 +58,8 @@ type SentKey = readonly [
   error: number,
   since?: number | null,
   routes?: readonly string[],
-  name?: string,
+  name?: string | null,
+  wasBanned?: true,
 ];
 
 function sentList(
@@ -68,7 +69,11 @@ function sentList(
   const sent = keys
     .slice(0, MAX_KEYS)
     .map(({ key, name, count, error, denials }, rank): SentKey => {
-      if (rank < maxNames && name !== undefined && isName(name)) {
+      const sendsName = rank < maxNames && name !== undefined && isName(name);
+      if (denials?.wasBanned) {
+        return [key, count, error, denials.since, denials.routes, sendsName ? name : null, true];
+      }
+      if (sendsName) {
         return [key, count, error, denials?.since ?? null, denials?.routes ?? [], name];
       }
       return denials === undefined
@@ -119,6 +124,7 @@ const readSentKey = where(
     lenient(readSince),
     optional(array(readKey, MAX_ROUTES)),
     lenient(optional(readName)),
+    anything,
   ),
   ([, count, error]) => error <= count,
   'has an error that exceeds its count',
@@ -130,12 +136,13 @@ function readList(sent: unknown): KeyCounts {
 }
 
 function readKeyCount(sent: unknown): KeyCount {
-  const [key, count, error, since, routes = [], name] = readSentKey(sent);
+  const [key, count, error, since, routes = [], name, wasBanned] = readSentKey(sent);
+  const ban: Partial<Denials> = wasBanned === true ? { wasBanned } : {};
   return {
     key,
     count,
     error,
-    ...(since !== undefined && { denials: { since, routes: [...routes] } }),
+    ...(since !== undefined && { denials: { since, routes: [...routes], ...ban } }),
     ...(name !== undefined && { name }),
   };
 }

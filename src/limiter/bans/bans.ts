@@ -29,6 +29,7 @@ import type { Demand } from '../demands/demands.ts';
 import type { PlannedRate } from '../plan.ts';
 import type { Ban } from './ban.ts';
 import { banCheckOf } from './ban.ts';
+import type { BanReporter } from './ban-reporter.ts';
 import { DenialCount } from './denial-count.ts';
 
 type KeyState =
@@ -42,15 +43,14 @@ const MAX_KEYS = 50_000;
 export class Bans {
   readonly #clock: Clock;
   readonly #errors: ErrorLog;
-  readonly #onStart: (demand: Demand) => void;
+  readonly #reporter: BanReporter;
   /** By the name of the counter of the ban. */
   readonly #states = new BoundedCache<string, KeyState>(MAX_KEYS);
 
-  /** @param onStart is called when this process has banned a key, also in shadow mode */
-  constructor(clock: Clock, errors: ErrorLog, onStart: (demand: Demand) => void) {
+  constructor(clock: Clock, errors: ErrorLog, reporter: BanReporter) {
     this.#clock = clock;
     this.#errors = errors;
-    this.#onStart = onStart;
+    this.#reporter = reporter;
   }
 
   /** Creates the checks that read whether the key of a demand is banned. They charge nothing. */
@@ -128,7 +128,7 @@ export class Bans {
       const result = strategy.reserve([charge]);
       const { allowed } = result instanceof Promise ? await result : result;
       this.#remember(charge, { kind: 'banned', endsAt });
-      if (allowed) this.#onStart(demand);
+      if (allowed) this.#reporter.started(demand.limit, demand.keyId, forMs);
     } catch (error) {
       this.#states.delete(charge.counter);
       this.#errors.report(sharing, error);

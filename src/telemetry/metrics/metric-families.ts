@@ -130,6 +130,12 @@ export function createFamilies() {
         '429 during a pause does not count.',
       ['limit'],
     ),
+    bans: new CounterFamily(
+      'sluice_bans_total',
+      'Total number of bans that this instance has started. With mode shadow, the limit would ' +
+        'have banned the key.',
+      ['limit', 'mode'],
+    ),
     storeRoundtrip: new HistogramFamily(
       'sluice_store_roundtrip_seconds',
       'Round-trip time of calls to the store.',

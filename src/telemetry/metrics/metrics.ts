@@ -17,7 +17,7 @@ import type {
   WaitOutcome,
 } from '../../core/telemetry.ts';
 import { UNCERTAIN_CHARGE_REASONS } from '../../core/telemetry.ts';
-import type { FailurePolicy, ReplicatedSharing, SharingName } from '../../core/types.ts';
+import type { FailurePolicy, Mode, ReplicatedSharing, SharingName } from '../../core/types.ts';
 import type { EndedWaits, OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import { countOf, UpstreamWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { AccessLog } from '../access-log.ts';
@@ -58,6 +58,8 @@ export interface Declaration {
     readonly name: string;
     readonly sharing: SharingName;
     readonly onFailure: FailurePolicy;
+    readonly mode?: Mode;
+    readonly ban?: object | undefined;
   }>;
   readonly upstreams: Iterable<{ readonly name: string; readonly servers: readonly string[] }>;
 }
@@ -175,8 +177,9 @@ export class Metrics implements Telemetry {
     for (const { name } of routes) {
       this.#routes.declare(name, () => new RouteSeries(families, name));
     }
-    for (const { name, onFailure } of limits) {
+    for (const { name, onFailure, mode = 'enforce', ban } of limits) {
       this.#limits.declare(name, () => new LimitSeries(families, name, onFailure));
+      if (ban !== undefined) families.bans.series(name, mode);
     }
     for (const { name, servers } of upstreams) {
       this.#upstreams.declare(name, () => new UpstreamSeries(families, name));
@@ -351,6 +354,10 @@ export class Metrics implements Telemetry {
 
   paused(limit: string): void {
     this.#limits.get(limit).pauses.add(1);
+  }
+
+  banned(limit: string, mode: Mode): void {
+    this.#families.bans.series(this.#limits.get(limit).name, mode).add(1);
   }
 
   fallback(limit: string, policy: FailurePolicy): void {

@@ -27,6 +27,17 @@ describe('a summary sent to another instance', () => {
     assert.deepEqual(readTop(writeTop(sent)), sent);
   });
 
+  it('tells which keys were banned, with and without a name', () => {
+    const denials = { since: 1_700_000_000_000, routes: ['x'], wasBanned: true as const };
+    const keys = [
+      { key: 'a', count: 2, error: 0, denials },
+      { key: 'b', name: 'shop', count: 1, error: 0, denials },
+    ];
+    const none = counted([]).summary();
+    const sent = { host: 'h', seconds: 1, requested: none, denied: { keys, floor: 0 }, used: none };
+    assert.deepEqual(readTop(writeTop(sent)), sent);
+  });
+
   it('is cut to 100 keys, and the floor includes the rest', () => {
     const keys = Array.from({ length: 200 }, (_, i) =>
       Array.from({ length: 200 - i }, () => `k${i}`),

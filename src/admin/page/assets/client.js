@@ -5,7 +5,7 @@
 import { callApi } from './api.js';
 import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
-import { counterItem } from './explain.js';
+import { stateItems } from './explain.js';
 import { clientName, expiryAfter } from './format.js';
 import { OwnRate } from './own-rate.js';
 
@@ -14,6 +14,7 @@ import { OwnRate } from './own-rate.js';
 /**
  * @typedef {object} Quota
  * @property {readonly import('./explain.js').Counter[]} counters
+ * @property {number} [bannedMs]
  * @property {import('../../../customers/records/record.ts').OverrideRecord} [override]
  */
 
@@ -132,12 +133,12 @@ function openClient(title, limit, key = '') {
 
 async function showQuota() {
   const requested = path;
-  const { counters, override } = /** @type {Quota} */ (await callApi(requested));
+  const state = /** @type {Quota} */ (await callApi(requested));
   // The user has opened another key in the meantime.
   if (requested !== path) return;
 
-  quota.replaceChildren(...counters.map(counterItem));
-  ownRate.show(counters, override);
+  quota.replaceChildren(...stateItems(state));
+  ownRate.show(state.counters, state.override);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
 import { callApi } from './api.js';
 import { byId, el, setText } from './dom.js';
-import { count, isBudget, money, secondsText, span } from './format.js';
+import { count, isBudget, money, plural, secondsText, span } from './format.js';
 
 /**
  * @typedef {object} ExplainedLimit
@@ -18,6 +18,7 @@ import { count, isBudget, money, secondsText, span } from './format.js';
  * @property {string} onFailure
  * @property {readonly string[]} counters
  * @property {number} [waitMs]
+ * @property {{ readonly forMs: number, readonly after: number }} [ban]
  * @property {boolean} [follow]
  * @property {number} [pausedMs]
  * @property {string} [slowedRate]
@@ -41,6 +42,7 @@ import { count, isBudget, money, secondsText, span } from './format.js';
  * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number,
  *   readonly resetMs: number }} Counter
  */
+/** @typedef {{ readonly counters: readonly Counter[], readonly bannedMs?: number }} KeyState */
 
 const error = byId('x-error');
 const result = byId('explained');
@@ -61,8 +63,8 @@ async function explain() {
   setText(error, '');
   try {
     const explanation = /** @type {Explanation} */ (await callApi('/v1/explain', question()));
-    const counters = await Promise.all(explanation.limits.map(countersOf));
-    result.replaceChildren(...shown(explanation, counters));
+    const states = await Promise.all(explanation.limits.map(stateOf));
+    result.replaceChildren(...shown(explanation, states));
     result.hidden = false;
     result.focus();
   } catch (reason) {
@@ -105,25 +107,25 @@ function fields(text) {
 }
 
 /**
- * The counters of the key; none if they are unknown.
+ * Returns the counters and the ban of the key. It has no counters if they are unknown.
  * @param {ExplainedLimit} limit
- * @returns {Promise<readonly Counter[]>}
+ * @returns {Promise<KeyState>}
  */
-async function countersOf({ limit, applies, key }) {
-  if (!applies || key === undefined) return [];
+async function stateOf({ limit, applies, key }) {
+  if (!applies || key === undefined) return { counters: [] };
   try {
     const path = `/v1/limits/${encodeURIComponent(limit)}/keys/${encodeURIComponent(key)}`;
-    return /** @type {{ counters: readonly Counter[] }} */ (await callApi(path)).counters;
+    return /** @type {KeyState} */ (await callApi(path));
   } catch {
-    return [];
+    return { counters: [] };
   }
 }
 
 /**
  * @param {Explanation} explanation
- * @param {readonly (readonly Counter[])[]} counters
+ * @param {readonly KeyState[]} states
  */
-function shown(explanation, counters) {
+function shown(explanation, states) {
   const { method, host, path, clientIp, route, priority, upstream, response, limits } = explanation;
   const facts = el(
     'dl',
@@ -139,7 +141,7 @@ function shown(explanation, counters) {
     return [facts, el('p', {}, route === undefined ? '' : 'This route has no limits.')];
   }
 
-  const items = limits.map((limit, i) => el('li', {}, ...limitDetails(limit, counters[i] ?? [])));
+  const items = limits.map((limit, i) => el('li', {}, ...limitDetails(limit, states[i])));
   return [facts, el('ol', { class: 'applied' }, ...items)];
 }
 
@@ -153,16 +155,16 @@ function fact(name, text) {
 
 /**
  * @param {ExplainedLimit} limit
- * @param {readonly Counter[]} counters
+ * @param {KeyState} state
  */
-function limitDetails(limit, counters) {
+function limitDetails(limit, state = { counters: [] }) {
   const title = el('h3', {}, limit.limit);
   if (!limit.applies) {
     const reason = limit.reason ?? 'unknown reason';
     return [title, el('p', { class: 'quiet' }, `does not apply: ${reason}`)];
   }
 
-  const details = [title, keyLine(limit), waitingFacts(limit), quotaList(limit, counters)];
+  const details = [title, keyLine(limit), waitingFacts(limit), quotaList(limit, state)];
   if (limit.counters.length > 0) details.push(counterNamesLine(limit.counters));
   return details;
 }
@@ -171,12 +173,13 @@ function limitDetails(limit, counters) {
  * Shows the key, and the settings that apply to it.
  * @param {ExplainedLimit} limit
  */
-function keyLine({ key = '', name, cost, override, otherwise, mode, sharing, onFailure }) {
+function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing, onFailure }) {
   const settings = [];
   if (name !== undefined && name !== key) settings.push(`shown as: ${name}`);
   if (cost !== 1) settings.push(`cost: ${cost ?? 'depends on the response'}`);
   if (override !== undefined) settings.push(`override: ${override}`);
   if (otherwise !== undefined) settings.push(`if denied: ${otherwise}`);
+  if (ban) settings.push(`ban: ${span(ban.forMs)} after ${plural(ban.after, 'denial')}`);
   if (mode === 'shadow') settings.push('shadow mode');
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
 
@@ -202,10 +205,10 @@ function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRa
 /**
  * Lists the remaining quota of each policy, or only the policies if the counters are unknown.
  * @param {ExplainedLimit} limit
- * @param {readonly Counter[]} counters
+ * @param {KeyState} state
  */
-function quotaList({ policies }, counters) {
-  if (counters.length > 0) return el('ul', { class: 'counters' }, ...counters.map(counterItem));
+function quotaList({ policies }, state) {
+  if (state.counters.length > 0) return el('ul', { class: 'counters' }, ...stateItems(state));
   if (policies.length === 0) return el('p', {}, 'Unlimited for this key.');
   return el('ul', { class: 'counters' }, ...policies.map((policy) => el('li', {}, policy)));
 }
@@ -216,8 +219,18 @@ function counterNamesLine(names) {
   return el('p', { class: 'quiet' }, 'Counters: ', ...separated);
 }
 
+/**
+ * Lists the ban of a key, if it has one, and its counters.
+ * @param {KeyState} state
+ */
+export function stateItems({ counters, bannedMs }) {
+  const items = counters.map(counterItem);
+  if (bannedMs === undefined) return items;
+  return [el('li', {}, `Banned for another ${span(bannedMs + 999)}`), ...items];
+}
+
 /** @param {Counter} counter */
-export function counterItem({ policy, limit, remaining, resetMs }) {
+function counterItem({ policy, limit, remaining, resetMs }) {
   const meter = el('meter', {
     min: '0',
     max: String(limit),

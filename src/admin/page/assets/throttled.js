@@ -22,7 +22,8 @@ class Row {
   show({ denied, at }) {
     const [{ limit, count, since, routes = [], ...key }] = denied;
     this.#key.show(limit, key);
-    setText(this.#times, plural(count, 'request'));
+    const ban = denied.some(({ banned }) => banned) ? ', banned' : '';
+    setText(this.#times, `${plural(count, 'request')}${ban}`);
     const time = since && `since ${timeOf(since, at)}`;
     const where = limit.routes.length > 1 && routes.length > 0 && `on ${listed(routes)}`;
     setText(
