@@ -200,6 +200,29 @@ describe('otherwise', () => {
     assert.deepEqual(await destinations(app, 4), ['main', 'spare', 'spare', 429]);
   });
 
+  test('keeps the limits of other readings of the path', async () => {
+    await using app = await startApp({
+      ...configOf({ limits: [TO_SPARE] }, { login: { key: 'ip', rate: '2/1h' } }),
+      routes: [
+        { match: { path: '/login' }, upstream: 'main', limits: ['login'] },
+        { upstream: 'main', limits: [TO_SPARE] },
+      ],
+    });
+    assert.deepEqual(await destinations(app, 3, { path: '/login.json' }), ['main', 'spare', 429]);
+  });
+
+  test('shows in explain', async () => {
+    await using app = await startApp(configOf({ limits: [TO_SPARE] }));
+    const reply = await request({
+      port: app.adminPort,
+      method: 'POST',
+      path: '/v1/explain',
+      headers: { 'Content-Type': 'application/json' },
+      body: JSON.stringify({ url: 'http://a.example/' }),
+    });
+    assert.match(reply.text(), /"otherwise": ?"takes route site\/calm: upstream spare"/);
+  });
+
   test('is not for preflights', async () => {
     await using app = await startApp(configOf({ limits: [TO_SPARE] }));
     const headers = { Origin: 'https://a.example', 'Access-Control-Request-Method': 'PUT' };
