@@ -9,6 +9,8 @@ import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkAdmin } from './check-admin.ts';
+import { checkBan } from './check-ban.ts';
+import { checkConditions, hasCondition } from './check-conditions.ts';
 import { checkCosts } from './check-cost.ts';
 import { checkCustomers, checkLowerLimits } from './check-customers.ts';
 import { checkDurability } from './check-durability.ts';
@@ -56,6 +58,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkReferences(context);
   checkOtherwise(context);
   checkInventedKeys(context);
+  checkConditions(context);
   checkCosts(context);
   checkCustomers(context);
   checkRequiredCustomers(context);
@@ -67,6 +70,7 @@ export function checkSemantics(context: ValidationContext): void {
     const path = `limits/${name}`;
     checkLimit(limit, path, context);
     checkPresence(limit.key.flat(), `${path}/key`, context);
+    checkBan(limit, path, context);
     checkSharing(limit, path, context);
     checkDurability(limit, path, context);
   }
@@ -181,7 +185,8 @@ function checkNames(
 
 /**
  * Warns if clients can evade all limits of a route with invented values of a header, cookie or
- * query parameter. One enforced limit with another key, such as `ip` or `global`, prevents that.
+ * query parameter. One enforced limit with another key, such as `ip` or `global`, prevents that,
+ * unless it has a `match`.
  */
 function checkInventedKeys(context: ValidationContext): void {
   const { routes, limits } = context.file;
@@ -190,7 +195,7 @@ function checkInventedKeys(context: ValidationContext): void {
 
     const enforced = route.limits
       .flatMap(({ name }) => limits.get(name) ?? [])
-      .filter(({ mode }) => mode === 'enforce');
+      .filter(({ mode, match }) => mode === 'enforce' && !hasCondition(match));
     const [first] = enforced;
     if (first === undefined || !enforced.every(hasKeyChosenByClient)) continue;
 

@@ -8,6 +8,7 @@ import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import { formatRate } from '../../core/units.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
+import { conditionEntriesOf } from '../conditions.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkMoney } from './check-money.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -42,17 +43,27 @@ export function checkCosts(context: ValidationContext): void {
     if (correctionPath !== undefined) {
       checkCorrection(limit, correctionPath, context);
       warnIfForwardAuthIgnores(correctionPath, context);
-    } else if (limit.key.flat().some(({ kind }) => kind === 'body')) {
-      warnIfForwardAuthIgnores(`${path}/key`, context);
-    } else if (limit.fair?.flat().some(({ kind }) => kind === 'body')) {
-      warnIfForwardAuthIgnores(`${path}/fair`, context);
+      continue;
     }
+
+    const setting = settingThatNeedsBody(limit);
+    if (setting !== undefined) warnIfForwardAuthIgnores(`${path}/${setting}`, context);
   }
 
   checkMoney(context);
 }
 
-function dependsOnResponse({ response, llmTokens, llmPrice }: Cost): boolean {
+/** Names the setting because of which a limit applies only to requests with a body, if any. */
+function settingThatNeedsBody({ key, fair = [], match }: LimitShape): string | undefined {
+  const partsBySetting = { key, fair, match: conditionEntriesOf(match).map(({ part }) => part) };
+  for (const [setting, parts] of Object.entries(partsBySetting)) {
+    if (parts.flat().some(({ kind }) => kind === 'body')) return setting;
+  }
+  return undefined;
+}
+
+/** Whether a cost is known only after the response. */
+export function dependsOnResponse({ response, llmTokens, llmPrice }: Cost): boolean {
   return (response ?? llmTokens ?? llmPrice) !== undefined;
 }
 

@@ -9,6 +9,7 @@ import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
+import { conditionSourcesOf, hasCondition } from './check-conditions.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -37,8 +38,10 @@ export function checkCustomers(context: ValidationContext): void {
   }
 }
 
-function needsCustomers({ plans, key, fair = [] }: LimitShape): boolean {
-  return plans.size > 0 || [...key, ...fair].flat().some(({ kind }) => kind === 'customer');
+function needsCustomers(limit: LimitShape): boolean {
+  const { plans, key, fair = [] } = limit;
+  const sources = [...key, ...fair, conditionSourcesOf(limit)].flat();
+  return plans.size > 0 || sources.some(({ kind }) => kind === 'customer');
 }
 
 function checkPlanSource(
@@ -175,6 +178,7 @@ function allowsLess(rate: Rate, { unlimited, rates = [] }: Exception): boolean {
 /** Whether `other` counts all requests of a client of `limit` together, without exceptions. */
 function appliesToAll(other: LimitShape, limit: LimitShape): boolean {
   if (other.mode === 'shadow' || other.overrides.length > 0 || other.plans.size > 0) return false;
+  if (hasCondition(other.match) || hasCondition(other.except)) return false;
   if (isDeepStrictEqual(other.key, limit.key)) return true;
   return other.key.flat().every(({ kind }) => kind === 'ip' || kind === 'global');
 }

@@ -31,8 +31,6 @@ export function checkKeySettings(
 
 function checkShownSources(limit: LimitShape, limitPath: string, context: ValidationContext): void {
   const inKey = limit.key.flat().map(formatSource);
-  const ofCustomers = context.file.customers?.map(formatSource) ?? [];
-  const needsCustomer = context.file.routes.some(({ requireCustomer }) => requireCustomer);
 
   for (const [index, sources] of (limit.showKey ?? []).entries()) {
     const entryPath = `${limitPath}/showKey/${index}`;
@@ -40,7 +38,7 @@ function checkShownSources(limit: LimitShape, limitPath: string, context: Valida
 
     for (const source of sources) {
       const text = formatSource(source);
-      const grantsAccess = needsCustomer && isSentByClient(source) && ofCustomers.includes(text);
+      const grantsAccess = admitsCustomers(source, context);
 
       if (!inKey.includes(text)) {
         const message = `${text} is not in the key of this limit`;
@@ -53,6 +51,18 @@ function checkShownSources(limit: LimitShape, limitPath: string, context: Valida
       }
     }
   }
+}
+
+/** Returns whether clients send a credential in this source, which other clients do not know. */
+export function isSecretSource(source: KeySource, context: ValidationContext): boolean {
+  return hasNameOfCredential(source) || admitsCustomers(source, context);
+}
+
+/** Returns whether knowing the value of a source is enough to pass `requireCustomer`. */
+function admitsCustomers(source: KeySource, { file }: ValidationContext): boolean {
+  const ofCustomers = file.customers?.map(formatSource) ?? [];
+  const needsCustomer = file.routes.some(({ requireCustomer }) => requireCustomer);
+  return needsCustomer && isSentByClient(source) && ofCustomers.includes(formatSource(source));
 }
 
 /** Returns whether a source is not verified, so that knowing its value is enough to use it. */

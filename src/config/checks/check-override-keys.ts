@@ -14,8 +14,8 @@ import { reporter, warner } from './validation-context.ts';
 /** In a key such as `header:x-api-key|ip`, this prefix tells addresses from other values. */
 const IP_PREFIX = 'ip=';
 
-/** Why no key can match an override, and how to fix it. */
-interface Mismatch {
+/** Why no key can match a pattern, and how to fix it. */
+export interface PatternMismatch {
   readonly reason: string;
   readonly hint: string;
 }
@@ -77,7 +77,7 @@ function checkParts(
   path: string,
   context: ValidationContext,
 ): void {
-  const report = ({ reason, hint }: Mismatch): void => {
+  const report = ({ reason, hint }: PatternMismatch): void => {
     const message = `no key matches this override: ${reason}`;
     reporter(context, 'idle-override').atValue(`${path}/key`, message, hint);
   };
@@ -93,21 +93,24 @@ function checkParts(
     const text = texts[index];
     assert(text !== undefined, 'the override has as many parts as the key');
 
-    const mismatch = mismatchOf(text, sources);
+    const mismatch = patternMismatchOf(text, sources);
     if (mismatch !== undefined) report(mismatch);
     else if (override.deny) warnIfEvadable(text, sources, path, context);
   }
 }
 
-function wrongPartCount(found: number, expected: number): Mismatch {
+function wrongPartCount(found: number, expected: number): PatternMismatch {
   return {
     reason: `it has ${found} ${found === 1 ? 'part' : 'parts'}, and keys have ${expected}`,
     hint: 'separate the parts with commas, and use * for any value',
   };
 }
 
-/** Compares one part of an override with the alternative sources of that part of the key. */
-function mismatchOf(text: string, sources: readonly KeySource[]): Mismatch | undefined {
+/** Compares a pattern of an override or a condition with the sources of its part of a key. */
+export function patternMismatchOf(
+  text: string,
+  sources: readonly KeySource[],
+): PatternMismatch | undefined {
   const isGlobal = sources.length === 1 && sources[0]?.kind === 'global';
   if (isGlobal && !compileGlob(text)('global')) {
     const hint = 'to block or exempt a client on all limits, use block or exempt';
@@ -119,7 +122,7 @@ function mismatchOf(text: string, sources: readonly KeySource[]): Mismatch | und
     // A single address can be the text of a header, but only ip is compared with networks.
     const isNetwork = text.includes('/') && isAddressBlock(text.replace(IP_PREFIX, ''));
     if (!isNetwork) return undefined;
-    const hint = 'to leave out a network, use except: { ip: [10.0.0.0/8] } on the limit';
+    const hint = 'to select a network, use match or except with ip: [10.0.0.0/8]';
     return { reason: 'it is a network, and this part of the key is not ip', hint };
   }
 

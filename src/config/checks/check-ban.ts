@@ -1,0 +1,102 @@
+/** Checks that only a client's own excess can ban it: neither other clients, nor an estimate. */
+import { isReplicated } from '../../core/sharings.ts';
+import { writtenRoutes } from '../alternative-routes.ts';
+import type { KeySource } from '../config.ts';
+import { sharingOf } from '../config.ts';
+import { formatSource } from '../key-sources.ts';
+import type { LimitShape, RouteShape } from '../schema.ts';
+import { dependsOnResponse } from './check-cost.ts';
+import { isSecretSource } from './check-key-settings.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
+
+/** Replicas can deny a few requests of a client within its limit, until a refund reaches them. */
+const MIN_DENIALS_OF_REPLICAS = 5;
+/** Providers give one customer at most a /48 (RFC 6177). */
+const WIDEST_IPV6_SITE = 48;
+const IPV4_ADDRESS_BITS = 32;
+/** People choose these secrets, so several clients can have the same one. */
+const GUESSABLE_SECRET = /pass|pwd|(?:^|[^a-z])(?:pin|t?otp)(?:$|[^a-z])/i;
+
+/** A setting that denies clients who are within their limit. */
+interface Conflict {
+  readonly what: string;
+  readonly hint: string;
+}
+
+/** Checks the `ban` of a limit, if it has one. `limitPath` is the path of the limit. */
+export function checkBan(limit: LimitShape, limitPath: string, context: ValidationContext): void {
+  const { ban } = limit;
+  if (ban === undefined) return;
+
+  const path = `${limitPath}/ban`;
+  checkBannedKey(limit, path, context);
+  for (const { what, hint } of conflictsOf(limit, context)) {
+    const message = `${what} can deny clients within their limit, so ban cannot be used with it`;
+    reporter(context, 'unfair-ban').atKey(path, message, hint);
+  }
+
+  const sharing = sharingOf(limit, context.file);
+  if (isReplicated(sharing) && ban.after < MIN_DENIALS_OF_REPLICAS) {
+    const message = `the approximate counts of ${sharing} can ban a client within its limit`;
+    const hint = 'set a higher after, such as ban: { for: 10m, after: 20 }';
+    warner(context, 'early-ban').atKey(path, message, hint);
+  }
+
+  const uses = usesOf(limit, context);
+  if (uses.length > 0 && uses.every(({ otherwise }) => otherwise !== undefined)) {
+    const message = 'ban has no effect: the denials of this limit take otherwise on every route';
+    warner(context, 'idle-ban').atKey(path, message, 'move ban to a limit without otherwise');
+  }
+}
+
+/** Reports a key that a client can share with others, or send in their name. */
+function checkBannedKey(limit: LimitShape, path: string, context: ValidationContext): void {
+  const isOwn = (source: KeySource): boolean => belongsToOneClient(source, context);
+  // Each combination of alternatives has such a source only if one part consists of them.
+  const ownParts = limit.key.filter((part) => part.every(isOwn));
+  if (ownParts.length === 0) {
+    const shared = limit.key.flat().filter((source) => !isOwn(source));
+    const sources = shared.map(formatSource).join(' and ');
+    const message = `one client could get others banned: they can have the same ${sources}`;
+    const hint = 'each alternative of the key needs ip, a claim, a certificate or a credential';
+    reporter(context, 'shared-ban').atKey(path, message, hint);
+    return;
+  }
+
+  const { ipv4Prefix = IPV4_ADDRESS_BITS, ownIpv6Prefix = context.file.ipv6Prefix } = limit;
+  const countsNetworks = ipv4Prefix < IPV4_ADDRESS_BITS || ownIpv6Prefix < WIDEST_IPV6_SITE;
+  if (countsNetworks && ownParts.every((part) => part.some(({ kind }) => kind === 'ip'))) {
+    const message = 'one client can get its whole network banned';
+    const hint = 'move ban to a limit without ipv4Prefix, and with an ipv6Prefix of at least 48';
+    warner(context, 'wide-ban').atKey(path, message, hint);
+  }
+}
+
+function belongsToOneClient(source: KeySource, context: ValidationContext): boolean {
+  if (source.kind === 'ip' || source.kind === 'jwt' || source.kind === 'certificate') return true;
+  return isSecretSource(source, context) && !GUESSABLE_SECRET.test(formatSource(source));
+}
+
+function conflictsOf(limit: LimitShape, context: ValidationContext): Conflict[] {
+  const conflicts: Conflict[] = [];
+  if (limit.algorithm === 'concurrency') {
+    conflicts.push({ what: 'concurrency', hint: 'move ban to a limit with a rate' });
+  }
+  if (limit.lease === 'auto') conflicts.push({ what: 'lease', hint: 'remove lease or ban' });
+  if (limit.waitMs > 0) conflicts.push({ what: 'wait', hint: 'remove wait or ban' });
+
+  const costs = usesOf(limit, context).map(({ cost }) => cost ?? limit.cost);
+  const isCorrected = limit.charge !== undefined || costs.some(dependsOnResponse);
+  if (isCorrected && limit.reserve !== 0) {
+    conflicts.push({ what: 'a reservation', hint: 'set reserve: 0' });
+  }
+  return conflicts;
+}
+
+/** Lists the entries by which routes name a limit. */
+function usesOf({ name }: LimitShape, { file }: ValidationContext): RouteShape['limits'] {
+  return writtenRoutes(file).flatMap(({ route }) =>
+    route.limits.filter((use) => use.name === name),
+  );
+}

@@ -1,0 +1,182 @@
+/**
+ * Checks `match` and `except` of limits: finds conditions that never hold, and those by which a
+ * client can leave a limit. Messages do not contain patterns, which may be credentials.
+ */
+import { globCovers } from '../../core/text/patterns.ts';
+import { effectiveRoutes } from '../alternative-routes.ts';
+import type { ConditionEntry } from '../conditions.ts';
+import { conditionEntriesOf } from '../conditions.ts';
+import type { KeySource } from '../config.ts';
+import { formatPart, mayBeMissing } from '../key-sources.ts';
+import type { LimitShape, RouteShape } from '../schema.ts';
+import { isSecretSource } from './check-key-settings.ts';
+import type { PatternMismatch } from './check-override-keys.ts';
+import { patternMismatchOf } from './check-override-keys.ts';
+import { checkPresence } from './check-tls.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter, warner } from './validation-context.ts';
+
+/** The sources whose value a client decides by what it sends, without proving anything. */
+const SENT_KINDS: ReadonlySet<string> = new Set([
+  'header',
+  'cookie',
+  'query',
+  'body',
+  'host',
+  'path',
+  'param',
+  'method',
+]);
+
+/** What the patterns for a source look like, if all of its values have one form. */
+const VALUE_FORMS: ReadonlyMap<string, { readonly pattern: RegExp; readonly example: string }> =
+  new Map([
+    ['path', { pattern: /^[/*]/, example: '/login or /static/*' }],
+    ['method', { pattern: /^[A-Z\d_*-]+$/, example: 'GET, or [GET, HEAD]' }],
+    ['asn', { pattern: /^(?:[\d*]+|unknown)$/, example: '15169, or unknown' }],
+    ['country', { pattern: /^(?:[A-Z*]{2}|\*|unknown)$/, example: 'DE, or unknown' }],
+  ]);
+
+/** Checks the conditions of all limits, and whether they leave a route without a limit. */
+export function checkConditions(context: ValidationContext): void {
+  for (const limit of context.file.limits.values()) {
+    checkEntries(limit, 'match', context);
+    checkEntries(limit, 'except', context);
+    checkExcept(limit, context);
+  }
+
+  // An `otherwise` that answers by itself needs no limit.
+  const { file } = context;
+  const forwarding = effectiveRoutes(file).filter(({ upstream }) => upstream !== undefined);
+  const routes = [...file.routes, ...forwarding];
+  // A limit on several routes gets one warning.
+  const evadable = new Set(routes.flatMap((route) => evadableLimitOf(route, context) ?? []));
+  for (const limit of evadable) {
+    const setting = hasCondition(limit.match) ? 'match' : 'except';
+    const message = 'a client can leave all limits of a route with this limit by what it sends';
+    const hint = 'add a limit with key: ip and without conditions to the same route';
+    warner(context, 'evadable-route').atKey(`limits/${limit.name}/${setting}`, message, hint);
+  }
+}
+
+/** Whether `match` or `except` has an entry. */
+export function hasCondition(setting: LimitShape['match']): boolean {
+  return Object.keys(setting).length > 0;
+}
+
+/** Lists the sources that `match` and `except` of a limit read. */
+export function conditionSourcesOf({ match, except }: LimitShape): readonly KeySource[] {
+  return [match, except].flatMap(conditionEntriesOf).flatMap(({ part }) => part);
+}
+
+function checkEntries(
+  limit: LimitShape,
+  setting: 'match' | 'except',
+  context: ValidationContext,
+): void {
+  for (const { written, part, patterns } of conditionEntriesOf(limit[setting])) {
+    const entryPath = `limits/${limit.name}/${setting}/${written}`;
+    checkPresence(part, entryPath, context);
+
+    for (const [i, pattern] of patterns.entries()) {
+      const mismatch = patternMismatchOf(pattern, part) ?? mismatchInForm(pattern, part, setting);
+      if (mismatch === undefined) continue;
+
+      const path = context.places.written(`${entryPath}/${i}`) ? `${entryPath}/${i}` : entryPath;
+      const message = `no request matches this pattern: ${mismatch.reason}`;
+      reporter(context, 'idle-condition').atValue(path, message, mismatch.hint);
+    }
+  }
+}
+
+/** Compares a pattern with the form that all values of its source have. */
+function mismatchInForm(
+  pattern: string,
+  part: readonly KeySource[],
+  setting: 'match' | 'except',
+): PatternMismatch | undefined {
+  const source = formatPart(part);
+  const form = VALUE_FORMS.get(source);
+  if (form === undefined || pattern.startsWith('sha256=') || form.pattern.test(pattern)) {
+    return undefined;
+  }
+
+  const hint = `write it like ${form.example}`;
+  if (!new RegExp(form.pattern, 'i').test(pattern)) {
+    return { reason: `${source} never has this form`, hint };
+  }
+  return setting === 'except' ? { reason: 'except respects case', hint } : undefined;
+}
+
+function checkExcept(limit: LimitShape, context: ValidationContext): void {
+  const except = conditionEntriesOf(limit.except);
+  if (except.length === 0) return;
+
+  const path = `limits/${limit.name}/except`;
+  if (implies(conditionEntriesOf(limit.match), except)) {
+    const message = 'this limit has no effect: except holds for every request that it matches';
+    reporter(context, 'never-denies').atKey(path, message, 'narrow or remove except');
+  } else if (isOpenToAll(except, context)) {
+    const sources = except.map(({ written }) => written).join(' and ');
+    const message = `any client can leave this limit by its choice of ${sources}`;
+    const hint = except.some(({ part }) => part.some(({ kind }) => kind === 'path'))
+      ? '*.css also frees /login.css; give the paths below a prefix a route of their own'
+      : 'add ip, a claim of a token or a whole API key to except';
+    warner(context, 'open-except').atKey(path, message, hint);
+  }
+}
+
+/** Whether every request for which all of `given` hold also fulfills all of `entries`. */
+function implies(given: readonly ConditionEntry[], entries: readonly ConditionEntry[]): boolean {
+  return entries.every((entry) => holdsAlways(entry) || given.some((each) => covers(entry, each)));
+}
+
+function holdsAlways({ part, patterns }: ConditionEntry): boolean {
+  return !mayBeMissing(part) && patterns.includes('*');
+}
+
+function covers(outer: ConditionEntry, inner: ConditionEntry): boolean {
+  if (formatPart(outer.part) !== formatPart(inner.part)) return false;
+  return inner.patterns.every((text) => outer.patterns.some((each) => globCovers(each, text)));
+}
+
+/** Whether a client can make all entries hold without knowing a secret. */
+function isOpenToAll(entries: readonly ConditionEntry[], context: ValidationContext): boolean {
+  return entries.every(({ part, patterns }) => {
+    // An invented credential matches a pattern such as `sk-partner-*`.
+    const hasWildcard = patterns.some((pattern) => pattern.includes('*'));
+    return part.some(
+      (source) => SENT_KINDS.has(source.kind) && (hasWildcard || !isSecretSource(source, context)),
+    );
+  });
+}
+
+/** Returns a limit of the route that a client can leave, unless another one then applies. */
+function evadableLimitOf(route: RouteShape, context: ValidationContext): LimitShape | undefined {
+  const enforced = route.limits
+    .flatMap(({ name }) => context.file.limits.get(name) ?? [])
+    .filter(({ mode }) => mode === 'enforce');
+  const canOmit = (part: readonly KeySource[]): boolean =>
+    !route.requireCustomer && mayBeMissing(part);
+
+  const canLeaveMatch = ({ match }: LimitShape): boolean =>
+    conditionEntriesOf(match).some(
+      ({ part }) => canOmit(part) || part.some(({ kind }) => SENT_KINDS.has(kind)),
+    );
+  const canEnterExcept = (limit: LimitShape): boolean => {
+    const except = conditionEntriesOf(limit.except);
+    if (except.length === 0 || !isOpenToAll(except, context)) return false;
+
+    // Two limits can divide the requests: one matches what the other one excepts.
+    const takesOver = (other: LimitShape): boolean =>
+      !hasCondition(other.except) && implies(except, conditionEntriesOf(other.match));
+    return !enforced.some((other) => hasCondition(other.match) && takesOver(other));
+  };
+  const staysForAll = (limit: LimitShape): boolean => {
+    const canOmitKey = limit.whenMissing !== 'deny' && limit.key.some(canOmit);
+    return !hasCondition(limit.match) && !canEnterExcept(limit) && !canOmitKey;
+  };
+
+  if (enforced.some(staysForAll)) return undefined;
+  return enforced.find((limit) => canLeaveMatch(limit) || canEnterExcept(limit));
+}

@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { loadConfig } from '../../../src/config/load-config.ts';
+import { findingsOf } from './findings.ts';
+
+const JWT = 'jwt: { jwks: https://id.example/keys, issuer: https://id.example, audience: api }';
+const REDIS = 'redis: { url: redis://127.0.0.1:6379 }';
+const PEERS = 'peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }';
+
+function findingsOfBan(settings: string, more = ''): string[] {
+  return findingsOf({ banning: `ban: 10m, ${settings}`, other: 'key: ip' }, more);
+}
+
+it('a key can be banned if each of its alternatives belongs to one client', () => {
+  const keys = ['ip', 'jwt:sub', 'header:x-api-key|ip', 'cookie:session', '[body:username, ip]'];
+  for (const key of keys) assert.deepEqual(findingsOfBan(`key: ${key}`, JWT), [], key);
+});
+
+it('a key that clients can share or send for others cannot be banned', () => {
+  const keys = [
+    'global',
+    'body:username',
+    'body:password',
+    'header:x-user|ip',
+    'header:x-api-key|path',
+    '[jwt:sub|host, header:x-user|ip]',
+  ];
+  for (const key of keys) assert.deepEqual(findingsOfBan(`key: ${key}`, JWT), ['shared-ban'], key);
+});
+
+it('a ban excludes the settings that deny clients within their limit', () => {
+  for (const setting of [
+    'lease: auto',
+    'wait: 1s',
+    'cost: llm-tokens',
+    'charge: { status: 401 }',
+  ]) {
+    assert.deepEqual(findingsOfBan(`key: ip, ${setting}`, REDIS), ['unfair-ban'], setting);
+  }
+  assert.ok(findingsOfBan('key: ip, algorithm: concurrency, max: 1').includes('unfair-ban'));
+  assert.deepEqual(findingsOfBan('key: ip, charge: { status: 401 }, reserve: 0'), []);
+});
+
+it('a ban excludes a reservation that only a route asks for', () => {
+  const file = {
+    routes: [{ respond: {}, limits: [{ limit: 'a', cost: { response: 'bytes' } }] }],
+    limits: { a: { key: 'ip', rate: '100/1m', ban: '10m' } },
+  };
+  const result = loadConfig(JSON.stringify(file), 'sluice.yaml', {});
+  assert.equal('errors' in result && result.errors[0]?.code, 'unfair-ban');
+});
+
+it('mesh and gossip get the advice of a higher after', () => {
+  for (const sharing of ['mesh', 'gossip']) {
+    const findings = (ban: string): string[] =>
+      findingsOf({ a: `key: ip, sharing: ${sharing}, ban: ${ban}` }, PEERS);
+    assert.deepEqual(findings('10m'), ['early-ban']);
+    assert.deepEqual(findings('{ for: 10m, after: 20 }'), []);
+  }
+});

@@ -1,0 +1,55 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { findingsOf } from './findings.ts';
+
+const BOTS = 'key: ip, match: { header:user-agent: "*bot*" }';
+
+it('an except causes a warning if any client can fulfill all of its entries', () => {
+  const findings = (except: string): string[] =>
+    findingsOf({ a: `key: ip, except: { ${except} }`, all: 'key: ip' });
+
+  const open = ['header:user-agent: Googlebot', 'method: GET', 'header:x-api-key: "partner-*"'];
+  for (const except of open) assert.deepEqual(findings(except), ['open-except'], except);
+
+  const closed = ['ip: 10.0.0.0/8', 'header:x-api-key: k7Qz', 'ip: 10.0.0.0/8, path: "*.css"'];
+  for (const except of closed) assert.deepEqual(findings(except), [], except);
+});
+
+it('a route causes a warning if a client can leave all of its limits', () => {
+  assert.deepEqual(findingsOf({ bots: BOTS }), ['evadable-route']);
+  assert.deepEqual(findingsOf({ bots: BOTS, all: 'key: ip, mode: shadow' }), ['evadable-route']);
+  assert.deepEqual(findingsOf({ a: 'key: ip, except: { path: "*.css" }' }).sort(), [
+    'evadable-route',
+    'open-except',
+  ]);
+
+  assert.deepEqual(findingsOf({ bots: BOTS, all: 'key: ip' }), []);
+  assert.deepEqual(findingsOf({ bots: BOTS, all: 'key: ip, except: { ip: 10.0.0.0/8 }' }), []);
+  assert.deepEqual(findingsOf({ office: 'key: ip, match: { ip: 10.0.0.0/8 }' }), []);
+});
+
+it('two limits that divide the requests leave no client unlimited', () => {
+  const people = 'key: ip, except: { header:user-agent: "*bot*" }';
+  assert.deepEqual(findingsOf({ bots: BOTS, people }), ['open-except']);
+});
+
+it('a limit with match does not protect against invented keys', () => {
+  const keys = 'key: header:x-api-key, whenMissing: deny';
+  assert.deepEqual(findingsOf({ keys, bots: BOTS }), ['made-up-keys']);
+});
+
+it('a limit with a condition does not make the override of another limit idle', () => {
+  const a = 'key: ip, overrides: [{ key: 10.0.0.0/8, unlimited: true }]';
+  assert.deepEqual(findingsOf({ a, other: 'key: ip' }), ['lower-limit']);
+  assert.deepEqual(findingsOf({ a, other: 'key: ip, except: { ip: 10.0.0.0/8 }' }), []);
+});
+
+it('a condition needs the settings that provide its values', () => {
+  assert.deepEqual(findingsOf({ a: 'key: ip, match: { jwt:plan: free }' }), ['no-jwt']);
+  assert.deepEqual(findingsOf({ a: 'key: ip, except: { customer:team: a }' }), ['no-customers']);
+});
+
+it('forward auth cannot apply a limit that matches a field of the body', () => {
+  const limits = { a: 'key: ip, match: { body:model: "gpt-*" }', all: 'key: ip' };
+  assert.deepEqual(findingsOf(limits, 'forwardAuth: { listen: 127.0.0.1:9091 }'), ['idle-check']);
+});

@@ -1,0 +1,13 @@
+# expect: 13:5: this limit has no effect: except holds for every request that it matches (narrow or remove except)
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api
+    limits: [per-client]
+limits:
+  per-client:
+    key: ip
+    rate: 100/1m
+    match: { path: /api/v1/* }
+    except: { path: /api/* }

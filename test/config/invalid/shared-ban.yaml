@@ -1,0 +1,12 @@
+# expect: 12:5: one client could get others banned: they can have the same body:username (each alternative of the key needs ip, a claim, a certificate or a credential)
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api
+    limits: [per-client]
+limits:
+  per-client:
+    key: body:username
+    rate: 100/1m
+    ban: 10m

@@ -1,0 +1,13 @@
+# expect: 13:5: a reservation can deny clients within their limit, so ban cannot be used with it (set reserve: 0)
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api
+    limits: [per-client]
+limits:
+  per-client:
+    key: ip
+    rate: 100/1m
+    charge: { status: 401 }
+    ban: 10m

@@ -1,0 +1,14 @@
+# expect: 14:5: warning: the approximate counts of gossip can ban a client within its limit (set a higher after, such as ban: { for: 10m, after: 20 })
+peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api
+    limits: [per-client]
+limits:
+  per-client:
+    key: ip
+    rate: 100/1m
+    sharing: gossip
+    ban: 10m
