@@ -83,13 +83,14 @@ export class LimitKeys implements KeyAdmin {
     if (limit === undefined) return undefined;
 
     const keys = keysMeantBy(text, limit);
-    const wereBanned = await Promise.all(keys.map((key) => endBan(limit, key)));
 
     // Reset the counters of all overrides, because an ID does not reveal which one applies.
     const checks = keys.flatMap((key) =>
       limit.plans.ratesOf(key).map((rate) => checkOf(limit, rate, key)),
     );
     const existed = await Promise.all(checks.map((check) => limit.strategy.reset(check)));
+    // The ban ends last, because a denial by a full counter could start the next ban.
+    const wereBanned = await Promise.all(keys.map((key) => endBan(limit, key)));
     return existed.includes(true) || wereBanned.includes(true);
   }
 
