@@ -168,10 +168,13 @@ for i = 1, #KEYS do
       lease = { arguments_at = at, reply_at = reply_length }
     end
 
-    if starts_group and ends_group then
+    -- The check of a ban creates no counter. See `onlyReads` in src/sharing/strategy.ts.
+    local only_reads = cost == 0 and policy.limit == 1 and algorithm == algorithms.s
+    local is_stored = found or lease or not only_reads
+    if is_stored and starts_group and ends_group then
       -- The only check of a group need not wait.
       charge(i, policy, next_state, cost, lease)
-    else
+    elseif is_stored then
       pending[pending_length + 1] = i
       pending[pending_length + 2] = policy
       pending[pending_length + 3] = next_state

@@ -41,6 +41,15 @@ export function needsOf({ cost, needs }: Pick<Check, 'cost' | 'needs'>): number 
   return needs ?? Math.max(1, cost);
 }
 
+/**
+ * Whether a check only asks if the single unit of a counter is used, as the check of a ban does.
+ * Such a check creates no counter, or each client would take memory for as long as a ban lasts.
+ * Other checks without a cost do create their counter, because their charge follows.
+ */
+export function onlyReads({ cost, policy }: Pick<Check, 'cost' | 'policy'>): boolean {
+  return cost === 0 && policy.limit === 1 && policy.algorithm === 'sliding-window';
+}
+
 /** The decision on one check: plain data, so that workers can send it to their supervisor. */
 export interface Decision {
   /** Whether this check is allowed, regardless of the others of its request. */

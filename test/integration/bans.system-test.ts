@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
+import { startEtcd } from '../support/etcd.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { startRedis } from '../support/redis.ts';
@@ -56,13 +57,15 @@ describe('a ban', () => {
     it(`reaches all instances with ${sharing}, and so does its reset`, async () => {
       await using stack = new AsyncDisposableStack();
       const redis = sharing === 'redis' ? stack.use(await startRedis()) : undefined;
+      const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
+      const election = etcd && { etcd: { endpoints: [etcd.endpoint] } };
       const settings = redis
         ? Array.from({ length: INSTANCES }, () => ({ redis: { url: redis.url } }))
         : await peerSettings();
       const apps = await Promise.all(
         settings.map(async (more, i) => {
           const ban = i === 0 ? LIMIT.ban : NEVER_STARTS;
-          return stack.use(await startApp(configOf({ sharing, ban }, more)));
+          return stack.use(await startApp(configOf({ sharing, ban }, { ...more, ...election })));
         }),
       );
       const [first, second] = apps;

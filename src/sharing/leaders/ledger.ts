@@ -29,6 +29,7 @@ import type {
 } from '../remote/counter-store.ts';
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
+import { onlyReads } from '../strategy.ts';
 import type { CounterSnapshot, CounterState, LastReset } from './counter-state.ts';
 import {
   decide,
@@ -158,7 +159,7 @@ export class Ledger {
       let leased = lease === undefined ? NO_LEASE_REQUESTED : 0;
       if (allowed) {
         if (permit !== undefined) this.#holdPermit(check, permit, now);
-        else this.#store(check.counter, check.policy, decision.next, now);
+        else if (!isNew || !onlyReads(check)) this.#store(check.counter, check.policy, decision.next, now);
         if (lease !== undefined) leased = this.#lease(check, lease, now);
       }
       return allowedReply(remaining, resetMs, now, permit, isNew, leased);

@@ -8,7 +8,7 @@ import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { SavedCounter } from '../counters-file.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
-import { decideWithoutCounters } from '../strategy.ts';
+import { decideWithoutCounters, onlyReads } from '../strategy.ts';
 
 /** The dependencies and the memory bounds of a {@link LocalStrategy}. */
 export interface LocalStrategyOptions {
@@ -138,6 +138,7 @@ export class LocalStrategy implements Strategy {
     );
     for (const [i, check] of checks.entries()) {
       const decision = decisions[i];
+      if (check.cost === 0 && onlyReads(check)) continue;
       if (allowed && decision?.allowed === true) this.#charge(check, decision);
     }
     return { allowed, decisions };

@@ -9,7 +9,7 @@ import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token
 import { tokenBucket } from '../../algorithms/token-bucket.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
-import { needsOf } from '../strategy.ts';
+import { needsOf, onlyReads } from '../strategy.ts';
 import type { Propagation, Rank, TokenLevel } from './fair-share.ts';
 import { demandPeriod, FairShare, isSelected, untilNextSelection } from './fair-share.ts';
 import type { Replica } from './replica.ts';
@@ -96,11 +96,16 @@ export class ReplicaDecisions {
       return { allowed: outcome.allowed || first.shadow, decisions: [outcome] };
     }
 
-    const decisions = checks.map((check) => this.#decide(check, now, visibleShare));
+    const decisions = checks.map((check): Outcome | Decision => {
+      const isUnused = check.cost === 0 && onlyReads(check) && !this.#replica.find(check.counter);
+      if (isUnused) return { allowed: true, remaining: 1, retryAfterMs: 0, resetMs: 0, at: now };
+      return this.#decide(check, now, visibleShare);
+    });
     const allowed = decisions.every((outcome, i) => outcome.allowed || checks[i]?.shadow === true);
     for (const [i, { cost }] of checks.entries()) {
       const outcome = decisions[i];
-      if (outcome !== undefined) this.#record(outcome, cost, allowed && outcome.allowed, now);
+      if (outcome === undefined || !('counter' in outcome)) continue;
+      this.#record(outcome, cost, allowed && outcome.allowed, now);
     }
     return { allowed, decisions };
   }

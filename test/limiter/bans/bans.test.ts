@@ -52,7 +52,7 @@ function fleet(...limits: LimitConfig[]) {
     }
     return { limiter, compiled, set, decide, send, reload };
   }
-  return { clock, start, ...start() };
+  return { clock, strategy, start, ...start() };
 }
 
 describe('a ban', () => {
@@ -63,6 +63,12 @@ describe('a ban', () => {
     await clock.advance(5_000);
     assert.equal(await start().send(1), 'banned');
     assert.equal(await send(1, { ip: '192.0.2.2' }), 'ok');
+  });
+
+  it('takes no memory for keys within their limit', async () => {
+    const { strategy, send } = fleet(banning(3));
+    await send(1);
+    assert.equal(strategy.size, 1);
   });
 
   it('counts only the denials within one window', async () => {
