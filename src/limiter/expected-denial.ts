@@ -2,7 +2,7 @@
 import type { Check, Strategy } from '../sharing/strategy.ts';
 import { needsOf } from '../sharing/strategy.ts';
 import { applyDemand } from './applied-limit.ts';
-import { banCheckOf } from './bans/ban.ts';
+import { banCheckOf } from './bans/ban-check.ts';
 import type { Demands } from './demands/demands.ts';
 import { isRemote } from './limit.ts';
 

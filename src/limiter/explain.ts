@@ -2,7 +2,7 @@
 import { formatRate } from '../core/units.ts';
 import { readableName } from '../request/keys/key-names.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
-import { hitsOthers } from './bans/ban.ts';
+import { hitsOthers } from './bans/ban-check.ts';
 import { isPreflight } from './demands/preflight.ts';
 import { readCost, sourceOf } from './demands/request-cost.ts';
 import type { Subject } from './demands/subject.ts';

@@ -2,7 +2,7 @@
 import type { KeySource } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
-import { banCheckOf } from './bans/ban.ts';
+import { banCheckOf } from './bans/ban-check.ts';
 import type { Limit } from './limit.ts';
 import type { PlannedRate } from './plan.ts';
 

@@ -75,7 +75,7 @@ describe('a ban', () => {
       for (const app of apps) await until(app, 'flood', 'banned');
       assert.equal(await send(second, 'other'), '200');
 
-      await reset(second, 'flood');
+      await eventually('the key is reset', () => reset(second, 'flood').then(() => true));
       await until(first, 'flood', '200');
     });
   }
@@ -97,14 +97,20 @@ describe('a ban', () => {
     assert.ok(Number(calls?.[1] ?? 0) <= 10 * seconds, calls?.[0]);
 
     await redis.restart();
-    await eventually('the ban is restored', async () => (await redis.cli('keys', '*:ban.*')) !== '');
+    await eventually(
+      'the ban is restored',
+      async () => (await redis.cli('keys', '*:ban.*')) !== '',
+    );
     await using late = await startApp(configOf({ ban: NEVER_STARTS }, settings));
     await until(late, 'flood', 'banned');
   });
 
   it('forgets the denials of another instance after a reset', async () => {
     await using redis = await startRedis();
-    const config = configOf({ ban: { for: '10h', after: 1_000 } }, { redis: { url: redis.url, timeout: '5s' } });
+    const config = configOf(
+      { ban: { for: '10h', after: 1_000 } },
+      { redis: { url: redis.url, timeout: '5s' } },
+    );
     await using app = await startApp(config);
     await using other = await startApp(config);
     assert.doesNotMatch(await sendMany(app, 'flood', 600), /banned/);

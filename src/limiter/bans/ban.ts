@@ -2,10 +2,6 @@
 import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { CidrSet } from '../../core/network/ip-address.ts';
-import type { Check } from '../../sharing/strategy.ts';
-import type { Demand } from '../demands/demands.ts';
-import type { Subject } from '../demands/subject.ts';
-import type { Limit } from '../limit.ts';
 import type { PlannedRate } from '../plan.ts';
 import { internalRate } from '../plan.ts';
 
@@ -53,31 +49,4 @@ export function compileBan(config: LimitConfig): Ban | undefined {
 /** Returns the policy that allows `limit` units in any `windowMs` milliseconds. */
 export function slidingPolicy(limit: number, windowMs: number): SlidingWindowPolicy {
   return { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
-}
-
-/** Returns the check that charges one unit to a counter of a ban. */
-export function banCheckOf(
-  { limit, keyId }: Pick<Demand, 'limit' | 'keyId'>,
-  { counterPrefix, policy }: PlannedRate,
-): Check {
-  return {
-    limit: limit.name,
-    counter: counterPrefix + keyId,
-    policy,
-    cost: 1,
-    shadow: false,
-    // An outage neither bans a key nor ends the bans that this instance knows.
-    onFailure: 'local',
-    lease: false,
-  };
-}
-
-/**
- * Whether a ban of the limit would hit others than the sender of a request: all clients of a
- * trusted proxy, or an address that stands in for a token that cannot be verified.
- */
-export function hitsOthers(limit: Limit, ban: Ban, { request, caller, keys }: Subject): boolean {
-  if (keys !== undefined) return false;
-  if (limit.needsToken && caller.isUnverified) return true;
-  return ban.trustedProxies.contains(request.clientIp) && limit.key.hasAddress(request, caller);
 }

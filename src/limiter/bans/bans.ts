@@ -28,7 +28,7 @@ import { exceedsCapacity, failurePolicyOf, isCounted } from '../applied-limit.ts
 import type { Demand } from '../demands/demands.ts';
 import type { PlannedRate } from '../plan.ts';
 import type { Ban } from './ban.ts';
-import { banCheckOf } from './ban.ts';
+import { banCheckOf } from './ban-check.ts';
 import type { BanReporter } from './ban-reporter.ts';
 import { DenialCount } from './denial-count.ts';
 

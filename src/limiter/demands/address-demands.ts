@@ -1,6 +1,6 @@
 /** Finds what limits demand of a request that is refused for its credentials, cost or body. */
 import { AmbiguousField } from '../../request/limited-request.ts';
-import { hitsOthers } from '../bans/ban.ts';
+import { hitsOthers } from '../bans/ban-check.ts';
 import type { Limit } from '../limit.ts';
 import { needsOnlyHeader } from '../limit.ts';
 import { Demands } from './demands.ts';

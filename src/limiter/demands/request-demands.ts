@@ -1,7 +1,7 @@
 /** The first phase of a decision on an HTTP request: what does each limit of its route demand? */
 import type { ErrorLog } from '../../core/logger.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
-import { hitsOthers } from '../bans/ban.ts';
+import { hitsOthers } from '../bans/ban-check.ts';
 import { opensWebSocket } from '../costs/llm/llm-request.ts';
 import { refusalOfLlmCall } from '../costs/llm/refusals.ts';
 import type { MeteringContext } from '../costs/metering.ts';

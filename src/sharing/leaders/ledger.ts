@@ -159,7 +159,8 @@ export class Ledger {
       let leased = lease === undefined ? NO_LEASE_REQUESTED : 0;
       if (allowed) {
         if (permit !== undefined) this.#holdPermit(check, permit, now);
-        else if (!isNew || !onlyReads(check)) this.#store(check.counter, check.policy, decision.next, now);
+        else if (!isNew || !onlyReads(check))
+          this.#store(check.counter, check.policy, decision.next, now);
         if (lease !== undefined) leased = this.#lease(check, lease, now);
       }
       return allowedReply(remaining, resetMs, now, permit, isNew, leased);
