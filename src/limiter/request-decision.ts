@@ -105,6 +105,8 @@ export interface LimitSet {
    * @param skipsMissing whether the added limits ignore `whenMissing: deny`
    */
   and(other: LimitSet, skipsMissing: boolean): LimitSet;
+  /** Returns a set that lacks the limits with these names. */
+  without(names: readonly string[]): LimitSet;
   /** Explains how each limit applies. Does not read or charge any counter. */
   explain(request: LimitedRequest, caller?: Caller): readonly LimitExplanation[];
   /**

@@ -188,6 +188,12 @@ export class RouteLimits implements LimitSet {
     );
   }
 
+  without(names: readonly string[]): LimitSet {
+    const kept = this.#limits.filter(({ name }) => !names.includes(name));
+    const { requiresCustomer } = this.#callerNeeds;
+    return new RouteLimits(kept, this.#deps, [], requiresCustomer, this.priority, this.#otherwise);
+  }
+
   identify(request: LimitedRequest): Caller | Promise<Caller> {
     const { callers } = this.#deps;
     if (callers === undefined || !callers.isNeeded(this.#callerNeeds)) return ANONYMOUS;

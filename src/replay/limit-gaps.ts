@@ -16,7 +16,7 @@ export class LimitGaps {
   readonly #isHostKnown: boolean;
   readonly #missing = new Set<string>();
   readonly #counts = {
-    /** Requests that the limit was not applied to, because their key or duration is unknown. */
+    /** Requests that the limit was not applied to, because the log lacks what it depends on. */
     unjudged: 0,
     /**
      * Requests counted by a fallback of the key (`a|b`), because the log does not contain the
@@ -35,6 +35,11 @@ export class LimitGaps {
 
   /** Records what the log lacks for a request. Returns true if the limit cannot decide on it. */
   recordGaps(entry: LogEntry, request: LimitedRequest): boolean {
+    if (this.#recordConditionGaps(entry)) {
+      this.#counts.unjudged += 1;
+      return true;
+    }
+
     let byAlternative = false;
     for (const alternatives of this.#limit.key) {
       const { isPresent, isUnknown } = this.#inspectKeyPart(alternatives, entry, request);
@@ -66,6 +71,16 @@ export class LimitGaps {
     if (this.#missing.size === 0) return undefined;
     /** `missing` is what the log does not contain, such as `header x-api-key`. */
     return { limit: this.#limit.name, ...this.#counts, missing: [...this.#missing].sort() };
+  }
+
+  /** Records what `match` and `except` read but the log lacks. Returns true if there is any. */
+  #recordConditionGaps(entry: LogEntry): boolean {
+    const { match, except } = this.#limit;
+    const missing = [...match, ...except]
+      .flatMap(({ part }) => part)
+      .flatMap((source) => this.#missingFor(source, entry) ?? []);
+    for (const name of missing) this.#missing.add(name);
+    return missing.length > 0;
   }
 
   /**

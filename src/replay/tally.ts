@@ -4,6 +4,7 @@
  * length of the log.
  */
 import type { Config } from '../config/config.ts';
+import { withAlternatives } from '../config/config.ts';
 import type { Mode } from '../core/types.ts';
 import { SpaceSaving } from '../diagnosis/counting/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
@@ -31,7 +32,9 @@ export class Tally {
   };
 
   constructor({ routes, limits }: Config) {
-    this.#routes = new Map(routes.map(({ name }) => [name, { requests: 0, denied: 0 }]));
+    this.#routes = new Map(
+      withAlternatives(routes).map(({ name }) => [name, { requests: 0, denied: 0 }]),
+    );
     this.#limits = new Map(
       Array.from(limits.values(), ({ name, mode }) => [name, new LimitTally(name, mode)]),
     );

@@ -8,7 +8,7 @@ import type { Telemetry } from '../core/telemetry.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { createOfflineLimiter } from '../limiter/create-limiter.ts';
-import type { Charges, LimitSet, RequestDecision, Waiting } from '../limiter/request-decision.ts';
+import type { Charges, LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import type { Route } from '../proxy/router.ts';
 import { Router } from '../proxy/router.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
@@ -33,7 +33,10 @@ export interface VirtualInstanceOptions {
 
 /** The decision on one logged request. */
 export interface ReplayDecision {
-  /** The name of the route. It is undefined if no route matches or the request is malformed. */
+  /**
+   * The name of the route, or of the alternative route that the request has taken. It is undefined
+   * if no route matches or the request is malformed.
+   */
   readonly route: string | undefined;
   /** The gateway would respond with 400. */
   readonly isMalformed: boolean;
@@ -57,8 +60,16 @@ export interface Replayed {
   readonly decision: ReplayDecision | Promise<ReplayDecision>;
 }
 
-/** A logged request never leaves its queue early, and the configuration never changes. */
-const PATIENT: Waiting = {};
+/** A request that arrives at a route. At an alternative route, it has been decided once before. */
+interface Arrival {
+  readonly entry: LogEntry;
+  readonly request: LimitedRequest;
+  /** The keys that the earlier decision has checked. */
+  readonly checked: readonly CheckedKey[];
+  /** The limits of the earlier decision, whose gaps are already recorded. */
+  readonly inspected: readonly string[];
+  readonly waitedMs: number;
+}
 
 interface CheckedKey {
   readonly limit: string;
@@ -67,7 +78,7 @@ interface CheckedKey {
 
 /**
  * Runs logged requests through the router and the limiter of the gateway, with `sharing: local` for
- * all limits. A limit does not apply to requests whose key is not in the log.
+ * all limits. A limit does not apply to requests whose key or condition the log does not show.
  */
 export class VirtualInstance {
   readonly #time: ReplayTime;
@@ -77,7 +88,6 @@ export class VirtualInstance {
   readonly #gaps: ReadonlyMap<string, LimitGaps>;
   /** The waits for each enforced limit with `wait`. */
   readonly #delays = new Map<string, Delays>();
-  readonly #noLimits: LimitSet;
   #evicted = 0;
 
   constructor({ config, time, host }: VirtualInstanceOptions) {
@@ -108,7 +118,6 @@ export class VirtualInstance {
     this.#gaps = new Map(
       limits.map((limit) => [limit.name, new LimitGaps(limit, host !== undefined)]),
     );
-    this.#noLimits = compiled.set([]);
     this.#router = new Router(routes, config.trustedProxies, config.clientIpHeader);
   }
 
@@ -145,23 +154,49 @@ export class VirtualInstance {
       return { client, decision };
     }
 
-    const limits = this.#limitsFor(route, entry, request);
+    const decision = this.#decide(route, {
+      entry,
+      request,
+      checked: [],
+      inspected: [],
+      waitedMs: 0,
+    });
+    return {
+      client: request.clientIp,
+      decision: decision instanceof Promise ? this.#time.waitFor(decision) : decision,
+    };
+  }
+
+  /** Decides on a route, and once more on the alternative route if a denial leads there. */
+  #decide(
+    route: Pick<Route, 'name' | 'limits'>,
+    arrival: Arrival,
+  ): ReplayDecision | Promise<ReplayDecision> {
+    const { entry, request, waitedMs } = arrival;
+    const limits = this.#decidable(route.limits, arrival);
     this.#strategy.forgetChecked();
-    const decided = limits.decide(request, undefined, undefined, PATIENT);
+    // A logged request never leaves its queue early, and the configuration never changes.
+    const decided = limits.decide(request, undefined, undefined, { waitedMs });
     // Behind other requests in a queue, a request waits or is throttled without a check.
     const mayBeUnchecked =
       decided instanceof Promise || (limits.mayWait && decided.denied.length > 0);
-    const checked = mayBeUnchecked ? keysToCheck(limits, request) : this.#strategy.checked;
+    const keys = mayBeUnchecked ? keysToCheck(limits, request) : this.#strategy.checked;
+    const isNew = ({ limit }: CheckedKey) => !arrival.checked.some((each) => each.limit === limit);
+    const checked = [...arrival.checked, ...keys.filter(isNew)];
 
-    const { clientIp } = request;
-    const conclude = ({ response, denied, shadowDenied, charges }: RequestDecision) => {
+    const conclude = (decision: RequestDecision): ReplayDecision | Promise<ReplayDecision> => {
+      const { response, denied, shadowDenied, charges, otherwise } = decision;
+      if (otherwise !== undefined) {
+        const again = { ...arrival, checked, inspected: limits.names };
+        return this.#decide(otherwise, { ...again, waitedMs: decision.waitedMs ?? 0 });
+      }
+
       if (charges !== undefined) this.#hold(charges, entry);
-      const isMalformed = response?.status === 400 && !response.replaces429;
-      return { route: route.name, isMalformed, client: clientIp, denied, shadowDenied, checked };
+      const isMalformed = response?.status === 400 && denied.length === 0;
+      const client = request.clientIp;
+      return { route: route.name, isMalformed, client, denied, shadowDenied, checked };
     };
-    const decision =
-      decided instanceof Promise ? this.#time.waitFor(decided.then(conclude)) : conclude(decided);
-    return { client: clientIp, decision };
+    return decided instanceof Promise ? decided.then(conclude) : conclude(decided);
   }
 
   /** Settles the charges of a request that is admitted now, after its logged duration. */
@@ -174,13 +209,12 @@ export class VirtualInstance {
     else this.#time.clock.after(durationMs, end);
   }
 
-  #limitsFor(route: Route, entry: LogEntry, request: LimitedRequest): LimitSet {
-    let isDecidable = true;
-    for (const name of route.limits.names) {
-      if (this.#gaps.get(name)?.recordGaps(entry, request)) isDecidable = false;
-    }
-    // A key that is not in the log does not count as missing.
-    return isDecidable ? route.limits : this.#noLimits.and(route.limits, true);
+  /** Removes the limits that depend on what the log lacks, and records these gaps. */
+  #decidable(limits: LimitSet, { entry, request, inspected }: Arrival): LimitSet {
+    const skipped = limits.names.filter(
+      (name) => !inspected.includes(name) && this.#gaps.get(name)?.recordGaps(entry, request),
+    );
+    return skipped.length === 0 ? limits : limits.without(skipped);
   }
 }
 
@@ -199,8 +233,9 @@ class RecordingStrategy extends LocalStrategy {
 
   override reserve(checks: readonly Check[]): Reservation {
     for (const { limit, counter } of checks) {
-      // A limit with several rates has several consecutive checks.
-      if (this.#checked.at(-1)?.limit !== limit) this.#checked.push({ limit, key: keyOf(counter) });
+      // A limit has a check for each of its rates, and for its ban.
+      const isRecorded = this.#checked.some((checked) => checked.limit === limit);
+      if (!isRecorded) this.#checked.push({ limit, key: keyOf(counter) });
     }
     return super.reserve(checks);
   }

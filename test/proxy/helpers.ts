@@ -60,6 +60,9 @@ export function limitSet(
     decideOnHeader: decide,
     decideWith: async (request) => decide(request),
     and: (other) => other,
+    without() {
+      return this;
+    },
     explain: () => [],
     identify: () => ANONYMOUS,
     deniesWithoutBody: async () => undefined,
