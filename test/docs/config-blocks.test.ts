@@ -18,6 +18,7 @@ import { allPages } from './markdown.ts';
 
 const ENV = {
   OPENAI_API_KEY: 'sk-provider',
+  PARTNER_KEY: '9f2c4e7a1b8d3f6052e9c7a4b1d8f3e6a0c5b2d7e4f19a83',
   SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
   SLUICE_FORWARD_AUTH_TOKEN: 'another-token',
   SLUICE_PEER_SECRET: 'a secret of sixteen letters',

@@ -1,0 +1,210 @@
+/** Runs the guides about conditions, bans and `otherwise`, and checks what they promise. */
+import assert from 'node:assert/strict';
+import { json } from 'node:stream/consumers';
+import { after, before, describe, it } from 'node:test';
+import OpenAI from 'openai';
+import { parse } from 'yaml';
+import type { RunningApp } from '../support/app.ts';
+import { startApp } from '../support/app.ts';
+import { eventually } from '../support/eventually.ts';
+import type { Reply, RequestOptions, Upstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/http.ts';
+import { LLM_FORMATS } from '../support/llm-formats.ts';
+import { startRedis } from '../support/redis.ts';
+import { readPage, readRecipe } from './markdown.ts';
+
+const BOTS = 'docs/guides/limit-bots.md';
+const STATIC_FILES = 'docs/guides/do-not-count-static-files.md';
+const BANS = 'docs/guides/ban-repeat-offenders.md';
+const PARTNER = 'docs/guides/raise-the-limit-of-a-partner.md';
+const MODELS = 'docs/guides/fall-back-to-a-cheaper-model.md';
+
+let application: Upstream;
+before(async () => {
+  application = await startUpstream(({ url }, response) => {
+    response.statusCode = url === '/login' ? 401 : 200;
+    response.end();
+  });
+});
+after(() => application.close());
+
+/** Starts a recipe behind a load balancer. One without routes gets a route with all its limits. */
+function start(recipe: string): Promise<RunningApp> {
+  const config = parse(recipe) as { limits: object };
+  return startApp({
+    trustedProxies: ['127.0.0.1/32'],
+    routes: [{ upstream: 'app', limits: Object.keys(config.limits) }],
+    ...config,
+    upstreams: { app: { servers: [application.url] } },
+  });
+}
+
+interface ClientRequest extends Pick<RequestOptions, 'method' | 'path'> {
+  readonly from?: string;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+function send({ port }: RunningApp, options: ClientRequest = {}): Promise<Reply> {
+  const { from = '192.0.2.1', headers, ...line } = options;
+  return request({ port, ...line, headers: { 'X-Forwarded-For': from, ...headers } });
+}
+
+/** Sends a request several times, and counts the responses by status. */
+async function statusesOf(app: RunningApp, times: number, options?: ClientRequest) {
+  const counts: Record<number, number> = {};
+  for (let i = 0; i < times; i++) {
+    const { status } = await send(app, options);
+    counts[status] = (counts[status] ?? 0) + 1;
+  }
+  return counts;
+}
+
+/** Returns the names of the limits that have counted a request. */
+async function limitsOf(app: RunningApp, options?: ClientRequest): Promise<string[]> {
+  const policy = (await send(app, options)).header('ratelimit-policy') ?? '';
+  return Array.from(policy.matchAll(/"([^"]+)"/g), ([, name = '']) => name);
+}
+
+function assertShown(guide: string, reply: Reply): void {
+  const line = `RateLimit-Policy: ${reply.header('ratelimit-policy')}\n`;
+  assert.ok(readPage(guide).text.includes(line), line);
+}
+
+describe('the guide to bots', () => {
+  it('limits bots, but neither browsers nor the real Googlebot', async () => {
+    await using app = await start(readRecipe('Limit bots by their user agent', BOTS));
+    const googlebot = { 'User-Agent': 'Mozilla/5.0 (compatible; Googlebot/2.1)' };
+    const browser = { 'User-Agent': 'Mozilla/5.0 Firefox/140.0' };
+
+    assert.deepEqual(await statusesOf(app, 12, { headers: googlebot }), { 200: 10, 429: 2 });
+    assert.deepEqual(await limitsOf(app, { headers: browser }), ['per-client']);
+    assert.deepEqual(await limitsOf(app, { headers: googlebot, from: '66.249.66.1' }), [
+      'per-client',
+    ]);
+    assertShown(BOTS, await send(app, { headers: { 'User-Agent': 'GPTBot' }, from: '192.0.2.2' }));
+  });
+});
+
+describe('the guide to static files', () => {
+  const FILE = '/static/app.css';
+  const COUNTED: readonly ClientRequest[] = [
+    { path: '/' },
+    { path: '/login.css' },
+    { path: '/static/../login' },
+    { path: '/static/%2e%2e/login' },
+    { path: FILE, method: 'POST' },
+  ];
+
+  it('counts all requests but GETs below the prefix', async () => {
+    await using app = await start(readRecipe('Give static files their own route', STATIC_FILES));
+
+    assert.deepEqual(await statusesOf(app, 61, { path: FILE }), { 200: 61 });
+    for (const each of COUNTED) assert.deepEqual(await limitsOf(app, each), ['per-client']);
+  });
+
+  it('excludes them from one limit', async () => {
+    const title = 'Exclude static files from one limit';
+    await using app = await start(readRecipe(title, STATIC_FILES, 'yaml partial'));
+
+    assert.deepEqual(await limitsOf(app, { path: FILE }), ['all-requests']);
+    for (const each of COUNTED) {
+      assert.deepEqual(await limitsOf(app, each), ['pages', 'all-requests']);
+    }
+  });
+});
+
+describe('the guide to bans', () => {
+  const secondsToWait = async (app: RunningApp, options?: ClientRequest): Promise<number> =>
+    Number((await send(app, options)).header('retry-after'));
+
+  it('bans a client that keeps sending, until its key is reset', async () => {
+    await using app = await start(readRecipe('Ban clients that keep sending', BANS));
+
+    assert.deepEqual(await statusesOf(app, 148), { 200: 100, 429: 48 });
+    assert.ok((await secondsToWait(app)) < 120, 'the 49th denial starts no ban');
+    await send(app);
+    const seconds = await secondsToWait(app);
+    assert.ok(seconds > 500 && seconds <= 660, `${seconds} s`);
+    assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
+
+    const [, keys] = /-X DELETE http:\/\/[\d.:]+(\S+\/)/.exec(readPage(BANS).text) ?? [];
+    await request({ port: app.adminPort, method: 'DELETE', path: `${keys}192.0.2.1` });
+    assert.equal((await send(app)).status, 200);
+  });
+
+  it('bans a client that guesses passwords', async () => {
+    const title = 'Ban clients that guess passwords';
+    await using app = await start(readRecipe(title, BANS, 'yaml partial'));
+    const guess = { method: 'POST', path: '/login' };
+
+    assert.deepEqual(await statusesOf(app, 25), { 200: 25 });
+    assert.deepEqual(await statusesOf(app, 21, guess), { 401: 20, 429: 1 });
+    assert.ok((await secondsToWait(app, guess)) > 3_000);
+  });
+});
+
+describe('the guide to partners', () => {
+  it('raises the limit of a network', async () => {
+    await using app = await start(readRecipe('If the partner has fixed addresses', PARTNER));
+
+    assert.match((await send(app)).header('ratelimit-policy') ?? '', /q=100;/);
+    const partner = await send(app, { from: '203.0.113.9' });
+    assert.match(partner.header('ratelimit-policy') ?? '', /q=5000;/);
+  });
+
+  it('raises the limit for a secret, and for no other key', async () => {
+    const secret = '9f2c4e7a1b8d3f6052e9c7a4b1d8f3e6a0c5b2d7e4f19a83';
+    const recipe = readRecipe('If the partner sends a secret', PARTNER);
+    await using app = await start(recipe.replaceAll(/\$\{PARTNER_KEY\}/g, secret));
+
+    assertShown(PARTNER, await send(app, { headers: { 'X-Api-Key': secret } }));
+    assert.deepEqual(await limitsOf(app, { headers: { 'X-Api-Key': 'invented' } }), ['per-client']);
+    assert.deepEqual(await limitsOf(app), ['per-client']);
+  });
+});
+
+describe('the guide to a cheaper model', () => {
+  /** Starts an LLM server whose answers tell its name, and the model and key that it received. */
+  function startModelServer(name: string): Promise<Upstream> {
+    return startUpstream(async (message, response) => {
+      const { model } = (await json(message)) as { model: string };
+      const answer = `${name} ${model} ${message.headers.authorization ?? 'without a key'}`;
+      // At the list price of gpt-5, one call costs $11.
+      const tokens = { input: 10, cached: 0, output: model === 'gpt-5' ? 1_100_000 : 10 };
+      response.setHeader('content-type', 'application/json');
+      response.end(JSON.stringify({ ...LLM_FORMATS.chat.response(answer, tokens), model }));
+    });
+  }
+
+  it('sends a family of models elsewhere after its budget, without any key', async () => {
+    await using provider = await startModelServer('openai');
+    await using own = await startModelServer('own');
+    await using redis = await startRedis();
+    const recipe = readRecipe('Set a budget for a family of models', MODELS)
+      .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+      .replace('https://api.openai.com', provider.url)
+      .replace('http://127.0.0.1:8000', own.url)
+      .replace(/\$\{OPENAI_API_KEY\}/, 'sk-provider');
+    await using app = await startApp(parse(recipe));
+    for (const key of ['sk-ada', 'sk-bob']) {
+      const headers = { 'Content-Type': 'application/json' };
+      const path = `/v1/customers/${key}`;
+      await request({ port: app.adminPort, method: 'PUT', path, headers, body: '{}' });
+    }
+    const ask = async (apiKey: string, model: string): Promise<unknown> => {
+      const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey, maxRetries: 0 });
+      const { choices } = await openai.chat.completions.create({ model, messages: [] });
+      return choices[0]?.message.content;
+    };
+
+    assert.equal(await ask('sk-ada', 'gpt-5'), 'openai gpt-5 Bearer sk-provider');
+    assert.equal(await ask('sk-ada', 'gpt-5'), 'openai gpt-5 Bearer sk-provider');
+    await eventually(
+      'the calls are charged',
+      async () => (await ask('sk-ada', 'gpt-5-mini')) === 'own gpt-5-mini without a key',
+    );
+    assert.equal(await ask('sk-ada', 'gpt-4o'), 'openai gpt-4o Bearer sk-provider');
+    assert.equal(await ask('sk-bob', 'gpt-5'), 'openai gpt-5 Bearer sk-provider');
+    await assert.rejects(ask('sk-invented', 'gpt-5'), OpenAI.AuthenticationError);
+  });
+});
