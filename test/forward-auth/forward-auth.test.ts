@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
+import { conditionEntriesOf } from '../../src/config/conditions.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
@@ -49,6 +50,23 @@ describe('deciding for another proxy', () => {
     );
     assert.equal(request.header('accept'), 'a');
     assert.equal(request.header('gone'), undefined);
+  });
+
+  test('applies conditions, in which a field of the body is missing', async () => {
+    const { set } = bench([
+      limit({
+        match: conditionEntriesOf({ path: ['/api/*'] }),
+        except: conditionEntriesOf({ 'body:model': ['*'] }),
+        rates: [{ count: 1, windowMs: 60_000 }],
+      }),
+    ]);
+    const router = new Router([route({ limits: set })], []);
+    const denied: boolean[] = [];
+    for (const uri of ['/api/a', '/other', '/API/b']) {
+      const { response } = await decideForProxy(router, original({ uri }));
+      denied.push(response?.status === 429);
+    }
+    assert.deepEqual(denied, [false, false, true]);
   });
 
   test('ignores limits that need a body or a response', async () => {
