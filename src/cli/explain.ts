@@ -7,6 +7,7 @@ import type { ExplainedRequest } from '../admin/explain.ts';
 import { explainRequest } from '../admin/explain.ts';
 import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
+import { GeoIp } from '../core/network/geoip.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { formatDuration } from '../core/units.ts';
 import { Callers } from '../customers/callers.ts';
@@ -69,7 +70,9 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
     ...route,
     limits: limits.set(route.limits, route.usage, route.requireCustomer, route.priority),
   }));
-  return explainRequest(new Router(routes, config.trustedProxies, config.clientIpHeader), request);
+  const geoIp = GeoIp.read(config.geoip);
+  const router = new Router(routes, config.trustedProxies, config.clientIpHeader, geoIp);
+  return explainRequest(router, request);
 }
 
 /** The syntax of methods and of the names of headers (RFC 9110, section 5.6.2). */

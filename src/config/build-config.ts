@@ -70,6 +70,7 @@ export function buildConfig(
     server: buildServer(server),
     redis: redis && buildRedis(redis, pem),
     peers: peers && buildPeers(peers, pem),
+    geoip: file.geoip.map((path) => pem.resolve(path)),
     data: file.data && pem.resolve(file.data),
     customers: customers && forAllIssuers(customers, file.jwt),
     clientIpHeader: file.clientIpHeader.toLowerCase(),

@@ -11,6 +11,10 @@ export type KeySource =
   | { readonly kind: 'ip' | 'path' | 'method' | 'host' | 'route' | 'certificate' | 'global' }
   | { readonly kind: 'header' | 'cookie' | 'query'; readonly name: string }
   | { readonly kind: 'body'; readonly name: string }
+  /** The segment `{name}` in the path of the route. */
+  | { readonly kind: 'param'; readonly name: string }
+  /** Of the client address, from the files of `geoip`. */
+  | { readonly kind: 'asn' | 'country' }
   | ClaimSource
   /** From the record of the customer. */
   | { readonly kind: 'customer'; readonly name: 'team' };
@@ -45,12 +49,22 @@ const NAME_IN_RECORD_ID = /^[!-{}~]+$/;
 /** A claim of one issuer, such as `jwt@partner:sub`. */
 const CLAIM_OF_ISSUER = /^jwt@([\w.-]+):\s*(\S.*)$/;
 
-const PLAIN_KINDS = ['ip', 'path', 'method', 'host', 'route', 'certificate', 'global'] as const;
-const NAMED_KINDS = ['header', 'cookie', 'query', 'body', 'jwt', 'customer'] as const;
+const PLAIN_KINDS = [
+  'ip',
+  'asn',
+  'country',
+  'path',
+  'method',
+  'host',
+  'route',
+  'certificate',
+  'global',
+] as const;
+const NAMED_KINDS = ['header', 'cookie', 'query', 'param', 'body', 'jwt', 'customer'] as const;
 const HINT =
-  'use ip, path, method, host, route, certificate, global, ' +
-  'header:<name>, cookie:<name>, query:<name>, body:<field>, jwt:<claim>, customer:team, ' +
-  'or a|b for the first one that is present';
+  'use ip, asn, country, path, method, host, route, certificate, global, ' +
+  'header:<name>, cookie:<name>, query:<name>, param:<name>, body:<field>, jwt:<claim>, ' +
+  'customer:team, or a|b for the first one that is present';
 
 /**
  * Reads one part of a key: `ip`, `header:x-api-key`, `header:x-api-key|ip`. Header names are
@@ -140,6 +154,10 @@ function readNamedSource(kind: (typeof NAMED_KINDS)[number], name: string): KeyS
       const hasEmptyField = name.split('.').includes('');
       return hasEmptyField ? 'use body:<field>, or body:<object>.<field>' : { kind, name };
     }
+    case 'param':
+      return /^[\w-]+$/.test(name)
+        ? { kind, name }
+        : 'use param:id for {id} in the path of a route';
     case 'query':
     case 'jwt':
       return { kind, name };

@@ -1062,8 +1062,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     value(
       'keyPart',
       { examples: ['ip', 'header:x-api-key', 'header:x-api-key|ip'] },
-      'ip, path, method, host, route, certificate, global, header:<name>, cookie:<name>, ' +
-        'query:<name>, body:<field>; a|b: the first one present.',
+      'ip, asn, country, path, method, host, route, certificate, global, header:<name>, ' +
+        'cookie:<name>, query:<name>, param:<name>, body:<field>; a|b: the first one present.',
     ),
     { examples: ['ip', ['header:x-tenant', 'route']] },
     'What the limit counts by, such as `ip` or `header:x-api-key`. With a list, each ' +
@@ -1290,6 +1290,12 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
     'Header in which `trustedProxies` name the client, such as the header of a CDN, ' +
       'or `forwarded`.',
+  ),
+  geoip: listOrOne(
+    value('file', {}, 'A file in MaxMind DB format.'),
+    { default: [], examples: [['GeoLite2-ASN.mmdb', 'GeoLite2-Country.mmdb']] },
+    'MaxMind DB files for the key parts `asn` and `country`, relative to the ' +
+      'configuration file. They are reloaded when they change.',
   ),
   ipv6Prefix: integer(
     { min: 32, max: 128, default: 56 },

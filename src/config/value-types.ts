@@ -128,8 +128,8 @@ const YES_NO: Readonly<Record<string, string>> = {
 const REFERENCE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*(:-[^{}]*)?\\}';
 const REFERENCE_SCHEMA = { type: 'string', pattern: REFERENCE };
 const KEY_PART =
-  '(?:(?:ip|path|method|host|route|certificate|global|customer:team' +
-  '|(?:header|cookie|query|body|jwt(?:@[^:|]+)?):[^|]+)\\s*(?:\\|\\s*)?)+';
+  '(?:(?:ip|asn|country|path|method|host|route|certificate|global|customer:team' +
+  '|(?:header|cookie|query|param|body|jwt(?:@[^:|]+)?):[^|]+)\\s*(?:\\|\\s*)?)+';
 /** Names appear in headers, metrics, keys and URLs, so only a few characters are valid. */
 const NAME = '[A-Za-z0-9][A-Za-z0-9._-]{0,63}';
 const KEY_PREFIX = '[A-Za-z0-9:._-]{1,64}';

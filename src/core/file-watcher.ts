@@ -17,6 +17,8 @@ export interface FileWatcherOptions {
   readonly subject: string;
   /** The text that the caller has loaded. Without it, the first check reads the initial text. */
   readonly text: string | undefined;
+  /** Whether the text is that of {@link describeFile}, because reading the file takes long. */
+  readonly isLarge?: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Called with the new text after each change, one call at a time. */
@@ -103,7 +105,7 @@ export class FileWatcher {
     const { logger, onChange, subject } = this.#options;
     let text: string;
     try {
-      text = this.#isFolder ? describeFolder(this.#file) : await readFile(this.#file, 'utf8');
+      text = await this.#read();
     } catch (error) {
       if (!this.#missing && !this.#closed) {
         logger.warn(
@@ -131,6 +133,11 @@ export class FileWatcher {
           `failed to apply a change of the ${subject}`,
         );
     }
+  }
+
+  #read(): string | Promise<string> {
+    if (this.#isFolder) return describeFolder(this.#file);
+    return this.#options.isLarge ? describeFile(this.#file) : readFile(this.#file, 'utf8');
   }
 
   /** Watches the directory, again if it was replaced. */
@@ -178,6 +185,16 @@ export class FileWatcher {
       void this.look();
     });
   }
+}
+
+/**
+ * Returns a text that changes whenever a file is written or replaced.
+ *
+ * @throws an error of the file system if the file does not exist
+ */
+export function describeFile(file: string): string {
+  const { ino, size, ctimeMs } = statSync(file);
+  return `${ino} ${size} ${ctimeMs}`;
 }
 
 /** Text that changes with the files in a folder. Empty if it does not exist. */

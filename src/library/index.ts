@@ -5,6 +5,7 @@
  * would count apart, and Jest cannot require ES modules.
  */
 import { systemClock } from '../core/clock.ts';
+import { GeoIp } from '../core/network/geoip.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
 import { expressAdapter } from './adapters/express.ts';
@@ -25,10 +26,13 @@ import type { Limiter, LimiterOptions } from './types/index.d.ts';
 export function createLimiter(options: LimiterOptions | string): Limiter {
   const settings = readOptions(options, process.env);
   const { config, logger } = settings;
+  const geoIp = GeoIp.read(config.geoip);
   const limiter = new KeyLimiter(settings);
+  geoIp.watch(systemClock, logger);
   const context: CheckContext = {
     limiter,
     settings,
+    geoIp,
     trustedProxies: new TrustedProxies(config.trustedProxies, config.clientIpHeader),
     untrustedProxies: new UntrustedProxies(systemClock, logger),
     checked: new WeakMap(),
@@ -39,7 +43,9 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     reserve: limiter.reserve,
     pause: limiter.pause,
     reset: limiter.reset,
-    close: limiter.close,
+    async close() {
+      await Promise.all([limiter.close(), geoIp.close()]);
+    },
     express: expressAdapter(context),
     fastify: fastifyAdapter(context),
     hono: honoAdapter(context),

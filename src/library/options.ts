@@ -4,6 +4,7 @@
  */
 import cluster from 'node:cluster';
 import { readFileSync } from 'node:fs';
+import { inspect } from 'node:util';
 import { isNode, LineCounter, parse, parseDocument, visit } from 'yaml';
 import type { Config } from '../config/config.ts';
 import { customersOf } from '../config/config.ts';
@@ -45,6 +46,7 @@ const FILE_SETTINGS: ReadonlySet<string> = new Set([
   'etcd',
   'trustedProxies',
   'clientIpHeader',
+  'geoip',
   'ipv6Prefix',
   'headers',
   'jwt',
@@ -86,6 +88,7 @@ function readObject(options: LimiterOptions): LibraryConfig {
     redis,
     peers,
     trustedProxies,
+    geoip,
     ipv6Prefix,
     headers,
     logger = PROCESS_WARNINGS,
@@ -106,6 +109,7 @@ function readObject(options: LimiterOptions): LibraryConfig {
     redis: access === undefined ? redisBlockOf(redis) : CLIENT_PLACEHOLDER,
     peers,
     trustedProxies,
+    geoip,
     ipv6Prefix,
     headers,
     limits: withCommonSettings(ownSettings, common),
@@ -209,7 +213,7 @@ function validate(settings: WrittenSettings, origin: string, env?: Env): Config 
   const gateway = {
     ...settings,
     redis: settings.redis && { timeout: DEFAULT_REDIS_TIMEOUT, ...settings.redis },
-    routes: [{ respond: {}, limits: names }],
+    routes: [{ match: { path: pathWithParams(settings) }, respond: {}, limits: names }],
   };
 
   const result = validateConfig(gateway, origin, { env });
@@ -217,6 +221,13 @@ function validate(settings: WrittenSettings, origin: string, env?: Env): Config 
 
   const lines = result.errors.map((error) => describeError(error, names.length === 1));
   throw new TypeError(lines.join('\n'));
+}
+
+/** Returns a path with each segment that a limit names. Applications give the values as keys. */
+function pathWithParams({ limits = {} }: WrittenSettings): string {
+  const written = inspect(limits, { depth: null, maxArrayLength: null });
+  const segments = Array.from(written.matchAll(/\bparam: *([\w-]+)/g), ([, name]) => `{${name}}`);
+  return `/${[...new Set(segments), '*'].join('/')}`;
 }
 
 /** Names the option as a property path. The settings of a single limit are top-level options. */

@@ -6,6 +6,7 @@
 
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
+import type { GeoIp } from '../core/network/geoip.ts';
 import { ownResponse } from '../http/problems/http-errors.ts';
 import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
@@ -27,6 +28,7 @@ import type { AdapterOptions, Denial } from './types/index.d.ts';
 export interface CheckContext {
   readonly limiter: KeyLimiter;
   readonly settings: LibraryConfig;
+  readonly geoIp: GeoIp;
   readonly trustedProxies: TrustedProxies;
   readonly untrustedProxies: UntrustedProxies;
   /** The limits and keys that each request has passed, because middleware can be mounted twice. */
@@ -158,6 +160,7 @@ export class RequestCheck<R extends object> {
 
     const described = { ...exchange, peer: address ?? NO_ADDRESS };
     const normalized = normalizeDescribed(described, trustedProxies);
+    normalized.geoIp = this.#context.geoIp;
     if (keys === undefined) {
       untrustedProxies.observe(normalized.clientIp, normalized.head.forwardedFor);
     }
@@ -250,7 +253,7 @@ export class RequestCheck<R extends object> {
 }
 
 function isUnreadable({ kind }: KeySource): boolean {
-  return kind === 'body' || kind === 'route';
+  return kind === 'body' || kind === 'route' || kind === 'param';
 }
 
 function invalidKey(detail: string): RequestDecision {

@@ -10,6 +10,7 @@
  * Each host pattern has a radix tree of paths, because thousands of routes often share a prefix.
  */
 import type { RouteConfig } from '../config/config.ts';
+import type { GeoIp } from '../core/network/geoip.ts';
 import type { Ordered } from '../core/text/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index.ts';
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.ts';
@@ -48,13 +49,16 @@ export class Router {
 
   /** Routing does not use them. Callers need them to normalize a request before `find`. */
   readonly trustedProxies: TrustedProxies;
+  readonly #geoIp: GeoIp | undefined;
 
-  /** Indexes the routes. `trustedProxies` are CIDR blocks. */
+  /** Indexes the routes. `trustedProxies` are CIDR blocks. Routed requests get `geoIp`. */
   constructor(
     routes: readonly Route[],
     trustedProxies: readonly string[],
     clientIpHeader = 'x-forwarded-for',
+    geoIp?: GeoIp,
   ) {
+    this.#geoIp = geoIp;
     this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader);
     for (const [order, route] of routes.entries()) this.#add(route, order);
   }
@@ -67,7 +71,8 @@ export class Router {
     if (request.error !== undefined) return undefined;
     let route = this.match(request.method, request.host, request.spellings);
     if (typeof route === 'object') {
-      request.routeTo(route.name, route.match.paths);
+      request.routeTo(route.name, route.match.paths, route.match.path);
+      request.geoIp = this.#geoIp;
       const mayHaveOtherReadings = route.match.paths === 'loose' && route.upstream !== undefined;
       // Each part that frameworks ignore contains a dot.
       if (mayHaveOtherReadings && request.spellings.match.includes('.'))
@@ -117,6 +122,7 @@ export class Router {
         // On the same route, `/hosts/10.0.0.1` and `/hosts/10.0.0.2` stay different keys.
         request.countAs(found.name, normal);
       }
+      request.addReading(found?.match.path, normal);
       // The loop also visits the readings that are added here.
       if (found === undefined || !isNamed(path, found)) addShorterReadings(readings, path);
     }

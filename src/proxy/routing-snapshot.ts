@@ -1,5 +1,6 @@
 /** Holds the routes and upstreams of one configuration together, so that a reload is atomic. */
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
+import type { GeoIp } from '../core/network/geoip.ts';
 import type { Route } from './router.ts';
 import { Router } from './router.ts';
 import { Upstream } from './upstreams/upstream.ts';
@@ -16,6 +17,7 @@ export interface ProxySnapshot {
   readonly trustedProxies: readonly string[];
   /** The header in which trusted proxies name the client. */
   readonly clientIpHeader?: string;
+  readonly geoIp?: GeoIp;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
   /** The certificates of the listener. Without them, clients use plain HTTP. */
@@ -38,7 +40,8 @@ export class RoutingSnapshot {
    * their connections and health.
    */
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
-    this.router = new Router(options.routes, options.trustedProxies, options.clientIpHeader);
+    const { routes, trustedProxies, clientIpHeader, geoIp } = options;
+    this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp);
     this.ipv6Prefix = options.ipv6Prefix;
     this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;
     this.upstreams = new Map(

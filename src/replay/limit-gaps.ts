@@ -128,6 +128,8 @@ export class LimitGaps {
       case 'host':
         return entry.host !== undefined || this.#isHostKnown ? undefined : 'host';
       case 'ip':
+      case 'asn':
+      case 'country':
         return entry.client === undefined ? 'client addresses' : undefined;
       case 'certificate':
         return 'client certificates';
@@ -148,6 +150,8 @@ function hasValue(source: KeySource, request: LimitedRequest): boolean {
     case 'cookie':
     case 'query':
       return (request[source.kind](source.name) ?? '') !== '';
+    case 'param':
+      return request.paramValues(source.name).length > 0;
     case 'host':
       return request.host !== '';
     default:

@@ -4,6 +4,7 @@
  * without waiting for the time between the requests.
  */
 import type { Config, LimitConfig } from '../config/config.ts';
+import { GeoIp } from '../core/network/geoip.ts';
 import type { Telemetry } from '../core/telemetry.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
@@ -118,7 +119,8 @@ export class VirtualInstance {
     this.#gaps = new Map(
       limits.map((limit) => [limit.name, new LimitGaps(limit, host !== undefined)]),
     );
-    this.#router = new Router(routes, config.trustedProxies, config.clientIpHeader);
+    const geoIp = GeoIp.read(config.geoip);
+    this.#router = new Router(routes, config.trustedProxies, config.clientIpHeader, geoIp);
   }
 
   /** Limits that depend on data that is not in the log. */

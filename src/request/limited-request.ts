@@ -1,5 +1,6 @@
 /** What limits can read of an HTTP request, whichever entry point has received it. */
 import { SluiceError } from '../core/errors.ts';
+import type { GeoIp } from '../core/network/geoip.ts';
 import type { EmbeddedFile } from './body/embedded-files.ts';
 import type { JsonFields } from './body/json-fields.ts';
 import type { Claims } from './claims.ts';
@@ -25,6 +26,8 @@ export interface LimitedRequest {
    * IPv4-mapped IPv6 address.
    */
   readonly clientIp: string;
+  /** Finds the country and the autonomous system of `clientIp`. */
+  readonly geoIp?: GeoIp | undefined;
   /** The address of the connection. It differs from `clientIp` if a proxy has named its client. */
   readonly peerIp: string;
   /** Whether the connection comes from a trusted proxy, which may determine cost and plan. */
@@ -48,6 +51,13 @@ export interface LimitedRequest {
    * @throws AmbiguousField if the header is repeated
    */
   header(name: string): string | undefined;
+  /**
+   * Returns the values that servers read for the segment `{name}` in the path of the route. Keys
+   * have the first one. Others are those of the path without a format or a front controller.
+   *
+   * @throws AmbiguousField if servers disagree about where the segment starts or ends
+   */
+  paramValues(name: string): readonly string[];
   /** Returns the normalized value of the first cookie with this name. */
   cookie(name: string): string | undefined;
   /**

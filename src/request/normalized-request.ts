@@ -1,3 +1,4 @@
+import type { GeoIp } from '../core/network/geoip.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
@@ -21,6 +22,8 @@ import type { LimitedRequest, RequestFields } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
+import type { RoutedPath } from './path-params.ts';
+import { paramOf } from './path-params.ts';
 import { parseTarget } from './request-target.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
@@ -83,6 +86,12 @@ export class NormalizedRequest implements LimitedRequest {
   search = '';
   /** Name of the route as a key for limits; '' until it is known. */
   route = '';
+  /** The router sets it with the route. */
+  geoIp: GeoIp | undefined = undefined;
+  #pattern: string | undefined = undefined;
+  #mode: PathMode = 'loose';
+  /** The readings of the path whose routes have named segments. */
+  #readings: RoutedPath[] | undefined = undefined;
 
   /**
    * Normalizes a request. It does not throw for an invalid request, but sets `error`.
@@ -117,9 +126,12 @@ export class NormalizedRequest implements LimitedRequest {
     return undefined;
   }
 
-  /** Records the route that the router has found, and how its upstream compares paths. */
-  routeTo(name: string, paths: PathMode): void {
+  /** Records the route that the router has found, its pattern, and how it compares paths. */
+  routeTo(name: string, paths: PathMode, pattern?: string): void {
     this.route = name;
+    this.#pattern = pattern;
+    this.#mode = paths;
+    this.#readings = undefined;
     this.#path = pathFor(paths, this.spellings);
   }
 
@@ -127,6 +139,26 @@ export class NormalizedRequest implements LimitedRequest {
   countAs(route: string, path: NormalPath): void {
     this.route = route;
     this.#path = { ...this.#path, decoded: pathFor('loose', path).decoded };
+  }
+
+  /** Called by the router if the upstream may read the named segments from this path. */
+  addReading(pattern: string | undefined, path: NormalPath): void {
+    if (!pattern?.includes('{')) return;
+    this.#readings ??= [];
+    this.#readings.push({ pattern, mode: 'loose', path });
+  }
+
+  /**
+   * Returns the value of a named segment in each reading of the path that has it.
+   *
+   * @throws AmbiguousField if servers disagree about where the segment starts or ends
+   */
+  paramValues(name: string): readonly string[] {
+    const received = { pattern: this.#pattern, mode: this.#mode, path: this.spellings };
+    const values = [received, ...(this.#readings ?? [])].flatMap(
+      (each) => paramOf(each, name) ?? [],
+    );
+    return [...new Set(values)].map(detached);
   }
 
   /** The announced size of the body, or else the bytes received so far. */

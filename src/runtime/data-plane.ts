@@ -13,6 +13,7 @@ import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
+import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
 import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
@@ -81,6 +82,7 @@ export class DataPlane {
   readonly #logger: Logger;
   readonly #tracing: TracingEngine | undefined;
   #config: Config;
+  #geoIp: GeoIp;
   #forwardAuthRules: AccessRules;
   readonly #isSupervisor: boolean | undefined;
   #isListening = false;
@@ -97,6 +99,7 @@ export class DataPlane {
     const memory = memoryBudget(availableMemory() / processes);
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
     await loadPriceCatalog(config);
+    const geoIp = GeoIp.read(config.geoip);
     const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
@@ -118,18 +121,20 @@ export class DataPlane {
       tracer: tracing,
       crowd,
       server: config.server,
-      snapshot: snapshotOf(config, routesOf(config, limiter.limits), options.isSupervisor),
+      snapshot: snapshotOf(config, routesOf(config, limiter.limits), geoIp, options.isSupervisor),
       connectionBytes: memory.connections,
       maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
-    return new DataPlane(options, { instance, metrics, limiter, tracing, gateway, crowd, envoy });
+    const parts = { instance, metrics, limiter, tracing, gateway, crowd, envoy, geoIp };
+    return new DataPlane(options, parts);
   }
 
   private constructor(
     { config, clock, logs, isSupervisor }: DataPlaneOptions,
     parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway' | 'crowd' | 'envoy'> & {
       readonly tracing: TracingEngine | undefined;
+      readonly geoIp: GeoIp;
     },
   ) {
     const { instance, metrics, limiter, gateway, tracing } = parts;
@@ -140,6 +145,7 @@ export class DataPlane {
     this.crowd = parts.crowd;
     this.envoy = parts.envoy;
     this.#tracing = tracing;
+    this.#geoIp = parts.geoIp;
     this.#clock = clock;
     this.#logger = logs.logger;
     this.#isSupervisor = isSupervisor;
@@ -171,6 +177,7 @@ export class DataPlane {
    * @throws SluiceError
    */
   start(): Promise<void> {
+    this.#geoIp.watch(this.#clock, this.#logger);
     return this.limiter.start();
   }
 
@@ -226,7 +233,7 @@ export class DataPlane {
   /** Sends the last spans, and closes the connections to stores. Call it after {@link drain}. */
   async close(): Promise<void> {
     this.envoy?.close();
-    await Promise.all([this.#tracing?.stop(), this.limiter.close()]);
+    await Promise.all([this.#tracing?.stop(), this.limiter.close(), this.#geoIp.close()]);
     this.crowd.close();
     this.metrics.close();
   }
@@ -235,6 +242,7 @@ export class DataPlane {
   async apply(config: Config): Promise<void> {
     const { limiter } = this;
     await loadPriceCatalog(config);
+    const geoIp = await this.#geoIp.withFiles(config.geoip);
     const limits = limiter.compile(config);
     this.#declare(config);
     const parts = await mapInSteps(this.#clock, partsOf(config), (part) => {
@@ -242,7 +250,7 @@ export class DataPlane {
       return routesOf(deepFreeze(part), limits);
     });
     deepFreeze(config);
-    const snapshot = snapshotOf(config, parts.flat(), this.#isSupervisor);
+    const snapshot = snapshotOf(config, parts.flat(), geoIp, this.#isSupervisor);
 
     if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
@@ -250,6 +258,11 @@ export class DataPlane {
     this.envoy?.apply(config);
     limiter.apply(config, limits);
     this.gateway.apply(snapshot);
+    if (geoIp !== this.#geoIp) {
+      void this.#geoIp.close();
+      this.#geoIp = geoIp;
+      geoIp.watch(this.#clock, this.#logger);
+    }
     this.crowd.ipv6Prefix = config.ipv6Prefix;
     this.#config = config;
     this.#forwardAuthRules = forwardAuthRules(config);
@@ -271,7 +284,12 @@ function routesOf({ routes = [] }: Partial<Config>, limits: CompiledLimits): rea
   }));
 }
 
-function snapshotOf(config: Config, routes: readonly Route[], isSupervisor = false): ProxySnapshot {
+function snapshotOf(
+  config: Config,
+  routes: readonly Route[],
+  geoIp: GeoIp,
+  isSupervisor = false,
+): ProxySnapshot {
   const upstreams = [...config.upstreams.values()];
   return {
     routes,
@@ -280,6 +298,7 @@ function snapshotOf(config: Config, routes: readonly Route[], isSupervisor = fal
       : upstreams,
     trustedProxies: config.trustedProxies,
     clientIpHeader: config.clientIpHeader,
+    geoIp,
     ipv6Prefix: config.ipv6Prefix,
     tls: config.tls,
   };

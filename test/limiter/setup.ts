@@ -95,6 +95,7 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     header: (name) => own(parts.headers, name),
     cookie: (name) => own(parts.cookies, name),
     query: (name) => own(parts.query, name),
+    paramValues: () => [],
     queryField: (path) => own(parts.query, path),
     queryValues: (names) => names.flatMap((name) => own(parts.query, name) ?? []),
   };

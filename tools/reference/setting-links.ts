@@ -7,6 +7,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'forwardAuth.listen': 'docs/guides/keep-your-proxy.md',
   trustedProxies: 'docs/reference/keys.md#client-address',
   clientIpHeader: 'docs/reference/keys.md#client-address',
+  geoip: 'docs/reference/keys.md#countries-and-autonomous-systems',
   ipv6Prefix: 'docs/reference/keys.md#client-address',
   block: 'docs/guides/sell-plans.md',
   customers: 'docs/guides/sell-plans.md',

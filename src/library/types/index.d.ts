@@ -222,6 +222,8 @@ export interface LimiterOptions extends LimitOptions {
    * framework
    */
   readonly trustedProxies?: readonly string[];
+  /** MaxMind DB files for the key parts `asn` and `country`. Changes of them are reloaded. */
+  readonly geoip?: string | readonly string[];
   /** Bits of an IPv6 address that identify a client. Default: 56 */
   readonly ipv6Prefix?: number;
   /**

@@ -50,6 +50,11 @@ export function readerOf(source: KeySource, ipv6Prefix: number, ipv4Prefix?: num
   switch (source.kind) {
     case 'ip':
       return (request) => countedAddress(request.clientIp, ipv6Prefix, ipv4Prefix);
+    case 'asn':
+    case 'country':
+      return ({ geoIp, clientIp }) => geoIp?.find(source.kind, clientIp);
+    case 'param':
+      return (request) => request.paramValues(source.name)[0];
     case 'global':
       return () => 'global';
     case 'method':

@@ -359,6 +359,9 @@ function normalizePart(text: string, part: Part): string {
   if (used.source.kind === 'body') {
     value = value.replace(UNESCAPED_CAPITALS, (letter) => letter.toLowerCase());
   }
+  // Operators also write `AS15169` and `de`.
+  if (used.source.kind === 'asn') value = value.replace(/^AS(?=\d)/i, '');
+  if (used.source.kind === 'country' && /^[a-z]{2}$/i.test(value)) value = value.toUpperCase();
   return used.tag + value;
 }
 

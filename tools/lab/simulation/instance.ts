@@ -146,6 +146,7 @@ export class Instance {
       header: (name: string) => (name === 'x-cost' ? String(cost) : undefined),
       cookie: () => undefined,
       query: () => undefined,
+      paramValues: () => [],
       queryField: () => undefined,
       queryValues: () => [],
     };
