@@ -9,8 +9,8 @@ import { FIXTURE_ENV, invalidFixtures, warningFixtures } from './fixtures.ts';
 const fixtures = invalidFixtures();
 const warnings = warningFixtures();
 /**
- * These need files that do not belong into the repository. load-config.test.ts and tls.test.ts test
- * them.
+ * These need files that do not belong into the repository. load-config.test.ts, tls.test.ts and
+ * geoip.test.ts test them.
  */
 const WITHOUT_FIXTURE = [
   'unreadable',
@@ -18,6 +18,7 @@ const WITHOUT_FIXTURE = [
   'listener-tls',
   'expired-certificate',
   'no-domains',
+  'geoip-lacks-part',
 ];
 const EXPECT = /^# expect: (.*)$/gm;
 /** The codes in the source: in an object, or behind the position in a call. */

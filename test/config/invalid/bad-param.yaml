@@ -1,0 +1,11 @@
+# expect: 8:18: requests of route route-2 never have param:tenant (name the segment in its match.path, or remove the limit from it)
+# expect: 9:17: the path of route route-1 has {id} more than once (give each segment its own name)
+# expect: 10:50: no route with this limit has {tennant} in its path (name a segment in match.path, such as /items/{tennant}/*)
+routes:
+  - { match: { path: "/a/{tenant}/{id}/{id}" }, respond: {}, limits: [shared, twice, either] }
+  - { respond: {}, limits: [shared, misspelled, either] }
+limits:
+  shared: { key: param:tenant, rate: 100/1m }
+  twice: { key: param:id, rate: 100/1m }
+  misspelled: { key: ip, match: { param:tennant: acme }, rate: 100/1m }
+  either: { key: param:tenant|ip, rate: 100/1m }

@@ -1,0 +1,106 @@
+/** Named segments of the path as keys and conditions: no spelling gets another counter. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import fc from 'fast-check';
+import { createLimiter } from '../../src/library/index.ts';
+import { startApp } from '../support/app.ts';
+import { request, startUpstream } from '../support/http.ts';
+import '../support/random-runs.ts';
+
+async function start(path: string, limit: object, paths = 'loose') {
+  const resources = new AsyncDisposableStack();
+  const upstream = resources.use(await startUpstream());
+  const config = {
+    log: { access: 'off' },
+    upstreams: { app: { servers: [upstream.url], paths } },
+    routes: [{ match: { path }, upstream: 'app', limits: ['tenant'] }, { upstream: 'app' }],
+    limits: { tenant: { rate: '1/1h', ...limit } },
+  };
+  const { port } = resources.use(await startApp(config));
+
+  return {
+    async statusesOf(...targets: readonly string[]): Promise<number[]> {
+      const statuses: number[] = [];
+      for (const target of targets) statuses.push((await request({ port, path: target })).status);
+      return statuses;
+    },
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  };
+}
+
+/** Draws the spellings of a segment: any case, any escapes, and parameters of servlets. */
+function spellingsOf(segment: string): fc.Arbitrary<string> {
+  const characters = Array.from(segment, (character) => {
+    const cases = [character, character.toUpperCase()];
+    const escapes = cases.map((each) => Buffer.from(each).toString('hex').replace(/../g, '%$&'));
+    return fc.constantFrom(...cases.map(encodeURI), ...escapes);
+  });
+  const parameters = fc.constantFrom('', '', ';', ';v=1');
+  return fc.tuple(...characters, parameters).map((pieces) => pieces.join(''));
+}
+
+const SLASHES = fc.oneof(
+  { weight: 6, arbitrary: fc.constantFrom('/', '//', '/./', '/x/../', '/x/%2e%2E/') },
+  fc.constantFrom('%2F', '%5c', '\\', '/;a/', '/x/..;/'),
+);
+/** Frameworks that do not split at escaped slashes read each of these as one segment. */
+const REGIONS = fc.oneof({ weight: 4, arbitrary: fc.constant('eu') }, fc.constantFrom('a%2Fb', ';a'));
+/** Draws paths that some framework reads as `/t/{region}/mü+1`. */
+const TENANT_PATHS = fc
+  .tuple(spellingsOf('t'), SLASHES, REGIONS, SLASHES, spellingsOf('mü+1'))
+  .map((pieces) => `/${pieces.join('')}`);
+
+describe('a key with a param', () => {
+  test('has one counter for each value', async () => {
+    await using app = await start('/t/{tenant}/*', { key: 'param:tenant' });
+    const targets = ['/t/a/x', '/t/b/x', '/t/a', '/t/A/y.json', '/index.php/t/b/x', '/t/a.b/x'];
+    assert.deepEqual(await app.statusesOf(...targets), [200, 200, 429, 429, 429, 200]);
+  });
+
+  test('keeps the case with paths: exact', async () => {
+    await using app = await start('/t/{tenant}', { key: 'param:tenant' }, 'exact');
+    assert.deepEqual(await app.statusesOf('/t/a', '/t/A', '/t/%61'), [200, 200, 429]);
+  });
+
+  test('rejects an escaped slash up to the end of the segment, but not behind it', async () => {
+    await using app = await start('/t/{tenant}/*', { key: 'param:tenant' });
+    assert.deepEqual(await app.statusesOf('/t/a%2Fb/x', '/t/a/b%2Fx'), [400, 200]);
+  });
+
+  test('gives no spelling another counter', async () => {
+    await using app = await start('/t/{region}/{tenant}/*', { key: 'param:tenant' });
+    assert.deepEqual(await app.statusesOf('/t/eu/m%C3%BC+1'), [200]);
+
+    const isStopped = async (path: string) => (await app.statusesOf(`${path}/x`))[0] !== 200;
+    await fc.assert(fc.asyncProperty(TENANT_PATHS, isStopped), { numRuns: 300 });
+  });
+
+  test('is given by the application in the library', async () => {
+    const limiter = createLimiter({ key: 'param:tenant', rate: '1/1h' });
+    assert.equal((await limiter.take('a')).allowed, true);
+    assert.equal((await limiter.take('a')).allowed, false);
+    assert.throws(() => limiter.express(), /neither bodies nor routes/);
+    await limiter.close();
+  });
+});
+
+describe('a condition on a param', () => {
+  test('matches every spelling, also with a format or a front controller', async () => {
+    const limit = { key: 'global', match: { 'param:tenant': 'Mü+1' } };
+    await using app = await start('/t/{region}/{tenant}/*', limit);
+    assert.deepEqual(await app.statusesOf('/t/eu/m%C3%BC+1', '/t/eu/other'), [200, 200]);
+
+    const starts = fc.constantFrom('', '/index.php');
+    const ends = fc.constantFrom('', '/', '/x', '.json', '.a.b');
+    const isStopped = async (...pieces: string[]) =>
+      (await app.statusesOf(pieces.join('')))[0] !== 200;
+    await fc.assert(fc.asyncProperty(starts, TENANT_PATHS, ends, isStopped), { numRuns: 300 });
+  });
+
+  test('exempts only the value as it is written', async () => {
+    const limit = { key: 'global', except: { 'param:tenant': 'Acme' } };
+    await using app = await start('/t/{tenant}/*', limit);
+    const targets = ['/t/x', '/t/Acme/a.json', '/t/%41cme', '/t/acme', '/t/Acme.x', '/t/Acme;x'];
+    assert.deepEqual(await app.statusesOf(...targets), [200, 200, 200, 429, 429, 429]);
+  });
+});
