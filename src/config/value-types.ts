@@ -141,6 +141,13 @@ const MIN_SECRET_LENGTH = 16;
  * Maximum delay of timers in Node.js (2^31 − 1 ms), in whole days. Longer timers fire immediately.
  */
 const MAX_TIMER_MS = 24 * DAY_MS;
+const GLOB = text('a key, or a pattern with *', {
+  pattern: '.+',
+  read: (value) =>
+    value !== ''
+      ? { value }
+      : invalid('bad-text', 'a key or pattern must not be empty', 'use a key, or a pattern with *'),
+});
 /** The value of a header. Messages do not contain it, because it may be secret. */
 const FIELD_VALUE = matching(
   'a string',
@@ -482,17 +489,13 @@ const TYPES = {
             'use up to 64 letters, digits, : . _ -',
           ),
   }),
-  glob: text('a key, or a pattern with *', {
-    pattern: '.+',
-    read: (value) =>
-      value !== ''
-        ? { value }
-        : invalid(
-            'bad-text',
-            'a key or pattern must not be empty',
-            'use a key, or a pattern with *',
-          ),
-  }),
+  glob: {
+    noun: GLOB.noun,
+    schema: (rule) => ({ anyOf: [GLOB.schema(rule), { type: 'integer' }] }),
+    // Autonomous systems and many IDs are numbers. They count as written, so `007` is not `7`.
+    read: (given, rule) =>
+      Number.isInteger(given.value) ? { value: given.shown } : GLOB.read(given, rule),
+  } satisfies TypeDefinition<string>,
 };
 
 interface StatusRange {
