@@ -19,7 +19,11 @@ import type { LimitSet } from '../limiter/request-decision.ts';
 import type { NormalPath } from '../request/normalize-path.ts';
 import { normalizePath } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
-import { addShorterReadings } from '../request/path-readings.ts';
+import {
+  addShorterReadings,
+  firstReadingsOf,
+  withNamelessSegments,
+} from '../request/path-readings.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 
 /** An escaped `..` segment. In a path with another prefix, it could lead out of that prefix. */
@@ -96,6 +100,12 @@ export class Router {
     if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route)
       return 'ambiguous';
 
+    // Servlet containers drop the segment `;a`. Others let it fill the `{id}` of another route.
+    if (match.includes('/;')) {
+      const other = this.#first(method, host, match, withNamelessSegments(match));
+      if (other !== route && other?.match.path?.includes('{')) return 'ambiguous';
+    }
+
     if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
 
     // Frameworks disagree about backslashes, and about some `;parameters`.
@@ -111,7 +121,7 @@ export class Router {
   #withLimitsOfReadings(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
     const { method, host, spellings } = request;
     const received = (spellings.loose ?? spellings).match;
-    const readings = [received];
+    const readings = firstReadingsOf(spellings);
     const covering = [route];
     for (const path of readings) {
       const normal = normalizePath(path);

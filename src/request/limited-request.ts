@@ -58,6 +58,8 @@ export interface LimitedRequest {
    * @throws AmbiguousField if servers disagree about where the segment starts or ends
    */
   paramValues(name: string): readonly string[];
+  /** Returns the segment `{name}` with its case, unless it has `;parameters`. */
+  sentParam(name: string): string | undefined;
   /** Returns the normalized value of the first cookie with this name. */
   cookie(name: string): string | undefined;
   /**

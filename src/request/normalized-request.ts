@@ -23,7 +23,7 @@ import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
-import { paramOf } from './path-params.ts';
+import { paramOf, sentParamOf } from './path-params.ts';
 import { parseTarget } from './request-target.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
@@ -154,11 +154,18 @@ export class NormalizedRequest implements LimitedRequest {
    * @throws AmbiguousField if servers disagree about where the segment starts or ends
    */
   paramValues(name: string): readonly string[] {
-    const received = { pattern: this.#pattern, mode: this.#mode, path: this.spellings };
-    const values = [received, ...(this.#readings ?? [])].flatMap(
-      (each) => paramOf(each, name) ?? [],
-    );
+    const readings = [this.#routedPath, ...(this.#readings ?? [])];
+    const values = readings.flatMap((each) => paramOf(each, name) ?? []);
     return [...new Set(values)].map(detached);
+  }
+
+  /** Returns a named segment with its case, unless it has `;parameters`. */
+  sentParam(name: string): string | undefined {
+    return sentParamOf(this.#routedPath, name);
+  }
+
+  get #routedPath(): RoutedPath {
+    return { pattern: this.#pattern, mode: this.#mode, path: this.spellings };
   }
 
   /** The announced size of the body, or else the bytes received so far. */

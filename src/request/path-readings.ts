@@ -1,4 +1,5 @@
 /** Finds what else a framework may serve for a path, such as `/login` for `/login.json`. */
+import { loosePath } from '../core/text/patterns.ts';
 import type { NormalPath } from './normalize-path.ts';
 
 /**
@@ -13,8 +14,19 @@ const IGNORED_PARTS = [
   // A format with dots (Symfony)
   /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
 ];
-/** Enough for each combination of the parts. */
-const MAX_READINGS = 8;
+/** Enough for each combination of the parts, in two spellings of the path. */
+const MAX_READINGS = 16;
+
+/** Returns the loose spelling of a path in which a segment such as `;a` remains a segment. */
+export function withNamelessSegments(path: string): string {
+  return loosePath(path.replaceAll('/;', '/-;'));
+}
+
+/** Returns the loose spellings from which {@link addShorterReadings} starts. */
+export function firstReadingsOf({ match, loose }: NormalPath): string[] {
+  const received = loose?.match ?? match;
+  return match.includes('/;') ? [received, withNamelessSegments(match)] : [received];
+}
 
 /** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
 export function addShorterReadings(readings: string[], path: string): void {

@@ -96,6 +96,7 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     cookie: (name) => own(parts.cookies, name),
     query: (name) => own(parts.query, name),
     paramValues: () => [],
+    sentParam: () => undefined,
     queryField: (path) => own(parts.query, path),
     queryValues: (names) => names.flatMap((name) => own(parts.query, name) ?? []),
   };

@@ -39,15 +39,26 @@ function spellingsOf(segment: string): fc.Arbitrary<string> {
   return fc.tuple(...characters, parameters).map((pieces) => pieces.join(''));
 }
 
-const SLASHES = fc.oneof(
-  { weight: 6, arbitrary: fc.constantFrom('/', '//', '/./', '/x/../', '/x/%2e%2E/') },
-  fc.constantFrom('%2F', '%5c', '\\', '/;a/', '/x/..;/'),
+const SLASHES = ['/', '//', '/./', '/x/../', '/x/%2e%2E/'];
+/** Only some frameworks read these as a slash. */
+const DISPUTED_SLASHES = ['%2F', '%5c', '\\', '/;a/', '/x/..;/'];
+/** Only the other frameworks read these as one segment. */
+const DISPUTED_SEGMENTS = ['a%2Fb', ';a'];
+
+/** Draws a segment between two slashes. */
+function between(slashes: readonly string[], segments: readonly string[]): fc.Arbitrary<string> {
+  const slash = fc.constantFrom(...slashes);
+  return fc.tuple(slash, fc.constantFrom(...segments), slash).map((pieces) => pieces.join(''));
+}
+
+const REGIONS = fc.oneof(
+  between(SLASHES, ['eu']),
+  between([...SLASHES, ...DISPUTED_SLASHES], ['eu']),
+  between(SLASHES, DISPUTED_SEGMENTS),
 );
-/** Frameworks that do not split at escaped slashes read each of these as one segment. */
-const REGIONS = fc.oneof({ weight: 4, arbitrary: fc.constant('eu') }, fc.constantFrom('a%2Fb', ';a'));
 /** Draws paths that some framework reads as `/t/{region}/mü+1`. */
 const TENANT_PATHS = fc
-  .tuple(spellingsOf('t'), SLASHES, REGIONS, SLASHES, spellingsOf('mü+1'))
+  .tuple(spellingsOf('t'), REGIONS, spellingsOf('mü+1'))
   .map((pieces) => `/${pieces.join('')}`);
 
 describe('a key with a param', () => {
@@ -92,7 +103,7 @@ describe('a condition on a param', () => {
 
     const starts = fc.constantFrom('', '/index.php');
     const ends = fc.constantFrom('', '/', '/x', '.json', '.a.b');
-    const isStopped = async (...pieces: string[]) =>
+    const isStopped = async (...pieces: [string, string, string]) =>
       (await app.statusesOf(pieces.join('')))[0] !== 200;
     await fc.assert(fc.asyncProperty(starts, TENANT_PATHS, ends, isStopped), { numRuns: 300 });
   });

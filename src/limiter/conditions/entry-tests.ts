@@ -7,11 +7,13 @@
  */
 import { unescape as percentDecoded } from 'node:querystring';
 import type { ConditionEntry } from '../../config/conditions.ts';
+import type { KeySource } from '../../config/config.ts';
 import { IPV6_BITS } from '../../core/network/ip-address.ts';
 import { compileGlob } from '../../core/text/patterns.ts';
 import { folded } from '../../request/body/json-fields.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { hasHash } from '../../request/keys/key-hash.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
 import type { Identity, LimitedRequest } from '../../request/limited-request.ts';
 import type { NormalPath } from '../../request/normalize-path.ts';
 import { normalizePath } from '../../request/normalize-path.ts';
@@ -26,12 +28,15 @@ import { overrideLookup } from '../overrides.ts';
  */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
 
+/** The sources for which {@link otherReadingsOf} can find something. */
+const KINDS_WITH_READINGS: ReadonlySet<string> = new Set(['path', 'method', 'param']);
+
 /** Compiles an entry of `match`, which ignores case. */
 export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
   const reader = new KeyReader([part], IPV6_BITS);
   const matchesKey = keyMatcher(patterns, reader);
   const matchesFolded = anyGlob(patterns.map((each) => foldedText(reader.normalize(each))));
-  const hasPlainValues = part.every(({ kind }) => kind !== 'path' && kind !== 'method');
+  const hasPlainValues = part.every(({ kind }) => !KINDS_WITH_READINGS.has(kind));
 
   return (request, identity) => {
     const text = reader.read(request, identity);
@@ -41,7 +46,7 @@ export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
     if (hasPlainValues) return false;
 
     const [source] = reader.sourcesOf(request, identity);
-    const readings = otherReadingsOf(source?.kind, request);
+    const readings = otherReadingsOf(source, request);
     return readings.some((reading) => matchesFolded(foldedText(tagIn(text) + reading)));
   };
 }
@@ -63,6 +68,10 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
       const path = pathOf(request);
       if (path === undefined || !hasPlainSegments(path)) return false;
       return matchesAsSent(tagIn(text) + percentDecoded(path.match));
+    }
+    if (source?.kind === 'param') {
+      const value = request.sentParam(source.name);
+      return value !== undefined && matchesAsSent(tagIn(text) + value);
     }
     if (source?.kind === 'body') {
       // A parameter of the query frees nobody: the application may read only the body.
@@ -94,11 +103,15 @@ function tagIn(text: string): string {
 }
 
 /** Returns the values that applications may see in place of the request's method or path. */
-function otherReadingsOf(kind: string | undefined, request: LimitedRequest): readonly string[] {
+function otherReadingsOf(
+  source: KeySource | undefined,
+  request: LimitedRequest,
+): readonly string[] {
+  if (source?.kind === 'param') return request.paramValues(source.name).map(escapeValue);
   // Applications handle HEAD like GET (RFC 9110, 9.3.2).
-  if (kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
+  if (source?.kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
 
-  const path = kind === 'path' ? pathOf(request) : undefined;
+  const path = source?.kind === 'path' ? pathOf(request) : undefined;
   if (path === undefined) return [];
   return allReadingsOf(path).flatMap((reading) => [reading, `${reading}/`]);
 }

@@ -138,7 +138,8 @@ describe('a limit', () => {
     assert.deepEqual(await statusesOf(app.port, ...clients), [200, 429, 200]);
   });
 
-  for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  // The application for fetch names one address for all requests.
+  for (const [name, serve] of Object.entries(FRAMEWORKS).filter(([each]) => each !== 'fetch')) {
     test(`counts by country in the adapter for ${name}`, async () => {
       const options = { key: 'country', rate: '1/1h', trustedProxies: ['127.0.0.1'] } as const;
       const limiter = createLimiter({ ...options, geoip: COUNTRIES });

@@ -147,6 +147,7 @@ export class Instance {
       cookie: () => undefined,
       query: () => undefined,
       paramValues: () => [],
+      sentParam: () => undefined,
       queryField: () => undefined,
       queryValues: () => [],
     };
