@@ -87,6 +87,21 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     await expectText(page, '#client-error', /often/);
   });
 
+  it('shows a ban, and ends it by a reset', async () => {
+    await using app = await startWith({ rate: '1/1h', ban: '2h' });
+    await send(app, 'ada', 3);
+    await using watched = await openPage(browser, app.adminUrl);
+    const { page, errors } = watched;
+
+    await expectText(page, '#throttled', /2 requests, banned/);
+    await page.click('#throttled .key');
+    await expectText(page, '#client-quota', /^Banned for another/);
+    await page.click('#client-reset');
+    await expectText(page, '#client-quota', /^1 of 1 left/);
+    assert.deepEqual(await send(app, 'ada', 1), [200]);
+    assert.deepEqual(errors, []);
+  });
+
   it('sets the maximum of a concurrency limit, and blocks nobody by the Enter key', async () => {
     await using app = await startWith({ algorithm: 'concurrency', max: 8 });
     await send(app, 'ada', 1);
