@@ -64,11 +64,6 @@ export function hasCondition(setting: LimitShape['match']): boolean {
   return Object.keys(setting).length > 0;
 }
 
-/** Lists the sources that `match` and `except` of a limit read. */
-export function conditionSourcesOf({ match, except }: LimitShape): readonly KeySource[] {
-  return [match, except].flatMap(conditionEntriesOf).flatMap(({ part }) => part);
-}
-
 function checkEntries(
   limit: LimitShape,
   setting: 'match' | 'except',

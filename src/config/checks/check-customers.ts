@@ -9,9 +9,10 @@ import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
-import { conditionSourcesOf, hasCondition } from './check-conditions.ts';
+import { hasCondition } from './check-conditions.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
+import { sourceUsesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
@@ -39,9 +40,8 @@ export function checkCustomers(context: ValidationContext): void {
 }
 
 function needsCustomers(limit: LimitShape): boolean {
-  const { plans, key, fair = [] } = limit;
-  const sources = [...key, ...fair, conditionSourcesOf(limit)].flat();
-  return plans.size > 0 || sources.some(({ kind }) => kind === 'customer');
+  const sources = sourceUsesOf(limit).flatMap(({ part }) => part);
+  return limit.plans.size > 0 || sources.some(({ kind }) => kind === 'customer');
 }
 
 function checkPlanSource(
