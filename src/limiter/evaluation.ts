@@ -229,7 +229,7 @@ export class Evaluation {
 
     for (const applied of this.limits) {
       const { ban, demand } = applied;
-      if (ban === undefined || applied.isBanned) continue;
+      if (ban === undefined || applied.isBanned || demand.limit.keepsOnlyBan) continue;
       if (!this.#context.bans.countDenial(applied, ban)) continue;
 
       this.#denyBanned(applied, ban.settings.forMs);

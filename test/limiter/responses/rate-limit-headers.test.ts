@@ -5,6 +5,8 @@ import type { HeaderStyle } from '../../../src/config/config.ts';
 import { ErrorLog, silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
+import { BanReporter } from '../../../src/limiter/bans/ban-reporter.ts';
+import { Bans } from '../../../src/limiter/bans/bans.ts';
 import { Demands } from '../../../src/limiter/demands/demands.ts';
 import { evaluate } from '../../../src/limiter/evaluation.ts';
 import { compileLimit } from '../../../src/limiter/limit.ts';
@@ -87,6 +89,7 @@ function fieldsOf(style: HeaderStyle, ...decisions: [Policy, Decision][]): reado
     telemetry,
     errors: new ErrorLog(clock, logger),
     top: new TopKeys(clock),
+    bans: new Bans(clock, new ErrorLog(clock, logger), new BanReporter(clock, telemetry, logger)),
     fallback: new LocalStrategy({ clock, telemetry, maxKeys: 1 }),
     strategies: [local],
     strictLimits: [],
