@@ -11,7 +11,7 @@ import type { DifferenceReport, SideReport } from './difference.ts';
 import type { GapReport } from './limit-gaps.ts';
 import { showPart, showSeconds, showWhole } from './numbers.ts';
 import type { ConfigResult, ReplayResult } from './replay.ts';
-import type { LimitReport, TimelineReport } from './tally.ts';
+import type { TimelineReport } from './tally.ts';
 import type { FleetReport, WithoutSharing } from './unshared-fleet.ts';
 
 /** The number of keys that are shown for a limit, and of names in a list. */
@@ -84,7 +84,7 @@ function configLines(result: ConfigResult, isFirst: boolean): string[] {
     isFirst && busiestLine(result),
     ...timelineLines(result.timeline),
     ...(routes.length > 1 ? ['', ...routeLines(routes)] : []),
-    ...limits.flatMap((limit) => ['', ...limitLines(limit, limit.delays)]),
+    ...limits.flatMap((limit) => ['', ...limitLines(limit)]),
   ]);
 }
 
@@ -111,8 +111,10 @@ function routeLines(routes: ConfigResult['routes']): string[] {
   ]);
 }
 
-function limitLines(limit: LimitReport, delays: DelayReport | undefined): string[] {
+function limitLines(limit: ConfigResult['limits'][number]): string[] {
   const {
+    delays,
+    bans,
     requests,
     denied,
     shadow,
@@ -138,6 +140,7 @@ function limitLines(limit: LimitReport, delays: DelayReport | undefined): string
   return withoutFalse([
     `${head} (${showPart(denied / requests)})`,
     ...waits,
+    bans > 0 && `    ${counted(bans, 'ban')} started`,
     deniedKeys > 0 &&
       `    ${keysAtLeast ? 'at least ' : ''}${counted(deniedKeys, 'throttled key')}:`,
     ...aligned(keys),

@@ -118,7 +118,11 @@ class ConfigReplay {
     return {
       config: this.#name,
       ...totals,
-      limits: limits.map((each) => ({ ...each, delays: this.instance.delaysOf(each.limit) })),
+      limits: limits.map((each) => ({
+        ...each,
+        delays: this.instance.delaysOf(each.limit),
+        bans: this.instance.bansOf(each.limit),
+      })),
       gaps,
       /** Routes that match by host. */
       routesByHost: this.#config.routes

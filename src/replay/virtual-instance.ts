@@ -89,6 +89,8 @@ export class VirtualInstance {
   readonly #gaps: ReadonlyMap<string, LimitGaps>;
   /** The waits for each enforced limit with `wait`. */
   readonly #delays = new Map<string, Delays>();
+  /** The number of bans that each limit has started. */
+  readonly #bans = new Map<string, number>();
   #evicted = 0;
 
   constructor({ config, time, host }: VirtualInstanceOptions) {
@@ -102,6 +104,7 @@ export class VirtualInstance {
     const telemetry: Telemetry = {
       ...silentTelemetry,
       evicted: () => void this.#evicted++,
+      banned: (limit) => void this.#bans.set(limit, this.bansOf(limit) + 1),
       waited: (limit, outcome, seconds) => this.#delays.get(limit)?.add(outcome, seconds),
     };
     this.#strategy = new RecordingStrategy({ clock, maxKeys: config.memory.maxKeys, telemetry });
@@ -138,6 +141,11 @@ export class VirtualInstance {
   /** Returns the waits for a limit so far, or undefined if requests never wait for the limit. */
   delaysOf(limit: string): DelayReport | undefined {
     return this.#delays.get(limit)?.report();
+  }
+
+  /** Returns how many bans a limit has started so far, or would have in shadow mode. */
+  bansOf(limit: string): number {
+    return this.#bans.get(limit) ?? 0;
   }
 
   /** Lets a request arrive at the current time of the clock, and charges its limits. */

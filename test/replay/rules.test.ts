@@ -82,6 +82,7 @@ describe('a replay of rules', () => {
     ]);
 
     assert.deepEqual(countsOf(report), [['app', 10, 4]]);
+    assert.match(replayText(report), /^ {4}1 ban started$/m);
     assert.deepEqual(report.result.limits[0]?.topDenied, [
       { key: '192.0.2.1', count: 3, error: 0 },
       { key: other, count: 1, error: 0 },
