@@ -1,5 +1,8 @@
 /** Runs the guides about conditions, bans and `otherwise`, and checks what they promise. */
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import OpenAI from 'openai';
@@ -10,6 +13,7 @@ import { eventually } from '../support/eventually.ts';
 import type { Reply, RequestOptions, Upstream } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { LLM_FORMATS } from '../support/llm-formats.ts';
+import { buildMmdb } from '../support/mmdb.ts';
 import { startRedis } from '../support/redis.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
@@ -82,6 +86,19 @@ describe('the guide to bots', () => {
       'per-client',
     ]);
     assertShown(BOTS, await send(app, { headers: { 'User-Agent': 'GPTBot' }, from: '192.0.2.2' }));
+  });
+
+  it('counts the addresses of a provider together', async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'sluice-guide-'));
+    t.after(() => rmSync(folder, { recursive: true }));
+    const file = join(folder, 'asn.mmdb');
+    writeFileSync(file, buildMmdb({ 198: { autonomous_system_number: 64_496 } }));
+    const recipe = readRecipe('Limit bots by their user agent', BOTS);
+    await using app = await start(`geoip: [${file}]\n${recipe.replace('key: ip\n', 'key: asn\n')}`);
+    const headers = { 'User-Agent': 'GPTBot' };
+
+    assert.deepEqual(await statusesOf(app, 10, { headers, from: '198.51.100.1' }), { 200: 10 });
+    assert.equal((await send(app, { headers, from: '198.18.0.1' })).status, 429);
   });
 });
 
