@@ -175,7 +175,7 @@ describe('a used-up limit with match', () => {
     const property = fc.asyncProperty(padding, spelled('bot'), padding, (...parts) =>
       assertRefused({ headers: { 'User-Agent': parts.join('') } }),
     );
-    await fc.assert(property, { numRuns: randomRuns(60) });
+    await fc.assert(property, { numRuns: randomRuns(300) });
   });
 
   it('finds every spelling of a path and a host', async () => {
@@ -193,6 +193,6 @@ describe('a used-up limit with match', () => {
   });
 
   it('finds every spelling of a field of the body', async () => {
-    await fc.assert(fc.asyncProperty(bodies, assertRefused), { numRuns: randomRuns(300) });
+    await fc.assert(fc.asyncProperty(bodies, assertRefused), { numRuns: randomRuns(2_000) });
   });
 });
