@@ -6,6 +6,7 @@ import type { Clock } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { ErrorLog } from '../core/logger.ts';
 import type { BilledUnits, DecisionTrace, Telemetry } from '../core/telemetry.ts';
+import type { FailurePolicy } from '../core/types.ts';
 import type { KeyUsage } from '../customers/usage/usage-counts.ts';
 import { modelName, NO_MODEL } from '../customers/usage/usage-counts.ts';
 import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
@@ -168,16 +169,16 @@ export class Evaluation {
    * Denies the request without asking a counter, in place of {@link run}.
    *
    * @param retryMs the demands that deny, each with the milliseconds after which to retry
-   * @param isUnavailable whether the reason is a store that cannot be reached
+   * @param by the failure policy that is the reason, if the store cannot be reached
    */
-  deny(retryMs: ReadonlyMap<Demand, number>, isUnavailable = false): this {
+  deny(retryMs: ReadonlyMap<Demand, number>, by?: FailurePolicy): this {
     this.#hasDenial = true;
     for (const { demand, rates } of this.limits) {
       const ms = retryMs.get(demand);
       if (ms === undefined) continue;
 
-      const denial = { allowed: false, remaining: 0, retryAfterMs: ms, resetMs: ms, at: 0 };
-      for (const rate of rates) rate.decision = isUnavailable ? UNAVAILABLE : denial;
+      const denial = { allowed: false, remaining: 0, retryAfterMs: ms, resetMs: ms, at: 0, by };
+      for (const rate of rates) rate.decision = by === 'deny' ? UNAVAILABLE : denial;
     }
     this.#conclude();
 

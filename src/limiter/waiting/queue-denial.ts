@@ -1,7 +1,9 @@
 /** What a denial means for a request that is willing to wait. */
 import type { Policy } from '../../algorithms/policy.ts';
+import type { FailurePolicy } from '../../core/types.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
+import { failurePolicyOf } from '../applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 
 /** The time until permits are checked again, because other instances release them unnoticed. */
@@ -30,8 +32,8 @@ export interface QueueDenial {
   readonly pollAt: number;
   /** When to evaluate again if other processes compete for the same units. */
   readonly pollAtIfContended: number;
-  /** Whether the store is unavailable, so that `onFailure: deny` has decided. */
-  readonly isUnavailable: boolean;
+  /** The `onFailure` that has decided in place of the counter, if the store is unavailable. */
+  readonly failurePolicy: FailurePolicy | undefined;
 }
 
 /** Whether a request asks less of a counter than the denied one did, and so may pass earlier. */
@@ -48,7 +50,7 @@ export function queueDenialOfPause(ms: number, now: number): QueueDenial {
     retryAt: now + ms,
     pollAt,
     pollAtIfContended: pollAt,
-    isUnavailable: false,
+    failurePolicy: undefined,
   };
 }
 
@@ -94,7 +96,7 @@ export function queueDenialOf(
     retryAt: now + certainMs,
     pollAt: now + pollMs,
     pollAtIfContended: now + Math.max(pollMs, gatherMs),
-    isUnavailable: result === 'unavailable',
+    failurePolicy: failurePolicyOf(applied),
   };
 }
 

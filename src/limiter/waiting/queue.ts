@@ -162,7 +162,7 @@ export class Queue implements Poller {
     const { clock, scheduler } = this.#deps;
     const needs = head.hasPermits ? 1 + scheduler.spareOf(head) : needsOf(head.demand);
     const mayPass = asksLessThan(denial, needs, head.spareSteps);
-    if (mayPass && !denial.isUnavailable) return clock.monotonic();
+    if (mayPass && denial.failurePolicy !== 'deny') return clock.monotonic();
 
     const pollAt = this.#isContended ? denial.pollAtIfContended : denial.pollAt;
     return pollAt + scheduler.delayMsOf(head);

@@ -497,7 +497,7 @@ export class WaitingRoom {
       retryMs.set(entry.demand, knownMs > 0 ? Math.ceil(knownMs) : UNKNOWN_RETRY_MS);
     }
 
-    const evaluation = new Evaluation(demands, context).deny(retryMs, denial?.isUnavailable);
+    const evaluation = new Evaluation(demands, context).deny(retryMs, denial?.failurePolicy);
     const { queuedEntry } = request;
     if (queuedEntry !== undefined) {
       this.#queuesOf(queuedEntry).scheduler.abandon(queuedEntry, false);
