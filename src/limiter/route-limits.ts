@@ -289,7 +289,6 @@ export class RouteLimits implements LimitSet {
 
       const demands = demandsOf(limits, subject, stage, this.#demandContext);
       if (demands.isEmpty) return UNLIMITED;
-      this.#deps.reporter.reportRefusals(demands, trace);
       if (demands.isInvalid) return this.#refuseInvalid(demands, subject, trace);
 
       // Preflights do not use the client's quota, so their responses do not report it.
@@ -347,7 +346,6 @@ export class RouteLimits implements LimitSet {
 
     let decision = UNLIMITED;
     if (!demands.isEmpty) {
-      this.#deps.reporter.reportRefusals(demands, trace);
       if (demands.isInvalid) return this.#refuseInvalid(demands, subject, trace);
 
       const { request } = subject;
@@ -373,8 +371,7 @@ export class RouteLimits implements LimitSet {
       const diverted = alternatives && this.#divert(evaluation, request, alternatives, trace);
       if (diverted !== undefined) return diverted;
 
-      if (evaluation.hasBans) evaluation.countDenials();
-      this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
+      this.#reportFinal(evaluation, request, trace);
       const decision = this.#forClients(
         responseTo(evaluation, style, charges),
         request,
@@ -386,6 +383,13 @@ export class RouteLimits implements LimitSet {
     } catch (error) {
       return responseTo(evaluation.abort(error), style, charges);
     }
+  }
+
+  /** Counts and reports the evaluation that decides a request, so that none counts twice. */
+  #reportFinal(evaluation: Evaluation, request: LimitedRequest, trace?: DecisionTrace): void {
+    if (evaluation.hasBans) evaluation.countDenials();
+    this.#deps.reporter.reportRefusals(evaluation.demands, trace);
+    this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
   }
 
   /**
@@ -435,8 +439,11 @@ export class RouteLimits implements LimitSet {
   }
 
   /** Creates the 400 for a request whose key or cost is not acceptable, and charges its address. */
-  #refuseInvalid({ refusal }: Demands, subject: Subject, trace?: DecisionTrace): Decided {
+  #refuseInvalid(demands: Demands, subject: Subject, trace?: DecisionTrace): Decided {
+    const { refusal } = demands;
     assert(refusal !== undefined, 'invalid demands have a refusal');
+    this.#deps.reporter.reportRefusals(demands, trace);
+
     const refused = this.#forClients(responseToRefusal(refusal), subject.request);
     return this.chargeAddress(refused, subject, trace);
   }
@@ -481,7 +488,6 @@ export class RouteLimits implements LimitSet {
       const subject = { request, caller };
       const demands = demandsOf(this.#earlyLimits, subject, 'before-body', this.#demandContext);
       demands.dropWaiting();
-      this.#deps.reporter.reportRefusals(demands);
       if (demands.isInvalid) return await this.#refuseInvalid(demands, subject);
       if (demands.refusal === undefined && !(await expectsDenial(demands))) return undefined;
 
@@ -489,8 +495,7 @@ export class RouteLimits implements LimitSet {
       // if units have just returned.
       const evaluation = await evaluate(demands, this.#routeContext);
       if (evaluation.verdict === 'denied' || evaluation.verdict === 'refused') {
-        evaluation.countDenials();
-        this.#deps.reporter.reportEvaluation(evaluation, request.route);
+        this.#reportFinal(evaluation, request);
         return this.#forClients(responseTo(evaluation, this.#deps.headers), request, evaluation);
       }
       evaluation.refund();
