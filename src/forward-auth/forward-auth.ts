@@ -13,7 +13,7 @@ import type { ErrorLog } from '../core/logger.ts';
 import type { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
-import type { LimitSet, RequestDecision } from '../limiter/request-decision.ts';
+import type { Alternatives, LimitSet, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest, INTERNAL_ERROR, withCharset } from '../limiter/responses/problem.ts';
 import { changedFields } from '../proxy/forwarding/header-changes.ts';
@@ -62,22 +62,25 @@ export function decideForProxy(
     return withOwnResponse({ ...UNLIMITED, response: badRequest('bad_request', problem) }, fields);
   }
 
-  const decision = applied?.decideOnHeader(request) ?? UNLIMITED;
-  if (decision instanceof Promise)
-    return decision.then((decided) => conclude(decided, request, route));
-  return conclude(decision, request, route);
+  const alternatives = route && workingAlternatives(route);
+  const decision = applied?.decideOnHeader(request, alternatives) ?? UNLIMITED;
+  if (decision instanceof Promise) return decision.then((decided) => conclude(decided, request));
+  return conclude(decision, request);
 }
 
-/** Completes a decision. A denial stands if its `otherwise` needs more than forward auth can do. */
+/** A denial is final if its `otherwise` needs more than forward auth can do. */
+function workingAlternatives(route: Route): Alternatives | undefined {
+  const { alternatives } = route.limits;
+  if (alternatives === undefined) return undefined;
+  return new Map([...alternatives].filter(([, each]) => worksInForwardAuth(each, route)));
+}
+
 function conclude(
   decision: RequestDecision,
   request: NormalizedRequest,
-  route: Route | undefined,
 ): RequestDecision | Promise<RequestDecision> {
   const { otherwise } = decision;
-  if (otherwise === undefined || route === undefined || !worksInForwardAuth(otherwise, route)) {
-    return withOwnResponse(decision, request.head.raw);
-  }
+  if (otherwise === undefined) return withOwnResponse(decision, request.head.raw);
   return decideOnAlternative(otherwise, request);
 }
 

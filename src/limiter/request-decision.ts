@@ -52,6 +52,8 @@ export interface LimitSet {
   withholdsBody(request: LimitedRequest, caller: Caller): boolean;
   /** The shortest `wait` of the enforced limits with `fair` in milliseconds, if there are any. */
   readonly fairWaitMs?: number | undefined;
+  /** It is only set if a limit has `otherwise`. */
+  readonly alternatives?: Alternatives | undefined;
   /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
   identify(request: LimitedRequest): Caller | Promise<Caller>;
   /**
@@ -70,8 +72,13 @@ export interface LimitSet {
   /**
    * Decides on a request that another proxy has received, as in forward auth. Limits that need its
    * body or its response do not apply.
+   *
+   * @param alternatives those that the request can take; denials by other limits are final
    */
-  decideOnHeader(request: LimitedRequest): RequestDecision | Promise<RequestDecision>;
+  decideOnHeader(
+    request: LimitedRequest,
+    alternatives?: Alternatives,
+  ): RequestDecision | Promise<RequestDecision>;
   /**
    * Decides on a request with the keys or the plan that an application gives. For a limit without
    * a key, `whenMissing` applies.
@@ -150,6 +157,9 @@ export interface RequestDecision {
 
 /** The `otherwise` of a limit, with all limits that apply to it. It has no alternatives itself. */
 export type AlternativeRoute = Omit<RouteConfig, 'limits'> & { readonly limits: LimitSet };
+
+/** The alternatives of a route, by the name of the limit whose denials they get. */
+export type Alternatives = ReadonlyMap<string, AlternativeRoute>;
 
 /** Reads the body of an upstream's 429, which tells whether a lower rate would help. */
 export interface ThrottledBody {

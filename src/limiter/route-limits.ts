@@ -41,6 +41,7 @@ import type { Otherwise } from './otherwise.ts';
 import { describeOtherwise, isEnforcedBan, isOverQuota, remainingLimits } from './otherwise.ts';
 import type {
   AlternativeRoute,
+  Alternatives,
   GivenSender,
   LimitExplanation,
   LimitSet,
@@ -80,7 +81,6 @@ export interface RouteLimitsDeps extends EvaluationContext, MeteringContext {
 type Decided = RequestDecision | Promise<RequestDecision>;
 
 const NO_OTHERWISE: ReadonlyMap<string, Otherwise> = new Map();
-const NO_ALTERNATIVES: ReadonlyMap<string, AlternativeRoute> = new Map();
 const NO_CREDENTIALS: CredentialNames = { headers: [], cookies: [] };
 const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_NAMES };
 
@@ -90,6 +90,7 @@ export class RouteLimits implements LimitSet {
   readonly body: NeededBody | undefined;
   readonly mayWait: boolean;
   readonly fairWaitMs: number | undefined;
+  readonly alternatives: Alternatives | undefined;
   /** The priority that the route sets. It takes precedence over the priorities of plans. */
   readonly priority: Priority | undefined;
   readonly #limits: readonly Limit[];
@@ -101,8 +102,6 @@ export class RouteLimits implements LimitSet {
   readonly #usageLimits: readonly Limit[];
   /** The `otherwise` of each limit that has one, by the name of the limit. */
   readonly #otherwise: ReadonlyMap<string, Otherwise>;
-  /** The same, with all limits that apply. It is undefined if no limit has `otherwise`. */
-  readonly #alternatives: ReadonlyMap<string, AlternativeRoute> | undefined;
   readonly #hasLlmClients: boolean;
   readonly #hasConditions: boolean;
   /** Whether a limit has `follow`. */
@@ -149,11 +148,11 @@ export class RouteLimits implements LimitSet {
     this.#credentialsWithApiKeys = credentialsOf(allLimits, API_KEYS);
 
     this.#otherwise = otherwise;
-    this.#alternatives = otherwise.size === 0 ? undefined : this.#compileAlternatives();
+    this.alternatives = otherwise.size === 0 ? undefined : this.#compileAlternatives();
   }
 
   /** In an alternative route, its own limits take the place of the limit that has denied. */
-  #compileAlternatives(): Map<string, AlternativeRoute> {
+  #compileAlternatives(): Alternatives {
     const { requiresCustomer } = this.#callerNeeds;
     const alternatives = new Map<string, AlternativeRoute>();
     for (const [denying, { route, limits: own }] of this.#otherwise) {
@@ -246,13 +245,15 @@ export class RouteLimits implements LimitSet {
     const caller = known ?? this.identify(request);
     if (caller instanceof Promise)
       return caller.then((found) => this.decide(request, trace, found, waiting));
-    return this.#decide(this.#limits, { request, caller }, trace, waiting);
+    return this.#decide(this.#limits, this.alternatives, { request, caller }, trace, waiting);
   }
 
-  decideOnHeader(request: LimitedRequest): Decided {
+  decideOnHeader(request: LimitedRequest, alternatives?: Alternatives): Decided {
+    const decide = (caller: Caller): Decided =>
+      this.#decide(this.#headerLimits, alternatives, { request, caller });
+
     const caller = this.identify(request);
-    if (!(caller instanceof Promise)) return this.#decide(this.#headerLimits, { request, caller });
-    return caller.then((found) => this.#decide(this.#headerLimits, { request, caller: found }));
+    return caller instanceof Promise ? caller.then(decide) : decide(caller);
   }
 
   async decideWith(
@@ -262,11 +263,13 @@ export class RouteLimits implements LimitSet {
   ): Promise<RequestDecision> {
     const identified = this.identify(request);
     const caller = identified instanceof Promise ? await identified : identified;
-    return this.#decide(this.#limits, { request, caller, ...given }, undefined, waiting);
+    const subject = { request, caller, ...given };
+    return this.#decide(this.#limits, this.alternatives, subject, undefined, waiting);
   }
 
   #decide(
     limits: readonly Limit[],
+    alternatives: Alternatives | undefined,
     subject: Subject,
     trace?: DecisionTrace,
     waiting?: Waiting,
@@ -297,10 +300,13 @@ export class RouteLimits implements LimitSet {
         stage === 'complete' && this.#deps.room.isPaused(demands)
           ? this.#denyPaused(demands, trace)
           : evaluate(demands, this.#routeContext, trace);
+      const { meter } = demands;
       if (evaluation instanceof Promise) {
-        return evaluation.then((done) => this.#respond(done, request, style, trace, demands.meter));
+        return evaluation.then((done) =>
+          this.#respond(done, request, style, trace, meter, alternatives),
+        );
       }
-      return this.#respond(evaluation, request, style, trace, demands.meter);
+      return this.#respond(evaluation, request, style, trace, meter, alternatives);
     } catch (error) {
       return responseTo(new Evaluation(new Demands(), this.#routeContext).abort(error), 'none');
     }
@@ -349,7 +355,9 @@ export class RouteLimits implements LimitSet {
       if (demands.isInvalid) return this.#refuseInvalid(demands, subject, trace);
 
       const { request } = subject;
-      decision = this.#respond(evaluation, request, this.#deps.headers, trace, demands.meter);
+      const { headers } = this.#deps;
+      const { meter } = demands;
+      decision = this.#respond(evaluation, request, headers, trace, meter, this.alternatives);
     }
     if (this.fairWaitMs !== undefined && evaluation.isAllowed) {
       decision = { ...decision, fairHold: FairCharges.of(evaluation) };
@@ -364,7 +372,7 @@ export class RouteLimits implements LimitSet {
     style: HeaderStyle,
     trace?: DecisionTrace,
     meter?: Metering,
-    alternatives = this.#alternatives,
+    alternatives?: Alternatives,
   ): RequestDecision {
     const charges = evaluation.isAllowed ? meter?.follow(evaluation) : undefined;
     try {
@@ -399,7 +407,7 @@ export class RouteLimits implements LimitSet {
   #divert(
     evaluation: Evaluation,
     request: LimitedRequest,
-    alternatives: ReadonlyMap<string, AlternativeRoute>,
+    alternatives: Alternatives,
     trace: DecisionTrace | undefined,
   ): RequestDecision | undefined {
     if (evaluation.verdict !== 'denied' || isPreflight(request)) return undefined;
@@ -453,15 +461,7 @@ export class RouteLimits implements LimitSet {
 
     const respond = (evaluation: Evaluation): RequestDecision => {
       // An invalid request takes no alternative route.
-      const { headers } = this.#deps;
-      const decision = this.#respond(
-        evaluation,
-        subject.request,
-        headers,
-        trace,
-        undefined,
-        NO_ALTERNATIVES,
-      );
+      const decision = this.#respond(evaluation, subject.request, this.#deps.headers, trace);
       if (decision.response?.status === 429 || decision.response?.replaces429) return decision;
       // The 503 of `onFailure: deny` would suggest that a retry can succeed.
       if (decision.response !== undefined) return refused;
