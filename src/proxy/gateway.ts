@@ -507,7 +507,11 @@ function tickPeriod(server: ServerConfig, snapshot: ProxySnapshot): number {
     timeoutMs,
     bodyTimeoutMs,
   ]);
-  const stalls = snapshot.routes.map(({ limits }) => (limits.fairWaitMs ?? 0) * STALL_PART_OF_WAIT);
+  const routes = snapshot.routes.flatMap((route) => [
+    route,
+    ...(route.limits.alternatives?.values() ?? []),
+  ]);
+  const stalls = routes.map(({ limits }) => (limits.fairWaitMs ?? 0) * STALL_PART_OF_WAIT);
   const enabled = [server.streamIdleTimeoutMs, ...timeouts, ...stalls].filter((ms) => ms > 0);
   const wantedMs = Math.floor(Math.min(...enabled) / TICKS_PER_TIMEOUT);
   const periodMs = Math.min(MAX_PERIOD_MS, Math.max(MIN_PERIOD_MS, wantedMs));
