@@ -1,7 +1,10 @@
 /** Tests where requests go that a limit with `otherwise` denies, with a real instance. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
+import { systemClock } from '../../src/core/clock.ts';
 import type { RunningApp } from '../support/app.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
@@ -61,6 +64,13 @@ async function destinations(
     found.push(reply.status === 200 ? received(reply).by : reply.status);
   }
   return found;
+}
+
+/** Returns how often a limit has made a decision, according to the metrics. */
+async function decisions(app: RunningApp, limit: string, decision: string): Promise<number> {
+  const metrics = (await request({ port: app.adminPort, path: '/metrics' })).text();
+  const sample = `^sluice_\\w*decisions_total\\{limit="${limit}",.*"${decision}".*\\} (\\d+)$`;
+  return Number(new RegExp(sample, 'm').exec(metrics)?.[1] ?? 0);
 }
 
 describe('otherwise', () => {
@@ -248,19 +258,133 @@ describe('otherwise', () => {
       assert.equal((await destinations(app, 2))[1], status);
     }
   });
+
+  test('is not for requests whose wait ends in an outage', async () => {
+    const calm = { key: 'global', algorithm: 'concurrency', max: 1, wait: '120ms' };
+    const held = Promise.withResolvers<void>();
+    await using slow = await startUpstream(async (_message, response) => {
+      await held.promise;
+      response.end();
+    });
+    await using app = await startApp({
+      ...configOf({ limits: [TO_SPARE] }, { calm: { ...calm, onFailure: 'local' } }),
+      upstreams: { main: { servers: [slow.url] }, spare: { servers: [spare.url] } },
+      redis: { url: `redis://127.0.0.1:${await freePort()}` },
+    });
+    const first = request({ port: app.port });
+    await eventually('the first request is in flight', () => slow.requests === 1);
+
+    const found = await destinations(app, 1);
+    held.resolve();
+    await first;
+    assert.deepEqual(found, [429]);
+  });
+
+  test('counts the refusal by a shadow limit once', async () => {
+    const trial = { ...ONE, key: 'header:x-key', whenMissing: 'deny', mode: 'shadow' };
+    for (const calm of [ONE, { ...ONE, wait: '1s' }]) {
+      await using app = await startApp(configOf({ limits: ['trial', TO_SPARE] }, { calm, trial }));
+      assert.deepEqual(await destinations(app, 2), ['main', 'spare']);
+      assert.equal(await decisions(app, 'trial', 'shadow_denied'), 2);
+    }
+  });
+
+  test('has the stalls under its fair limits checked in time', async (t) => {
+    const shared = { key: 'global', algorithm: 'concurrency', max: 1, wait: '592ms', fair: 'ip' };
+    const otherwise = { upstream: 'spare', limits: ['shared'] };
+    const every = t.mock.method(systemClock, 'every');
+    await using _app = await startApp(
+      configOf({ limits: [{ limit: 'calm', otherwise }] }, { shared }),
+    );
+
+    // A client may stall for half of the wait, and that is accurate to an eighth.
+    assert.ok(every.mock.calls.some((call) => call.arguments[0] === 592 / 2 / 8));
+  });
+
+  test('requires a customer if its route does', async () => {
+    await using app = await startApp({
+      ...configOf({ requireCustomer: true, limits: [TO_SPARE] }),
+      customers: 'header:x-api-key',
+    });
+    await request({
+      port: app.adminPort,
+      method: 'PUT',
+      path: '/v1/customers/header:x-api-key=known',
+      headers: { 'Content-Type': 'application/json' },
+      body: '{}',
+    });
+
+    const known = { headers: { 'X-Api-Key': 'known' } };
+    assert.deepEqual(await destinations(app, 2, known), ['main', 'spare']);
+    assert.deepEqual(await destinations(app, 1, { headers: { 'X-Api-Key': 'invented' } }), [401]);
+    assert.deepEqual(await destinations(app, 1), [401]);
+  });
+
+  test('bills each request once to each limit that has allowed it', async () => {
+    const monthly = (units: number) => ({ key: 'header:x-api-key', rate: `${units}/1mo` });
+    const otherwise = { upstream: 'spare', limits: ['overage'] };
+    await using redis = await startRedis();
+    await using app = await startApp({
+      ...configOf(
+        { limits: ['all', { limit: 'calm', otherwise }] },
+        { all: monthly(9), calm: monthly(1), overage: monthly(2) },
+      ),
+      redis: { url: redis.url, timeout: '10s' },
+    });
+    const found = await destinations(app, 4, { headers: { 'X-Api-Key': 'a' } });
+    assert.deepEqual(found, ['main', 'spare', 'spare', 429]);
+
+    async function billed(limit: string): Promise<number> {
+      const reply = await request({ port: app.adminPort, path: `/v1/limits/${limit}/usage` });
+      return (reply.json() as { usage: { units: number }[] }).usage[0]?.units ?? 0;
+    }
+    await eventually('all requests are billed', async () => {
+      assert.deepEqual(await Promise.all(['all', 'calm', 'overage'].map(billed)), [3, 1, 2]);
+      return true;
+    });
+  });
+
+  test('forwards the body of a request over HTTP/2', async () => {
+    const otherwise = { upstream: 'spare', limits: ['per-model'] };
+    await using app = await startApp(
+      configOf(
+        { limits: [{ limit: 'calm', otherwise }] },
+        { 'per-model': { key: 'body:model', rate: '1/1h' } },
+      ),
+    );
+    const session = connect(`http://127.0.0.1:${app.port}`);
+    const body = JSON.stringify({ model: 'a', text: 'x'.repeat(200_000) });
+    async function post(): Promise<string | number> {
+      const stream = session.request({ ':method': 'POST', 'content-type': 'application/json' });
+      const [headers] = await once(stream.end(body), 'response');
+      const reply = await text(stream);
+      if (headers[':status'] !== 200) return headers[':status'];
+
+      const echo: Received = JSON.parse(reply);
+      assert.equal(echo.body, body);
+      return echo.by;
+    }
+
+    try {
+      assert.deepEqual([await post(), await post(), await post()], ['main', 'spare', 429]);
+    } finally {
+      session.destroy();
+    }
+  });
 });
 
 describe('otherwise in forward auth', () => {
+  const headers = {
+    'X-Forwarded-Method': 'GET',
+    'X-Forwarded-Host': 'a.example',
+    'X-Forwarded-Uri': '/a?b',
+    'X-Forwarded-For': '192.0.2.1',
+  };
+
   async function secondCheck(otherwise: object): Promise<Reply> {
     await using app = await startAppWithForwardAuth(
       configOf({ limits: [{ limit: 'calm', otherwise }] }),
     );
-    const headers = {
-      'X-Forwarded-Method': 'GET',
-      'X-Forwarded-Host': 'a.example',
-      'X-Forwarded-Uri': '/a?b',
-      'X-Forwarded-For': '192.0.2.1',
-    };
     assert.equal((await request({ port: app.forwardAuthPort, headers })).status, 200);
     return await request({ port: app.forwardAuthPort, headers });
   }
@@ -280,5 +404,18 @@ describe('otherwise in forward auth', () => {
   test('allows overage at the same upstream, and denies what needs another', async () => {
     assert.equal((await secondCheck({ upstream: 'main' })).status, 200);
     assert.equal((await secondCheck({ upstream: 'spare' })).status, 429);
+  });
+
+  test('reports all limits and counts towards bans if the denial stands', async () => {
+    const strict = { key: 'ip', rate: '1/1m', ban: '2h' };
+    await using app = await startAppWithForwardAuth(
+      configOf({ limits: ['strict', TO_SPARE] }, { strict }),
+    );
+    await request({ port: app.forwardAuthPort, headers });
+
+    const reply = await request({ port: app.forwardAuthPort, headers });
+    assert.ok(Number(reply.header('retry-after')) >= 7_200);
+    assert.equal(await decisions(app, 'strict', 'denied'), 1);
+    assert.equal(await decisions(app, 'calm', 'denied'), 1);
   });
 });
