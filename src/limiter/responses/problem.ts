@@ -11,49 +11,61 @@ import { UNLIMITED } from '../request-decision.ts';
 import { htmlPage } from './error-page.ts';
 import { PROBLEMS, retrySeconds } from './rate-limit-headers.ts';
 
-const QUOTA_EXCEEDED = 'Rate limit exceeded. Retry in ';
+const RATE_LIMIT_EXCEEDED = 'Rate limit exceeded';
 
 /** In practice, few combinations of policies deny together. */
 const MAX_POLICY_COMBINATIONS = 128;
 /** `roundWait` has about 250 results for waits of up to a day. */
 const MAX_WAITS = 512;
-/** The responses by their policies and their wait. A flood needs few of them, again and again. */
-const quotaResponses = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
-  MAX_POLICY_COMBINATIONS,
-);
 
 /**
- * Returns the 429 for an exceeded limit. Requests may share the object.
+ * Returns a 429 that says when to retry. Requests may share the object.
  *
  * @param policies names as in RateLimit-Policy, at least one
  * @param retryAfter the seconds until a retry can succeed
  */
-export function quotaExceeded(policies: readonly string[], retryAfter: number): ProblemResponse {
-  const wait = roundWait(retryAfter);
-  const responses = quotaResponsesOf(policies);
-  const cached = responses.get(wait);
-  if (cached !== undefined) return cached;
+type RetryResponse = (policies: readonly string[], retryAfter: number) => ProblemResponse;
 
-  const time = formatWait(wait);
-  const members = { 'violated-policies': policies };
-  const response = {
-    ...problem(429, PROBLEMS.quotaExceeded, `${QUOTA_EXCEEDED}${time}.`, members),
-    page: () => htmlPage('Rate limit exceeded', `Retry in ${time}.`),
-  };
-  responses.set(wait, response);
-  return response;
-}
+/** Returns the 429 for an exceeded limit. */
+export const quotaExceeded = retryResponse(RATE_LIMIT_EXCEEDED);
 
-function quotaResponsesOf(policies: readonly string[]): BoundedCache<number, ProblemResponse> {
-  // Most denials have a single policy, whose name saves the call of `join`.
-  const [first] = policies;
-  const key = first !== undefined && policies.length === 1 ? first : policies.join('\n');
-  let responses = quotaResponses.get(key);
-  if (responses === undefined) {
-    responses = new BoundedCache(MAX_WAITS);
-    quotaResponses.set(key, responses);
+/** Returns the 429 for a banned key. */
+export const keyBanned = retryResponse('This client is banned for exceeding a rate limit');
+
+/** @param cause the first sentence of the detail, without its period */
+function retryResponse(cause: string): RetryResponse {
+  // By policies and wait. A flood needs few responses, again and again.
+  const cache = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
+    MAX_POLICY_COMBINATIONS,
+  );
+
+  function responsesOf(policies: readonly string[]): BoundedCache<number, ProblemResponse> {
+    // Most denials have a single policy, whose name saves the call of `join`.
+    const [first] = policies;
+    const key = first !== undefined && policies.length === 1 ? first : policies.join('\n');
+    let responses = cache.get(key);
+    if (responses === undefined) {
+      responses = new BoundedCache(MAX_WAITS);
+      cache.set(key, responses);
+    }
+    return responses;
   }
-  return responses;
+
+  return (policies, retryAfter) => {
+    const wait = roundWait(retryAfter);
+    const responses = responsesOf(policies);
+    const cached = responses.get(wait);
+    if (cached !== undefined) return cached;
+
+    const advice = `Retry in ${formatWait(wait)}.`;
+    const members = { 'violated-policies': policies };
+    const response = {
+      ...problem(429, PROBLEMS.quotaExceeded, `${cause}. ${advice}`, members),
+      page: () => htmlPage(cause, advice),
+    };
+    responses.set(wait, response);
+    return response;
+  };
 }
 
 /**
@@ -104,7 +116,7 @@ export function costTooHigh(policies: readonly string[]): ProblemResponse {
     PROBLEMS.quotaExceeded,
     detail,
     { 'violated-policies': policies },
-    'Rate limit exceeded',
+    RATE_LIMIT_EXCEEDED,
   );
 }
 
@@ -270,7 +282,7 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
     headers,
     problem: (retryAfter) => ({
       status: 429,
-      detail: `${QUOTA_EXCEEDED}${formatWait(retryAfter)}.`,
+      detail: `${RATE_LIMIT_EXCEEDED}. Retry in ${formatWait(retryAfter)}.`,
       contentType,
       body: pieces.join(String(retryAfter)),
     }),

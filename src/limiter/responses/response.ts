@@ -8,6 +8,7 @@ import type { AppliedLimit } from '../applied-limit.ts';
 import { denies, exceedsCapacity, isCounted, throttles } from '../applied-limit.ts';
 import type { Refusal } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
+import { isEnforcedBan } from '../otherwise.ts';
 import type { Charges, RequestDecision } from '../request-decision.ts';
 import { UNLIMITED } from '../request-decision.ts';
 import {
@@ -17,6 +18,7 @@ import {
   customersUnavailable,
   INTERNAL_ERROR,
   invalidToken,
+  keyBanned,
   keyBlocked,
   keyMissing,
   quotaExceeded,
@@ -119,8 +121,9 @@ function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDe
   let response: ProblemResponse;
   if (configured === undefined) response = reducedCapacity(denied);
   else if (configured.problem !== undefined) response = configured.problem(retryAfter);
-  else if (canRetry) response = exceeded(fields, retryAfter);
-  else response = costTooHigh(fields.violated);
+  else if (!canRetry) response = costTooHigh(fields.violated);
+  else if (limits.some(isEnforcedBan)) response = keyBanned(fields.violated, retryAfter);
+  else response = exceeded(fields, retryAfter);
   if (configured?.status !== undefined) response = withStatusOf(configured, response);
 
   const keys = deniedKeysOf(evaluation);

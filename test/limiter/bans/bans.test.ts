@@ -90,6 +90,28 @@ describe('a ban', () => {
     assert.equal(await send(1), 'ok');
   });
 
+  it('tells the client that it is banned, from the denial that starts it', async () => {
+    const { clock, decide } = fleet(banning(2));
+    const detail = async () => (await decide()).response?.detail ?? '';
+    await decide();
+    assert.match(await detail(), /^Rate limit exceeded\. Retry in \d seconds?\.$/);
+
+    const banned = /^This client is banned for exceeding a rate limit\. Retry in 1[01] minutes\.$/;
+    assert.match(await detail(), banned);
+    await clock.advance(5_000);
+    assert.match(await detail(), banned);
+  });
+
+  it('does not show in the denial of another limit while it is in shadow mode', async () => {
+    const { decide } = fleet(
+      banning(1, { mode: 'shadow' }),
+      limit({ name: 'all', rates: [{ count: 2, windowMs: 900 }] }),
+    );
+    await decide();
+    await decide();
+    assert.match((await decide()).response?.detail ?? '', /^Rate limit exceeded/);
+  });
+
   it('is no quota, and leaves none', async () => {
     const { clock, decide } = fleet(banning(1));
     assert.equal(field((await decide()).headers, 'RateLimit-Policy'), '"per-client";q=1;w=1');
