@@ -776,8 +776,8 @@ const costSettings = <U extends string = never>(options: Options<U>, description
     'llm-price': readAs('llmPrice', llmPriceSettings),
   });
 
-/** Where a route sends its requests. */
-const targetSettings = {
+/** Where a route sends its requests. `redirectStatus` is the default status of a redirect. */
+const targetSettings = (redirectStatus: 307 | 308) => ({
   upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
   redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
     to: value(
@@ -788,7 +788,7 @@ const targetSettings = {
     ),
     status: word(
       [301, 302, 303, 307, 308],
-      { default: 308 },
+      { default: redirectStatus },
       '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
         'browsers remember them.',
     ),
@@ -806,7 +806,7 @@ const targetSettings = {
       'Media type of the body.',
     ),
   }),
-};
+});
 
 /** What a route changes in requests and responses. */
 const rewriteSettings = {
@@ -845,7 +845,8 @@ const otherwiseSettings = section(
       { unset: 'default' },
       'Name in metrics and logs. If unset: `<route>/<limit>`.',
     ),
-    ...targetSettings,
+    // A denial is temporary. After a 308, search engines would list the target instead of the page.
+    ...targetSettings(307),
     ...rewriteSettings,
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', routeLimitSettings),
@@ -865,7 +866,7 @@ const routeSettings = section(
       'Name in metrics and logs. If unset: `route-1`, `route-2`, … by position.',
     ),
     match: matchSettings,
-    ...targetSettings,
+    ...targetSettings(308),
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },

@@ -125,6 +125,7 @@ describe('otherwise', () => {
   test('redirects and responds without letting caches keep the response', async () => {
     for (const [otherwise, status] of [
       [{ redirect: { to: 'https://queue.example', status: 302 } }, 302],
+      [{ redirect: { to: 'https://queue.example' } }, 307],
       [{ respond: { body: 'Busy' } }, 200],
     ] as const) {
       const responseHeaders = { set: { 'Cache-Control': 'max-age=60' } };
