@@ -134,11 +134,14 @@ export class Evaluation {
     for (const demand of demands.list) {
       const applied = applyDemand(demand);
       this.limits.push(applied);
+      if (demand.limit.ban !== undefined) this.hasBans = true;
+      // Its rates only carry the end of a ban. If they were asked, an overdrawn one would deny.
+      if (demand.limit.keepsOnlyBan) continue;
+
       for (const rate of applied.rates) {
         this.rates.push(rate);
         if (rate.policy.algorithm === 'concurrency') this.hasPermits = true;
       }
-      if (demand.limit.ban !== undefined) this.hasBans = true;
     }
   }
 
@@ -230,7 +233,7 @@ export class Evaluation {
 
     for (const applied of this.limits) {
       const { ban, demand } = applied;
-      if (ban === undefined || applied.isBanned || demand.limit.keepsOnlyBan) continue;
+      if (ban === undefined || applied.isBanned) continue;
       if (!this.#context.bans.countDenial(applied, ban)) continue;
 
       this.#denyBanned(applied, ban.settings.forMs);

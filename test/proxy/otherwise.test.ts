@@ -5,6 +5,7 @@ import { connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
+import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { RunningApp } from '../support/app.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
@@ -200,6 +201,21 @@ describe('otherwise', () => {
     assert.deepEqual(await destinations(second, 1, { path: '/strict' }), [429]);
     await eventually('the ban applies', async () => (await destinations(first, 1))[0] === 429);
     assert.deepEqual(await destinations(second, 1), [429]);
+  });
+
+  test('gets the requests of a key that has overdrawn a token bucket with a ban', async (t) => {
+    const calm = { key: 'ip', algorithm: 'token-bucket', rate: '1/1h', ban: '1h' };
+    await using app = await startApp(configOf({ limits: [TO_SPARE] }, { calm }));
+    const reserve = t.mock.method(LocalStrategy.prototype, 'reserve');
+    await destinations(app, 1);
+
+    // Charges of peers that arrive late overdraw a bucket in the same way.
+    const [call] = reserve.mock.calls;
+    const check = call?.arguments[0].at(-1);
+    const decision = call?.result?.decisions.at(-1);
+    assert.ok(call?.this instanceof LocalStrategy && check && decision);
+    call.this.settle(check, decision, 2);
+    assert.deepEqual(await destinations(app, 2), ['spare', 'spare']);
   });
 
   test('does not deny a request for its own charge in Redis', async () => {

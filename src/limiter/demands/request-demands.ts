@@ -103,7 +103,7 @@ export class RequestDemands extends Demands {
   ): Demand | Refusal | undefined {
     if (limit.keepsOnlyBan) {
       const keyId = limit.key.idOf(key);
-      return { limit, plan, key, keyId, rates, cost: 0, needs: 0, billedBy: 'nobody' };
+      return { limit, plan, key, keyId, rates, cost: 0, billedBy: 'nobody' };
     }
 
     if (this.#stage === 'before-body' && hasCostInBody(limit.cost)) {
