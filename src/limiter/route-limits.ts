@@ -395,9 +395,13 @@ export class RouteLimits implements LimitSet {
 
   /** Counts and reports the evaluation that decides a request, so that none counts twice. */
   #reportFinal(evaluation: Evaluation, request: LimitedRequest, trace?: DecisionTrace): void {
+    const { reporter } = this.#deps;
+    const { demands } = evaluation;
+    const hasRefusals = demands.refusal !== undefined || demands.shadowRefusals.length > 0;
+
     if (evaluation.hasBans) evaluation.countDenials();
-    this.#deps.reporter.reportRefusals(evaluation.demands, trace);
-    this.#deps.reporter.reportEvaluation(evaluation, request.route, trace);
+    if (hasRefusals) reporter.reportRefusals(demands, trace);
+    reporter.reportEvaluation(evaluation, request.route, trace);
   }
 
   /**
