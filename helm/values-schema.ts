@@ -118,6 +118,7 @@ const VALUES = {
   topologySpreadConstraints: orNull(objects),
   priorityClassName: text,
   preStopSeconds: seconds,
+  test: strict({ path: text, host: text }),
   autoscaling: strict({
     enabled: flag,
     minReplicas: count,

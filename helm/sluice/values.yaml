@@ -142,6 +142,12 @@ priorityClassName: ""
 # -- Seconds between the removal from the service and SIGTERM, in which load balancers stop sending requests.
 preStopSeconds: 5
 
+test:
+  # -- Path that `helm test` requests with GET. By default, one that matches the first route to an upstream.
+  path: ""
+  # -- Host header of that request. By default, the host of that route.
+  host: ""
+
 autoscaling:
   # -- Create a HorizontalPodAutoscaler, for which Kubernetes first reduces an existing release to one instance.
   enabled: false

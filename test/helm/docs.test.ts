@@ -55,6 +55,7 @@ describe('helm commands in the documentation', { concurrency: 2 }, () => {
   it('exist', () => assert.ok(commands.length > 0));
   for (const { where, words } of commands) {
     it(`${where}: ${words.join(' ')}`, async () => {
+      assert.ok(words.includes(words[1] === 'upgrade' ? '--rollback-on-failure' : '--wait'));
       const file = ciFiles().get('redis') ?? '';
       const args = words.slice(2).map((word) => (word === 'values.yaml' ? file : word));
       const { code, stderr } = await helm(['template', ...args]);

@@ -13,7 +13,7 @@ import { end, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import type { Gateway } from '../support/gateway-process.ts';
-import { runSluice, startGateway } from '../support/gateway-process.ts';
+import { startGateway } from '../support/gateway-process.ts';
 import type { Upstream } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { requireServer } from '../support/servers.ts';
@@ -28,11 +28,12 @@ describe('a release with its own Redis', () => {
 
   const secret = (key: string): string =>
     Buffer.from(String(at(rendered.one('Secret'), 'data', key)), 'base64').toString();
-  const test = (name: string): readonly string[] => {
-    const found = list(at(rendered.one('Pod', '-test'), 'spec', 'containers')).find(
-      (each) => at(each, 'name') === name,
-    );
-    return list(at(found, 'args')).map(String);
+  /** Runs the script of `helm test` against a URL, with `seconds` for retries. */
+  const helmTest = (url: string, seconds = 0): Promise<{ stdout: string }> => {
+    const args = list(at(rendered.one('Pod', '-test'), 'spec', 'containers', 0, 'args'));
+    const script = args.slice(0, 2).map(String);
+    const ready = `http://127.0.0.1:${gateway.adminPort}/readyz`;
+    return promisify(execFile)(process.execPath, [...script, ready, url, 'shop', String(seconds)]);
   };
 
   before(async () => {
@@ -108,21 +109,30 @@ describe('a release with its own Redis', () => {
   });
 
   it('passes helm test, and fails it once the instance is down', async () => {
-    const ready = test('ready').map((arg) =>
-      arg.replace('rel-sluice-admin:9090', `127.0.0.1:${gateway.adminPort}`),
-    );
-    assert.equal((await runSluice(ready)).code, 0);
-    const sendRequest = (port: number): Promise<{ stdout: string }> => {
-      const args = test('responds').map((arg) =>
-        arg.replace('http://rel-sluice:80/', `http://127.0.0.1:${port}/`),
+    const { stdout } = await helmTest(`http://127.0.0.1:${gateway.port}/`);
+    assert.match(stdout, /readyz responded with 200\n.*responded with (200|429)\n/);
+    await assert.rejects(helmTest(`http://127.0.0.1:${await freePort()}/`), {
+      stdout: /cannot be reached: connect ECONNREFUSED/,
+    });
+  });
+
+  for (const status of [400, 502]) {
+    it(`fails helm test on a ${status}, although a 429 would follow`, async () => {
+      const statuses = [status];
+      await using failing = await startUpstream(
+        (_request, response) => void response.writeHead(statuses.pop() ?? 429).end(),
       );
-      return promisify(execFile)(process.execPath, args, { timeout: 20_000 });
-    };
-    assert.match(
-      (await sendRequest(gateway.port)).stdout,
-      /^http:\/\/127\.0\.0\.1:\d+\/ responded with (200|429)\n$/,
-    );
-    await assert.rejects(sendRequest(await freePort()), /cannot be reached: connect ECONNREFUSED/);
+      await assert.rejects(helmTest(failing.url, 60), { stdout: new RegExp(`with ${status}`) });
+    });
+  }
+
+  it('repeats a request of helm test that got no response', async () => {
+    let requests = 0;
+    await using late = await startUpstream((_request, response) => {
+      if (requests++ === 0) response.destroy();
+      else response.end();
+    });
+    assert.match((await helmTest(late.url, 60)).stdout, /cannot be reached.*\n.*with 200/);
   });
 });
 

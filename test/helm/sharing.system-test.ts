@@ -26,8 +26,8 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     const rendered = await render({ values });
     const both = /secret:\s+- \$\{SLUICE_PEER_SECRET\}\s+- \$\{SLUICE_SECOND_PEER_SECRET\}/;
     assert.match(configOf(rendered), both);
-    assert.equal(at(envOf(rendered).get('SLUICE_SECOND_PEER_SECRET'), 'key'), 'second-peer-secret');
-    assert.equal(secretValue(rendered, 'second-peer-secret'), secondPeerSecret);
+    const key = String(at(envOf(rendered).get('SLUICE_SECOND_PEER_SECRET'), 'key'));
+    assert.equal(secretValue(rendered, key), secondPeerSecret);
   });
 
   for (const sharing of [undefined, 'mesh', 'gossip', 'random-leaders']) {
@@ -157,6 +157,7 @@ describe('secrets', { concurrency: 2 }, () => {
     });
     const others = rendered.manifests.filter(({ kind }) => kind !== 'Secret');
     assert.ok(!JSON.stringify(others).includes(secret));
-    assert.equal(Object.keys(at(rendered.one('Secret'), 'data') as object).length, names.length);
+    const keys = Object.keys(at(rendered.one('Secret'), 'data') as object);
+    assert.equal(keys.filter((key) => !key.includes('.')).length, names.length);
   });
 });

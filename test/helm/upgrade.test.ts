@@ -11,7 +11,7 @@ import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
 import { requireServer } from '../support/servers.ts';
-import { at, CHART, ciFiles, config, configOf, helm, render } from './chart.ts';
+import { at, CHART, ciFiles, config, configOf, helm, list, render } from './chart.ts';
 
 const KINDS: Readonly<Record<string, readonly (readonly [kind: string, name: string])[]>> = {
   v1: [
@@ -41,8 +41,33 @@ const BEFORE = {
   data: {
     'admin-token': base64('token-from-before'),
     'peer-secret': base64('from-before-and-long-enough'),
+    'redis-url.in-use': base64('redis://:right@redis'),
+    'redis-url.unused': base64('redis://:revoked@redis'),
   },
 };
+
+/** An instance of an earlier release. */
+const OLD_POD = {
+  metadata: {
+    labels: {
+      'app.kubernetes.io/name': 'sluice',
+      'app.kubernetes.io/instance': 'rel',
+      'app.kubernetes.io/component': 'gateway',
+    },
+  },
+  spec: {
+    containers: [
+      {
+        env: [
+          { valueFrom: { secretKeyRef: { name: 'rel-sluice-secrets', key: 'redis-url.in-use' } } },
+        ],
+      },
+    ],
+    volumes: [{ name: 'config', configMap: { name: 'rel-sluice-old' } }],
+  },
+};
+
+let pods: readonly object[] = [];
 
 /** The number of replicas, and of those that are ready, by the name of their kind. */
 let running: Readonly<Record<string, readonly [replicas: number, ready: number]>> = {};
@@ -66,6 +91,12 @@ function answer(path: string): object | undefined {
     return { kind: 'APIGroupList', apiVersion: 'v1', groups };
   }
   if (path === '/api/v1/namespaces/shop/secrets/rel-sluice-secrets') return BEFORE;
+  if (path === '/api/v1/namespaces/shop/pods') {
+    return { apiVersion: 'v1', kind: 'PodList', items: pods };
+  }
+  if (path === '/api/v1/namespaces/shop/configmaps/rel-sluice-old') {
+    return { ...BEFORE, kind: 'ConfigMap', data: { 'sluice.yaml': 'the old file' } };
+  }
   const object = /^\/apis\/apps\/v1\/namespaces\/shop\/(\w+)s\/rel-sluice$/.exec(path)?.[1];
   if (object !== undefined) {
     const [replicas, readyReplicas] = running[object] ?? [];
@@ -153,7 +184,45 @@ describe('an upgrade', () => {
       'admin-token': 'token-from-before',
       'peer-secret': 'from-before-and-long-enough',
     };
-    assert.deepEqual(await secretsAfter(), kept);
+    const plain = Object.entries(await secretsAfter()).filter(([key]) => !key.includes('.'));
+    assert.deepEqual(Object.fromEntries(plain), kept);
+  });
+
+  it('keeps the credentials and the file of existing pods, and no others', async (t) => {
+    pods = [OLD_POD, { metadata: {}, spec: {} }];
+    t.after(() => {
+      pods = [];
+    });
+    for (const change of ['redisUrl=redis://:wrong@redis', 'existingSecret=mine']) {
+      const now = await secretsAfter('--set', `secrets.${change}`);
+      assert.equal(now['redis-url.in-use'], 'redis://:right@redis');
+      assert.equal(now['redis-url.unused'], undefined);
+    }
+    assert.match(await upgrade('templates/configmap.yaml'), /rel-sluice-old[^]*the old file/);
+  });
+
+  it('does not overwrite what old pods need for a restart', async () => {
+    const podOf = async (values: object): Promise<unknown> =>
+      at((await render({ values })).one('Deployment'), 'spec', 'template', 'spec');
+    const peers = await podOf({});
+    const right = await podOf({ secrets: { redisUrl: 'redis://:right@redis' } });
+    const wrong = await podOf({ secrets: { redisUrl: 'redis://:wrong@redis' } });
+    assert.notDeepEqual(at(peers, 'volumes'), at(right, 'volumes'));
+    assert.notDeepEqual(at(right, 'containers', 0, 'env'), at(wrong, 'containers', 0, 'env'));
+  });
+
+  it('is tested with a request for the first upstream, with TLS if the pods have it', async () => {
+    const match = { host: '*.example.com', path: '/v1/*' };
+    const routes = [{ respond: { body: 'hello' } }, { match, upstream: 'orders' }];
+    const values = { tls: { secretName: 'tls' }, config: config({ routes }) };
+    const args = at(
+      (await render({ values })).one('Pod', '-test'),
+      'spec',
+      'containers',
+      0,
+      'args',
+    );
+    assert.deepEqual(list(args).slice(3, 5), ['https://rel-sluice:80/v1/test', 'test.example.com']);
   });
 
   it('generates new secrets, and uses configured ones', async () => {

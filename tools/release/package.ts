@@ -83,7 +83,7 @@ docker run --rm -p 8080:8080 ${image}:${version} run ${containerOptions}
 On Kubernetes:
 
 \`\`\`sh
-helm install sluice oci://${image}/charts/sluice --version ${version}
+helm install sluice oci://${image}/charts/sluice --version ${version} --wait
 \`\`\`
 
 The GitHub CLI shows that this repository has built a file or an image:

@@ -51,8 +51,11 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 
 {{/*
 Changes with the configured credentials. Random ones would differ each time. More people may read pods than Secrets, so
-the hash is salted and slow (scrypt), against guessing.
+the hash is salted and slow (scrypt), against guessing. That is why it is computed only once.
 */}}
 {{- define "sluice.secretsHash" -}}
-{{- derivePassword 1 "long" (toJson .Values.secrets) .Release.Name .Release.Namespace | sha256sum -}}
+{{- if not (hasKey . "secretsHash") -}}
+{{- $_ := derivePassword 1 "long" (toJson .Values.secrets) .Release.Name .Release.Namespace | sha256sum | set . "secretsHash" -}}
+{{- end -}}
+{{- .secretsHash -}}
 {{- end }}

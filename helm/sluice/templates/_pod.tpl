@@ -94,6 +94,8 @@ securityContext:
 
 {{/* The environment for the configuration: dict "root" $ "isCheck" true. Credentials may not exist yet before an upgrade, so its check gets a value that is valid for each of them. */}}
 {{- define "sluice.env" -}}
+{{- $suffix := "" -}}
+{{- if not .isCheck -}}{{- $suffix = include "sluice.keySuffix" .root -}}{{- end -}}
 env:
   {{- range include "sluice.credentials" .root | fromJsonArray }}
   - name: {{ .env }}
@@ -103,7 +105,7 @@ env:
     valueFrom:
       secretKeyRef:
         name: {{ .secret | quote }}
-        key: {{ .key | quote }}
+        key: {{ print .key $suffix | quote }}
     {{- end }}
   {{- end }}
   {{- if include "sluice.usesPeers" .root }}

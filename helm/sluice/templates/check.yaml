@@ -12,7 +12,7 @@ metadata:
     helm.sh/hook: pre-upgrade
     argocd.argoproj.io/hook: PostSync
     helm.sh/hook-weight: "-1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
 data:
   sluice.yaml: |
     {{- include "sluice.config" . | nindent 4 }}
@@ -30,7 +30,7 @@ metadata:
     linkerd.io/inject: disabled
     helm.sh/hook: pre-upgrade
     argocd.argoproj.io/hook: PostSync
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   restartPolicy: Never

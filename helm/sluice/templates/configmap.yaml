@@ -1,10 +1,20 @@
+{{- $current := include "sluice.configMapName" . }}
+{{- $files := dict $current (include "sluice.config" .) }}
+{{- range $name := without (include "sluice.inUse" . | fromJson).configMaps $current }}
+{{- with (lookup "v1" "ConfigMap" $.Release.Namespace $name).data }}
+{{- $_ := set $files $name (get . "sluice.yaml") }}
+{{- end }}
+{{- end }}
+{{- range $name, $file := $files }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "sluice.fullname" . | quote }}
-  namespace: {{ .Release.Namespace | quote }}
+  name: {{ $name | quote }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- include "sluice.labels" (dict "root" . "component" "gateway") | nindent 4 }}
+    {{- include "sluice.labels" (dict "root" $ "component" "gateway") | nindent 4 }}
 data:
   sluice.yaml: |
-    {{- include "sluice.config" . | nindent 4 }}
+    {{- trim $file | nindent 4 }}
+{{- end }}

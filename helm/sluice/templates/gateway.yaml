@@ -99,7 +99,7 @@ spec:
         - name: counters
           emptyDir: {}
         {{- end }}
-        {{- include "sluice.volumes" (dict "root" . "config" (include "sluice.fullname" .)) | nindent 8 }}
+        {{- include "sluice.volumes" (dict "root" . "config" (include "sluice.configMapName" .)) | nindent 8 }}
       {{- with .Values.affinity }}
       affinity:
         {{- toYaml . | nindent 8 }}

@@ -22,7 +22,8 @@ spec:
       labels:
         {{- include "sluice.labels" (dict "root" . "component" "redis") | nindent 8 }}
       annotations:
-        checksum/secrets: {{ include "sluice.secretsHash" . }}
+        {{- /* Only its own password restarts it. The hash is slow for the reason in sluice.secretsHash. */}}
+        checksum/secrets: {{ derivePassword 1 "long" (toJson .Values.secrets.redisPassword) .Release.Name .Release.Namespace | sha256sum }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -1,4 +1,17 @@
-# helm test: checks that an instance is ready and responds to requests through the services.
+{{- /* By default, the test asks for the first route to an upstream: a 404 from Sluice would prove little. */}}
+{{- $match := dict }}
+{{- range .Values.config.routes | default list | reverse }}
+{{- if .upstream }}{{- $match = .match | default dict }}{{- end }}
+{{- end }}
+{{- $path := $match.path | default "/" }}
+{{- if kindIs "slice" $path }}{{- $path = first $path }}{{- end }}
+{{- $path = .Values.test.path | default (regexReplaceAll `\*+|\$?\{[^}]*\}|\B:\w+` $path "test") }}
+{{- $name := include "sluice.fullname" . }}
+{{- $host := $match.host | default $name }}
+{{- if kindIs "slice" $host }}{{- $host = first $host }}{{- end }}
+{{- $host = .Values.test.host | default (replace "*" "test" $host) }}
+{{- $scheme := ternary "https" "http" (hasKey (include "sluice.config" . | fromYaml) "tls") }}
+# helm test: checks that an instance is ready, and that a request through the service does not fail.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -8,18 +21,13 @@ metadata:
     {{- include "sluice.labels" (dict "root" . "component" "test") | nindent 4 }}
   annotations:
     helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- /* After a success, the pod stays for helm test --logs. After a failure, Helm prints its log. */}}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-failed
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   restartPolicy: Never
   {{- include "sluice.podSpec" . | nindent 2 }}
   containers:
-    - name: ready
-      {{- include "sluice.container" . | nindent 6 }}
-      resources: {{ include "sluice.smallResources" . }}
-      args:
-        - healthcheck
-        - --admin
-        - {{ include "sluice.fullname" . }}-admin:9090
     - name: responds
       {{- include "sluice.container" . | nindent 6 }}
       resources: {{ include "sluice.smallResources" . }}
@@ -27,12 +35,45 @@ spec:
       args:
         - -e
         - |
-          const url = process.argv[1];
-          fetch(url, { signal: AbortSignal.timeout(10_000) }).then(
-            ({ status }) => console.log(`${url} responded with ${status}`),
-            (error) => {
-              console.error(`${url} cannot be reached: ${error.cause?.message ?? error.message}`);
-              process.exitCode = 1;
-            },
-          );
-        - {{ printf "http://%s:%d/" (include "sluice.fullname" .) (int .Values.service.port) | quote }}
+          const [readyUrl, url, host, seconds] = process.argv.slice(1);
+          const deadline = Date.now() + seconds * 1000;
+
+          function statusOf(target, headers) {
+            const { get } = require(target.startsWith('https:') ? 'node:https' : 'node:http');
+            // The certificate is for public names, and the request carries no credentials.
+            const options = { headers, rejectUnauthorized: false, signal: AbortSignal.timeout(10_000) };
+            return new Promise((resolve, reject) => {
+              get(target, options, (response) => {
+                resolve(response.statusCode);
+                response.destroy();
+              }).on('error', reject);
+            });
+          }
+
+          // A network policy needs a moment to admit a new pod. Only requests without a response are repeated,
+          // because failing ones would use up the limit until a 429 hides the failure.
+          async function check(target, headers, isHealthy) {
+            for (;;) {
+              try {
+                const status = await statusOf(target, headers);
+                console.log(`${target} responded with ${status}`);
+                if (!isHealthy(status)) process.exit(1);
+                return status;
+              } catch (error) {
+                console.log(`${target} cannot be reached: ${error.message || error.code}`);
+                if (Date.now() >= deadline) process.exit(1);
+                await new Promise((resolve) => setTimeout(resolve, 1000));
+              }
+            }
+          }
+
+          async function main() {
+            await check(readyUrl, {}, (status) => status === 200);
+            const status = await check(url, { host }, (status) => status < 500 && status !== 400);
+            if (status >= 400) console.log('This may not have reached an upstream. The values test.path and test.host choose the request.');
+          }
+          main();
+        - {{ printf "http://%s-admin:9090/readyz" $name | quote }}
+        - {{ printf "%s://%s:%d%s" $scheme $name (int .Values.service.port) $path | quote }}
+        - {{ $host | quote }}
+        - "60"
