@@ -198,7 +198,7 @@ describe('an upgrade', () => {
       assert.equal(now['redis-url.in-use'], 'redis://:right@redis');
       assert.equal(now['redis-url.unused'], undefined);
     }
-    assert.match(await upgrade('templates/configmap.yaml'), /rel-sluice-old[^]*the old file/);
+    assert.match(await upgrade('templates/configmap.yaml'), /rel-sluice-old.*the old file/s);
   });
 
   it('does not overwrite what old pods need for a restart', async () => {
