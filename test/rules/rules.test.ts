@@ -22,6 +22,15 @@ interface Rule {
   readonly annotations?: Readonly<Record<string, string>>;
 }
 
+interface RuleTests {
+  readonly tests: readonly {
+    readonly alert_rule_test: readonly {
+      readonly alertname: string;
+      readonly exp_alerts: readonly unknown[];
+    }[];
+  }[];
+}
+
 const { groups } = parse(readFileSync(ROOT + RULES, 'utf8')) as { groups: { rules: Rule[] }[] };
 const rules = groups.flatMap((group) => group.rules);
 const alerts = rules.filter((rule) => rule.alert !== undefined);
@@ -39,10 +48,30 @@ describe('alerts and recording rules', () => {
 
   it('pass the tests of promtool', () => promtool('test', 'rules', TESTS));
 
-  it('have a test for each alert', () => {
-    const tested = readFileSync(ROOT + TESTS, 'utf8');
-    for (const { alert } of alerts)
-      assert.match(tested, new RegExp(`alertname: ${alert}\\b`), alert);
+  it('have a test in which each alert fires, and one in which it stays silent', () => {
+    const { tests }: RuleTests = parse(readFileSync(ROOT + TESTS, 'utf8'));
+    const checks = tests.flatMap((test) => test.alert_rule_test);
+
+    for (const { alert } of alerts) {
+      const counts = checks
+        .filter(({ alertname }) => alertname === alert)
+        .map((check) => check.exp_alerts.length);
+      assert.ok(
+        counts.some((count) => count > 0),
+        `${alert} never fires`,
+      );
+      assert.ok(counts.includes(0), `${alert} is never silent`);
+    }
+  });
+
+  it('never merge fleets of different namespaces or clusters', () => {
+    for (const { expr, alert, record } of rules) {
+      const name = alert ?? record;
+      assert.doesNotMatch(expr, /\b(?:sum|min|max|avg|count) ?\(/, name);
+      for (const [clause] of expr.matchAll(/\b(?:by|on) ?\(.*?\)/g)) {
+        assert.match(clause, /\(cluster, namespace, job\b/, name);
+      }
+    }
   });
 
   it('have a section in the runbook for each alert, in the same order', () => {

@@ -2,7 +2,7 @@
 rule_files: [../../helm/sluice/rules/sluice.rules.yaml]
 evaluation_interval: 1m
 tests:
-  - name: fallback decisions fire an alert after two minutes
+  - name: fallback decisions fire an alert after six minutes
     interval: 1m
     input_series:
       - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="per-client",policy="local"}', values: '0x5 0+60x10' }
@@ -297,3 +297,157 @@ tests:
             exp_annotations:
               summary: flaky fails 1% of its requests
               description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+
+  - name: a single fallback, a rollout and two rollouts in a row page nobody
+    interval: 1m
+    input_series:
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="single",policy="local"}', values: '0x10 1x40' }
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="rollout",policy="local"}', values: '0x10 40 stale' }
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="b",limit="rollout",policy="local"}', values: '0x11 25 stale' }
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="c",limit="rollout",policy="local"}', values: '0x12 30x38' }
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="twice",policy="local"}', values: '0x10 5x7 9x32' }
+    alert_rule_test:
+      - { eval_time: 13m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 15m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 17m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 19m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 21m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 24m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 27m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 30m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 33m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+
+  - name: a lasting outage with one request in eight minutes fires, and ends
+    interval: 1m
+    input_series:
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="quiet",policy="local"}', values: '_x5 1x7 2x7 3x7 4x7 5x7 6x20' }
+    alert_rule_test:
+      - eval_time: 36m
+        alertname: SluiceFallbackDecisions
+        exp_alerts:
+          - exp_labels: { severity: critical, job: sluice, limit: quiet, policy: local }
+            exp_annotations:
+              summary: 'Limit quiet runs without its shared counter (onFailure: local)'
+              description: 1.667m decisions per second are fallbacks, because Redis or peers are unreachable.
+      - eval_time: 43m
+        alertname: SluiceFallbackDecisions
+        exp_alerts:
+          - exp_labels: { severity: critical, job: sluice, limit: quiet, policy: local }
+            exp_annotations:
+              summary: 'Limit quiet runs without its shared counter (onFailure: local)'
+              description: 1.667m decisions per second are fallbacks, because Redis or peers are unreachable.
+      - { eval_time: 60m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+
+  - name: production is down, while releases with the same name run elsewhere
+    interval: 1m
+    input_series:
+      - { series: 'sluice_build_info{cluster="east",namespace="production",job="sluice",instance="a"}', values: '1x10 stale' }
+      - { series: 'sluice_build_info{cluster="east",namespace="staging",job="sluice",instance="b"}', values: '1x30' }
+      - { series: 'sluice_build_info{cluster="west",namespace="production",job="sluice",instance="c"}', values: '1x30' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: SluiceDown
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: east, namespace: production, job: sluice }
+            exp_annotations:
+              summary: No instance of sluice is running
+              description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
+
+  - name: an instance that rejected a configuration has been replaced
+    interval: 1m
+    input_series:
+      - { series: 'sluice_config_reloads_total{job="sluice",instance="old",result="failure"}', values: '0x10 1 stale' }
+      - { series: 'sluice_config_reloads_total{job="sluice",instance="new",result="failure"}', values: '_x12 0x20' }
+    alert_rule_test:
+      - { eval_time: 25m, alertname: SluiceReloadFailed, exp_alerts: [] }
+
+  - name: usage is lost before the first scrape of one instance, and long after that of another
+    interval: 1m
+    input_series:
+      - { series: 'sluice_usage_losses_total{job="new",instance="a"}', values: '_x5 1x190' }
+      - { series: 'sluice_usage_losses_total{job="old",instance="b"}', values: '0x100 1x95' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: SluiceUsageLost, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: SluiceUsageLost
+        exp_alerts:
+          - exp_labels: { severity: warning, job: new }
+            exp_annotations:
+              summary: The usage for invoices of new is incomplete
+              description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
+      - { eval_time: 90m, alertname: SluiceUsageLost, exp_alerts: [] }
+      - eval_time: 102m
+        alertname: SluiceUsageLost
+        exp_alerts:
+          - exp_labels: { severity: warning, job: old }
+            exp_annotations:
+              summary: The usage for invoices of old is incomplete
+              description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
+      - { eval_time: 170m, alertname: SluiceUsageLost, exp_alerts: [] }
+
+  - name: Redis restarts with old data, and later loses single counters
+    interval: 1m
+    input_series:
+      - { series: 'sluice_store_rollbacks_total{job="sluice",instance="a"}', values: '0x5 1x40' }
+      - { series: 'sluice_counters_restored_total{job="sluice",instance="a"}', values: '0x30 12x15' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: SluiceStoreLostData, exp_alerts: [] }
+      - eval_time: 7m
+        alertname: SluiceStoreLostData
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice }
+            exp_annotations:
+              summary: The Redis of sluice may have lost counters
+              description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
+      - { eval_time: 25m, alertname: SluiceStoreLostData, exp_alerts: [] }
+      - eval_time: 32m
+        alertname: SluiceStoreLostData
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice }
+            exp_annotations:
+              summary: The Redis of sluice may have lost counters
+              description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
+
+  - name: short troubles and values just below the thresholds stay silent
+    interval: 1m
+    input_series:
+      # The circuit breaker opens for a moment, and a peer is replaced.
+      - { series: 'sluice_store_circuit_state{job="sluice",instance="a",state="open"}', values: '0x39 1 0x20' }
+      - { series: 'sluice_peers{job="sluice",instance="a",state="dead"}', values: '0x38 1 1 0x20' }
+      - { series: 'sluice_peer_rejections_total{job="sluice",instance="a",reason="version"}', values: '0x36 9x23' }
+      - { series: 'sluice_peer_rejections_total{job="sluice",instance="a",reason="replayed"}', values: '0+60x60' }
+      # 0.5% of the calls fail, and 0.5% of all durations are long.
+      - { series: 'sluice_store_errors_total{job="sluice",instance="a",kind="timeout"}', values: '0+5x60' }
+      - { series: 'sluice_store_roundtrip_seconds_count{job="sluice",instance="a"}', values: '0+1000x60' }
+      - { series: 'sluice_store_roundtrip_seconds_bucket{job="sluice",instance="a",le="0.02"}', values: '0+995x60' }
+      - { series: 'sluice_store_roundtrip_seconds_bucket{job="sluice",instance="a",le="0.05"}', values: '0+1000x60' }
+      - { series: 'sluice_store_roundtrip_seconds_bucket{job="sluice",instance="a",le="+Inf"}', values: '0+1000x60' }
+      - { series: 'sluice_peer_staleness_seconds_bucket{job="sluice",instance="a",sharing="gossip",le="1"}', values: '0+995x60' }
+      - { series: 'sluice_peer_staleness_seconds_bucket{job="sluice",instance="a",sharing="gossip",le="5"}', values: '0+1000x60' }
+      - { series: 'sluice_peer_staleness_seconds_bucket{job="sluice",instance="a",sharing="gossip",le="+Inf"}', values: '0+1000x60' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.1"}', values: '0+995x60' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.5"}', values: '0+1000x60' }
+      - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="+Inf"}', values: '0+1000x60' }
+      # 25% of the requests are denied, and 40% are near the limit.
+      - { series: 'sluice_decisions_total{job="sluice",instance="a",limit="api",result="allowed"}', values: '0+750x60' }
+      - { series: 'sluice_decisions_total{job="sluice",instance="a",limit="api",result="denied"}', values: '0+250x60' }
+      - { series: 'sluice_limit_used_ratio_bucket{job="sluice",instance="a",limit="api",le="0.9"}', values: '0+600x60' }
+      - { series: 'sluice_limit_used_ratio_count{job="sluice",instance="a",limit="api"}', values: '0+1000x60' }
+      # Counters were evicted long ago.
+      - { series: 'sluice_counters_evicted_total{job="sluice",instance="a",sharing="redis"}', values: '0x5 80x54' }
+      # 0.5% of the responses are errors.
+      - { series: 'sluice_upstream_responses_total{job="sluice",instance="a",upstream="shop",code="2xx"}', values: '0+995x60' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",instance="a",upstream="shop",code="5xx"}', values: '0+5x60' }
+    alert_rule_test:
+      - { eval_time: 40m, alertname: SluiceCircuitOpen, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluicePeersUnreachable, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluicePeerMessagesRejected, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceStoreErrors, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceStoreSlow, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceCountersStale, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceEventLoopLag, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceManyDenials, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceLimitNearExhaustion, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceCountersEvicted, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceUpstreamErrorsFast, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceUpstreamErrorsSlow, exp_alerts: [] }

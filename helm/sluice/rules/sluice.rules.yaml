@@ -1,53 +1,66 @@
 # Alerts and recording rules. Load them with rule_files, or let the Helm chart create a PrometheusRule.
 # docs/guides/respond-to-an-incident.md has a section for each alert.
+#
+# A fleet is a job in a namespace of a cluster, so every rule keeps these labels, if they exist.
+# The chart's thresholds replace the first "> number" of an alert, and each repetition of it. Other
+# comparisons with that number are therefore written with "!=".
 groups:
   - name: sluice.recording
     rules:
       - record: sluice:requests:rate5m
-        expr: sum by (job, outcome) (rate(sluice_requests_total[5m]))
+        expr: sum by (cluster, namespace, job, outcome) (rate(sluice_requests_total[5m]))
       - record: sluice:denied:ratio_rate5m
         expr: >-
-          sum by (job, limit) (rate(sluice_decisions_total{result="denied"}[5m]))
-          / (sum by (job, limit) (rate(sluice_decisions_total[5m])) > 0)
+          sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total{result="denied"}[5m]))
+          / (sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total[5m])) > 0)
       - record: sluice:limit_near:ratio_rate5m
         expr: >-
-          1 - sum by (job, limit) (rate(sluice_limit_used_ratio_bucket{le="0.9"}[5m]))
-          / (sum by (job, limit) (rate(sluice_limit_used_ratio_count[5m])) > 0)
+          1 - sum by (cluster, namespace, job, limit) (rate(sluice_limit_used_ratio_bucket{le="0.9"}[5m]))
+          / (sum by (cluster, namespace, job, limit) (rate(sluice_limit_used_ratio_count[5m])) > 0)
       - record: sluice:decision_seconds:p99_5m
-        expr: histogram_quantile(0.99, sum by (job, sharing, le) (rate(sluice_decision_duration_seconds_bucket[5m])))
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, sharing, le) (rate(sluice_decision_duration_seconds_bucket[5m])))
       - record: sluice:store_seconds:p99_5m
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_store_roundtrip_seconds_bucket[5m])))
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, le) (rate(sluice_store_roundtrip_seconds_bucket[5m])))
       - record: sluice:staleness_seconds:p99_5m
-        expr: histogram_quantile(0.99, sum by (job, sharing, le) (rate(sluice_peer_staleness_seconds_bucket[5m])))
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, sharing, le) (rate(sluice_peer_staleness_seconds_bucket[5m])))
+      - record: sluice:fallback_decisions:rate3m
+        expr: sum by (cluster, namespace, job, limit, policy) (rate(sluice_fallback_decisions_total[3m]))
+      - record: sluice:fallback_decisions:rate10m
+        expr: sum by (cluster, namespace, job, limit, policy) (rate(sluice_fallback_decisions_total[10m]))
       # These exclude throttled requests, which never reach an upstream.
       - record: sluice:upstream_errors:ratio_rate5m
         expr: >-
-          sum by (job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[5m]))
-          / (sum by (job, upstream) (rate(sluice_upstream_responses_total[5m])) > 0)
+          sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[5m]))
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[5m])) > 0)
       - record: sluice:upstream_errors:ratio_rate30m
         expr: >-
-          sum by (job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[30m]))
-          / (sum by (job, upstream) (rate(sluice_upstream_responses_total[30m])) > 0)
+          sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[30m]))
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[30m])) > 0)
       - record: sluice:upstream_errors:ratio_rate1h
         expr: >-
-          sum by (job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[1h]))
-          / (sum by (job, upstream) (rate(sluice_upstream_responses_total[1h])) > 0)
+          sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[1h]))
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[1h])) > 0)
       - record: sluice:upstream_errors:ratio_rate6h
         expr: >-
-          sum by (job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[6h]))
-          / (sum by (job, upstream) (rate(sluice_upstream_responses_total[6h])) > 0)
+          sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[6h]))
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[6h])) > 0)
 
   - name: sluice.store
     rules:
       - alert: SluiceFallbackDecisions
-        expr: sum by (job, limit, policy) (rate(sluice_fallback_decisions_total[5m])) > 0
-        for: 2m
+        # A rollout can cause a few fallbacks, so what counts is how long they go on. The first line
+        # fires after 6 minutes without a gap of 3. The second is for limits with little traffic: it
+        # fires after 21 minutes without a gap of 10.
+        expr: >-
+          sluice:fallback_decisions:rate3m > 0
+          or (sluice:fallback_decisions:rate10m > 0 and count_over_time((sluice:fallback_decisions:rate10m != 0)[16m:1m]) >= 16)
+        for: 6m
         labels: { severity: critical }
         annotations:
           summary: 'Limit {{ $labels.limit }} runs without its shared counter (onFailure: {{ $labels.policy }})'
           description: '{{ $value | humanize }} decisions per second are fallbacks, because Redis or peers are unreachable.'
       - alert: SluiceCircuitOpen
-        expr: max by (job, instance) (sluice_store_circuit_state{state="open"}) == 1
+        expr: max by (cluster, namespace, job, instance) (sluice_store_circuit_state{state="open"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -55,9 +68,10 @@ groups:
           description: Several calls in a row failed. The instance probes Redis and reconnects by itself.
       - alert: SluiceStoreErrors
         expr: >-
-          sum by (job, kind) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m]))
+          sum by (cluster, namespace, job, kind) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m]))
           / ignoring (kind) group_left ()
-          (sum by (job) (rate(sluice_store_roundtrip_seconds_count[5m])) + sum by (job) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m])))
+          (sum by (cluster, namespace, job) (rate(sluice_store_roundtrip_seconds_count[5m]))
+          + sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m])))
           > 0.01
         for: 5m
         labels: { severity: warning }
@@ -71,18 +85,37 @@ groups:
         annotations:
           summary: 'The 99th percentile of Redis calls is {{ $value | humanizeDuration }}'
           description: Requests wait for these calls, up to redis.timeout.
+      - alert: SluiceStoreLostData
+        expr: >-
+          sum by (cluster, namespace, job) (increase(sluice_store_rollbacks_total[15m])) > 0
+          or sum by (cluster, namespace, job) (increase(sluice_counters_restored_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'The Redis of {{ $labels.job }} may have lost counters'
+          description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
+      - alert: SluiceUsageLost
+        # An instance may notice a loss before its first scrape, which increase() would miss. For a
+        # new series, the whole value counts.
+        expr: >-
+          sum by (cluster, namespace, job) (
+          (max_over_time(sluice_usage_losses_total[1h]) unless last_over_time(sluice_usage_losses_total[1h] offset 1h))
+          or increase(sluice_usage_losses_total[1h])
+          ) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'The usage for invoices of {{ $labels.job }} is incomplete'
+          description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
 
   - name: sluice.peers
     rules:
       - alert: SluicePeersUnreachable
-        expr: max by (job, instance) (sluice_peers{state="dead"}) > 0
+        expr: max by (cluster, namespace, job, instance) (sluice_peers{state="dead"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has {{ $value }} unreachable peers'
           description: They have crashed, or the network is partitioned. Until they return, onFailure applies to limits with mesh and gossip.
       - alert: SluiceLeadersInconsistent
-        # A fleet is a job. Fleets in other namespaces or clusters may have the same job name.
         expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
         for: 1m
         labels: { severity: critical }
@@ -90,7 +123,7 @@ groups:
           summary: 'The instances of {{ $labels.job }} lead {{ $value }} partitions instead of 64 ({{ $labels.sharing }})'
           description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
       - alert: SluicePeerMessagesRejected
-        expr: sum by (job, instance, reason) (rate(sluice_peer_rejections_total{reason=~"unauthenticated|version|clock|malformed"}[5m])) > 0
+        expr: sum by (cluster, namespace, job, instance, reason) (rate(sluice_peer_rejections_total{reason=~"unauthenticated|version|clock|malformed"}[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -107,28 +140,32 @@ groups:
   - name: sluice.limits
     rules:
       - alert: SluiceManyDenials
-        expr: sluice:denied:ratio_rate5m > 0.3 and on (job, limit) sum by (job, limit) (rate(sluice_decisions_total[5m])) > 1
+        expr: >-
+          sluice:denied:ratio_rate5m > 0.3
+          and on (cluster, namespace, job, limit) sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total[5m])) > 1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: 'Limit {{ $labels.limit }} denies {{ $value | humanizePercentage }} of its requests'
           description: Possible causes are an attack, a faulty client, or a limit that is too low. GET /v1/top lists the most throttled keys.
       - alert: SluiceLimitNearExhaustion
-        expr: sluice:limit_near:ratio_rate5m > 0.5 and on (job, limit) sum by (job, limit) (rate(sluice_decisions_total[5m])) > 1
+        expr: >-
+          sluice:limit_near:ratio_rate5m > 0.5
+          and on (cluster, namespace, job, limit) sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total[5m])) > 1
         for: 30m
         labels: { severity: info }
         annotations:
           summary: 'Limit {{ $labels.limit }} is at least 90% used for {{ $value | humanizePercentage }} of its requests'
           description: Its clients will soon be throttled.
       - alert: SluiceCountersEvicted
-        expr: sum by (job, instance, sharing) (rate(sluice_counters_evicted_total[15m])) > 0
+        expr: sum by (cluster, namespace, job, instance, sharing) (rate(sluice_counters_evicted_total[15m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} loses counters before they expire'
           description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
       - alert: SluiceDataNotSaved
-        expr: sum by (job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
         # Longer than the range, so that a single failure does not alert.
         for: 6m
         labels: { severity: warning }
@@ -139,14 +176,17 @@ groups:
   - name: sluice.gateway
     rules:
       - alert: SluiceDown
-        expr: count by (job) (last_over_time(sluice_build_info[6h])) unless on (job) sluice_build_info
+        expr: count by (cluster, namespace, job) (last_over_time(sluice_build_info[6h])) unless on (cluster, namespace, job) sluice_build_info
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: 'No instance of {{ $labels.job }} is running'
           description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
       - alert: SluiceReloadFailed
-        expr: max by (job, instance) (increase(sluice_config_reloads_total{result="failure"}[30m])) > 0
+        # The range outlives an instance; the series after "and" ends with it.
+        expr: >-
+          max by (cluster, namespace, job, instance)
+          (increase(sluice_config_reloads_total{result="failure"}[30m]) and sluice_config_reloads_total) > 0
         # During an upgrade, old instances reject settings that they do not know.
         for: 10m
         labels: { severity: warning }
@@ -168,27 +208,27 @@ groups:
           summary: '{{ $labels.upstream }} fails {{ $value | humanizePercentage }} of its requests'
           description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
       - alert: SluiceUpstreamLatencyHigh
-        expr: max by (job, upstream) (sluice_upstream_slow) == 1
+        expr: max by (cluster, namespace, job, upstream) (sluice_upstream_slow) == 1
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.upstream }} is much slower than usual'
           description: Most requests of a route wait at least three times as long as usual. The dashboard of Sluice names the client that uses the most time, if one stands out.
       - alert: SluiceServerUnhealthy
-        expr: max by (job, upstream, server) (sluice_upstream_server_healthy) == 0
+        expr: max by (cluster, namespace, job, upstream, server) (sluice_upstream_server_healthy) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Server {{ $labels.server }} of {{ $labels.upstream }} is unhealthy'
           description: The server fails its health checks, or all instances have ejected it. Healthy servers of the upstream get its requests.
       - alert: SluiceWorkersCrash
-        expr: sum by (job, instance) (increase(sluice_worker_exits_total[15m])) >= 3
+        expr: sum by (cluster, namespace, job, instance) (increase(sluice_worker_exits_total[15m])) >= 3
         labels: { severity: critical }
         annotations:
           summary: 'Workers of {{ $labels.instance }} crash repeatedly'
           description: '{{ $value | humanize }} workers exited in 15 minutes. Each time, the requests in flight on the worker fail.'
       - alert: SluiceEventLoopLag
-        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_event_loop_lag_seconds_bucket[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le) (rate(sluice_event_loop_lag_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
