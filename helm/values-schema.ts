@@ -16,6 +16,7 @@ const texts: Schema = { type: 'object', additionalProperties: { type: 'string' }
 /** Types of Kubernetes are passed on unchanged. The cluster validates them. */
 const anyObject: Schema = { type: 'object' };
 const objects: Schema = { type: 'array', items: { type: 'object' } };
+const namedObjects: Schema = { type: 'array', items: { type: 'object', required: ['name'] } };
 const orNull = (schema: Schema): Schema => ({ anyOf: [schema, { type: 'null' }] });
 const word = (...words: readonly (string | null)[]): Schema => ({ enum: words });
 const name: Schema = {
@@ -108,10 +109,17 @@ const VALUES = {
   podSecurityContext: anyObject,
   securityContext: anyObject,
   resources: strict({ requests: anyObject, limits: anyObject, claims: objects }),
-  extraEnv: { type: 'array', items: { type: 'object', required: ['name'] } },
+  extraEnv: namedObjects,
   extraEnvFrom: objects,
-  extraVolumes: { type: 'array', items: { type: 'object', required: ['name'] } },
+  extraVolumes: namedObjects,
   extraVolumeMounts: { type: 'array', items: { type: 'object', required: ['name', 'mountPath'] } },
+  extraContainers: namedObjects,
+  extraInitContainers: namedObjects,
+  extraObjects: { type: 'array', items: { type: ['object', 'string'] } },
+  ...each(['startupProbe', 'readinessProbe', 'livenessProbe'], orNull(anyObject)),
+  minReadySeconds: seconds,
+  dnsPolicy: word('ClusterFirst', 'Default', 'None', null),
+  dnsConfig: anyObject,
   nodeSelector: texts,
   tolerations: objects,
   affinity: anyObject,
@@ -119,6 +127,8 @@ const VALUES = {
   priorityClassName: text,
   preStopSeconds: seconds,
   test: strict({ path: text, host: text }),
+  serviceAccount: strict({ annotations: texts }),
+  hooks: strict({ labels: texts, annotations: texts, resources: anyObject }),
   autoscaling: strict({
     enabled: flag,
     minReplicas: count,
@@ -143,6 +153,8 @@ const VALUES = {
       enabled: flag,
       labels: texts,
       interval,
+      relabelings: objects,
+      metricRelabelings: objects,
     }),
     prometheusRule: strict({
       enabled: flag,

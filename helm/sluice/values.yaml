@@ -125,10 +125,40 @@ resources:
 extraEnv: []
 # -- Secrets or ConfigMaps to add as environment variables.
 extraEnvFrom: []
-# -- Volumes, such as CA certificates for Redis.
+# -- Volumes, such as CA certificates for Redis or the files of `config.geoip`.
 extraVolumes: []
 # -- Mounts of these volumes.
 extraVolumeMounts: []
+# -- More containers in the pods of the instances.
+extraContainers: []
+# -- Init containers, or with `restartPolicy: Always`, sidecars that start before Sluice.
+extraInitContainers: []
+# -- More objects for the release, as manifests or strings, in which templates are expanded.
+extraObjects: []
+# -- Startup probe; if null, none.
+startupProbe:
+  httpGet: { path: /healthz, port: admin }
+  periodSeconds: 1
+  failureThreshold: 60
+  timeoutSeconds: 2
+# -- Readiness probe; if null, none.
+readinessProbe:
+  httpGet: { path: /readyz, port: admin }
+  periodSeconds: 5
+  failureThreshold: 2
+  timeoutSeconds: 2
+# -- Liveness probe; if null, none.
+livenessProbe:
+  httpGet: { path: /healthz, port: admin }
+  periodSeconds: 10
+  failureThreshold: 6
+  timeoutSeconds: 5
+# -- Seconds for which a new pod must be ready before a rollout continues.
+minReadySeconds: 0
+# -- DNS policy of the pods; if null, `ClusterFirst`.
+dnsPolicy: null
+# -- DNS settings of the pods, such as the option `ndots`.
+dnsConfig: {}
 # -- Node selector.
 nodeSelector: {}
 # -- Tolerations.
@@ -147,6 +177,20 @@ test:
   path: ""
   # -- Host header of that request. By default, the host of that route.
   host: ""
+
+serviceAccount:
+  # -- Annotations, such as the cloud role of a sidecar.
+  annotations: {}
+
+hooks:
+  # -- Labels of the pods that check an upgrade and run `helm test`.
+  labels: {}
+  # -- Annotations of these pods.
+  annotations: {}
+  # -- Resources of these pods. Namespaces with a quota require all four.
+  resources:
+    requests: { cpu: 50m, memory: 128Mi }
+    limits: { cpu: 1, memory: 512Mi }
 
 autoscaling:
   # -- Create a HorizontalPodAutoscaler, for which Kubernetes first reduces an existing release to one instance.
@@ -197,6 +241,10 @@ metrics:
     labels: {}
     # -- Scrape interval; if empty, the default of Prometheus.
     interval: ""
+    # -- Relabelings of the targets, before a scrape.
+    relabelings: []
+    # -- Relabelings of the samples, before they are stored.
+    metricRelabelings: []
   prometheusRule:
     # -- Create a PrometheusRule with alerts for all releases, so enable it in one.
     enabled: false

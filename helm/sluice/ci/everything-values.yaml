@@ -41,6 +41,12 @@ extraEnv: [{ name: NODE_OPTIONS, value: --max-old-space-size=384 }]
 extraEnvFrom: [{ configMapRef: { name: orders-env } }]
 extraVolumes: [{ name: extra, emptyDir: {} }]
 extraVolumeMounts: [{ name: extra, mountPath: /extra }]
+livenessProbe: { tcpSocket: { port: admin }, initialDelaySeconds: 5 }
+minReadySeconds: 10
+dnsPolicy: ClusterFirst
+dnsConfig: { options: [{ name: ndots, value: "2" }] }
+serviceAccount: { annotations: { example.com/role: gateway } }
+hooks: { labels: { tier: hooks }, annotations: { example.com/scrape: "no" } }
 resources: { limits: { cpu: 1500m } }
 nodeSelector: { kubernetes.io/arch: amd64 }
 tolerations: [{ key: edge, operator: Exists, effect: NoSchedule }]
@@ -70,6 +76,8 @@ metrics:
     enabled: true
     labels: { release: prometheus }
     interval: 15s
+    relabelings: [{ sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node }]
+    metricRelabelings: [{ sourceLabels: [__name__], regex: nodejs_.*, action: drop }]
   prometheusRule:
     enabled: true
     labels: { release: prometheus }

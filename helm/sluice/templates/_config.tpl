@@ -59,6 +59,10 @@ true
 
 {{- if not (hasKey $config "workers") -}}{{- $_ := set $config "workers" (include "sluice.workers" . | int) -}}{{- end -}}
 
+{{- /* A service balances connections, so new pods get requests only when clients reconnect. */ -}}
+{{- $server := $config.server | default dict -}}
+{{- if not (hasKey $server "maxConnectionAge") -}}{{- $_ := set $config "server" (set $server "maxConnectionAge" "30s") -}}{{- end -}}
+
 {{- include "sluice.addTls" (dict "root" . "config" $config) -}}
 {{- include "sluice.addRedis" (dict "root" . "config" $config "credentials" $credentials) -}}
 {{- if has "etcdPassword" $credentials -}}

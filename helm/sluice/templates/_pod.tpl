@@ -43,6 +43,13 @@ priorityClassName: {{ . | quote }}
 {{- end }}
 securityContext:
   {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.dnsPolicy }}
+dnsPolicy: {{ . }}
+{{- end }}
+{{- with .Values.dnsConfig }}
+dnsConfig:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- with .Values.nodeSelector }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
@@ -61,9 +68,13 @@ securityContext:
   {{- toYaml .Values.securityContext | nindent 2 }}
 {{- end }}
 
-{{/* Resources of containers that run for a moment. Namespaces with a quota require all four. */}}
-{{- define "sluice.smallResources" -}}
-{ requests: { cpu: 50m, memory: 128Mi }, limits: { cpu: 1, memory: 512Mi } }
+{{/* The probes of an instance. Helm merges values with the defaults, but a probe may have only one handler. */}}
+{{- define "sluice.probes" -}}
+{{- range $name := list "startupProbe" "readinessProbe" "livenessProbe" }}
+{{- with get $.Values $name }}
+{{ $name }}: {{ ternary (omit . "httpGet") . (not (empty (pick . "exec" "tcpSocket" "grpc"))) | toJson }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* The average CPU usage of an instance at which the autoscaler adds others, in millicores. Workers use one core each, within the CPU limit. */}}

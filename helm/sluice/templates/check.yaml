@@ -23,11 +23,9 @@ metadata:
   name: {{ $name | quote }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "sluice.labels" (dict "root" . "component" "check") | nindent 4 }}
-    {{- /* The sidecar of a service mesh would keep the pod from finishing. */}}
-    sidecar.istio.io/inject: "false"
+    {{- include "sluice.hookLabels" (dict "root" . "component" "check") | nindent 4 }}
   annotations:
-    linkerd.io/inject: disabled
+    {{- include "sluice.hookAnnotations" . | nindent 4 }}
     helm.sh/hook: pre-upgrade
     argocd.argoproj.io/hook: PostSync
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
@@ -35,10 +33,15 @@ metadata:
 spec:
   restartPolicy: Never
   {{- include "sluice.podSpec" . | nindent 2 }}
+  {{- with include "sluice.fileWriters" . | fromJsonArray }}
+  serviceAccountName: {{ include "sluice.fullname" $ | quote }}
+  initContainers:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   containers:
     - name: check
       {{- include "sluice.container" . | nindent 6 }}
-      resources: {{ include "sluice.smallResources" . }}
+      resources: {{ toJson .Values.hooks.resources }}
       args: [check, /etc/sluice/sluice.yaml]
       {{- include "sluice.env" (dict "root" . "isCheck" true) | nindent 6 }}
       volumeMounts:

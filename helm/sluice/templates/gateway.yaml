@@ -16,6 +16,9 @@ spec:
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ .Values.replicaCount }}
   {{- end }}
+  {{- with .Values.minReadySeconds }}
+  minReadySeconds: {{ . }}
+  {{- end }}
   {{- if $isStateful }}
   serviceName: {{ include "sluice.fullname" . }}-peers
   podManagementPolicy: Parallel
@@ -54,6 +57,10 @@ spec:
       serviceAccountName: {{ include "sluice.fullname" . | quote }}
       terminationGracePeriodSeconds: {{ include "sluice.graceSeconds" . }}
       {{- include "sluice.podSpec" . | nindent 6 }}
+      {{- with .Values.extraInitContainers }}
+      initContainers:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: sluice
           {{- include "sluice.container" . | nindent 10 }}
@@ -78,9 +85,7 @@ spec:
               containerPort: 7946
               protocol: UDP
             {{- end }}
-          startupProbe: { httpGet: { path: /healthz, port: admin }, periodSeconds: 1, failureThreshold: 60, timeoutSeconds: 2 }
-          readinessProbe: { httpGet: { path: /readyz, port: admin }, periodSeconds: 5, failureThreshold: 2, timeoutSeconds: 2 }
-          livenessProbe: { httpGet: { path: /healthz, port: admin }, periodSeconds: 10, failureThreshold: 6, timeoutSeconds: 5 }
+          {{- include "sluice.probes" . | trim | nindent 10 }}
           {{- if .Values.preStopSeconds }}
           lifecycle:
             preStop:
@@ -94,6 +99,9 @@ spec:
               mountPath: {{ include "sluice.dataDirectory" . }}
             {{- end }}
             {{- include "sluice.volumeMounts" . | nindent 12 }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         {{- if and .Values.persistence.enabled (not $isStateful) }}
         - name: counters

@@ -18,8 +18,9 @@ metadata:
   name: {{ include "sluice.fullname" . }}-test
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- include "sluice.labels" (dict "root" . "component" "test") | nindent 4 }}
+    {{- include "sluice.hookLabels" (dict "root" . "component" "test") | nindent 4 }}
   annotations:
+    {{- include "sluice.hookAnnotations" . | nindent 4 }}
     helm.sh/hook: test
     {{- /* After a success, the pod stays for helm test --logs. After a failure, Helm prints its log. */}}
     helm.sh/hook-delete-policy: before-hook-creation,hook-failed
@@ -30,7 +31,7 @@ spec:
   containers:
     - name: responds
       {{- include "sluice.container" . | nindent 6 }}
-      resources: {{ include "sluice.smallResources" . }}
+      resources: {{ toJson .Values.hooks.resources }}
       command: [node]
       args:
         - -e
