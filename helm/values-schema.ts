@@ -2,7 +2,9 @@
  * The JSON Schema of the chart's values: the schema of Sluice's configuration under `config`, and
  * strict objects around it.
  */
+
 import { printedSchema } from '../src/config/schema.ts';
+import { ADMIN_SCOPES } from '../src/core/admin-scopes.ts';
 
 /** The part of JSON Schema that is used here. */
 export type Schema = Readonly<Record<string, unknown>>;
@@ -67,6 +69,15 @@ const VALUES = {
     existingSecret: name,
     keys: strict(each(CREDENTIALS, text)),
     ...each(CREDENTIALS, text),
+    adminTokens: {
+      type: 'object',
+      // Each name becomes part of a variable, in upper case and with underscores.
+      propertyNames: { pattern: '^[a-z][-a-z0-9]*$' },
+      additionalProperties: strict(
+        { token: text, may: { type: 'array', minItems: 1, items: word(...ADMIN_SCOPES) } },
+        ['may'],
+      ),
+    },
   }),
   tls: strict({ secretName: name }),
   ipFamily: word('IPv4', 'IPv6'),

@@ -43,6 +43,8 @@ secrets:
     etcdPassword: ""
   # -- Bearer token of the admin listener, at least 16 characters; if empty, a random one that upgrades keep.
   adminToken: ""
+  # -- More admin tokens with their scopes, such as `billing: { may: [read] }`. Each is in the Secret as `admin-token-NAME`: random, unless you add `token`.
+  adminTokens: {}
   # -- Secret of at least 16 characters with which instances sign their messages; if empty, a random one that upgrades keep.
   peerSecret: ""
   # -- Another secret that instances accept, while you replace `peerSecret`.

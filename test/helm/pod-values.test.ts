@@ -78,6 +78,17 @@ describe('values of the pods', { concurrency: 2 }, () => {
     assert.ok(rendered.has('ConfigMap', 'rel-string'));
   });
 
+  it('pass admin tokens with their scopes, and keep them only in the Secret', async () => {
+    const token = 'the-token-of-those-on-call';
+    const adminTokens = { 'on-call': { token, may: ['block'] } };
+    const rendered = await render({ values: { secrets: { adminTokens } } });
+    assert.deepEqual(at(parse(configOf(rendered)), 'admin', 'tokens'), {
+      'on-call': { token: `\${SLUICE_ADMIN_TOKEN_ON_CALL}`, may: ['block'] },
+    });
+    assert.equal(at(rendered.one('Secret'), 'data', 'admin-token-on-call'), btoa(token));
+    assert.ok(!JSON.stringify(rendered.manifests).includes(token));
+  });
+
   it('limit the age of connections, unless the configuration says otherwise', async () => {
     const age = async (more: object): Promise<unknown> => {
       const rendered = await render({ values: { config: config(more) } });

@@ -20,6 +20,8 @@ config:
   log: { level: warn, access: 0.01 }
   shutdownTimeout: 1m
   forwardAuth: {}
+secrets:
+  adminTokens: { billing: { may: [read, customers] }, on-call: { may: [block] } }
 tls: { secretName: orders-gateway-tls }
 persistence: { enabled: true, keepDeployment: true, size: 2Gi, storageClass: fast }
 service:

@@ -44,6 +44,12 @@ true
 {{- range $key, $_ := omit $admin "tokens" -}}
 {{- fail (printf "config.admin.%s: the chart sets it; remove it%s" $key (ternary " (secrets.adminToken is the token)" "" (eq $key "token"))) -}}
 {{- end -}}
+{{- range $name, $about := .Values.secrets.adminTokens -}}
+{{- $tokens := $admin.tokens | default dict -}}
+{{- if hasKey $tokens $name -}}{{- fail (printf "config.admin.tokens.%s: conflicts with secrets.adminTokens.%s; remove one of the two" $name $name) -}}{{- end -}}
+{{- $token := dict "token" (printf "${%s}" (include "sluice.adminTokenVariable" $name)) "may" $about.may -}}
+{{- $_ := set $admin "tokens" (set $tokens $name $token) -}}
+{{- end -}}
 {{- include "sluice.checkReferences" $config -}}
 {{- $_ := set $config "listen" (printf "%s:8080" (include "sluice.everywhere" .)) -}}
 {{- $_ := set $config "admin" (merge (dict "listen" (printf "%s:9090" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") $admin) -}}

@@ -46,7 +46,24 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- $result = append $result (merge $entry (dict "secret" $own "key" $key "value" $value)) -}}
 {{- end -}}
 {{- end -}}
+{{- range $name, $about := $secrets.adminTokens -}}
+{{- $path := printf "secrets.adminTokens.%s.token" $name -}}
+{{- $key := printf "admin-token-%s" $name -}}
+{{- if and $about.token $secrets.existingSecret -}}
+{{- fail (printf "%s: conflicts with secrets.existingSecret; store it there under the key %s" $path $key) -}}
+{{- else if and $about.token (not (regexMatch "^[!-~]{16,}$" $about.token)) -}}
+{{- fail (printf "%s: must have at least 16 characters, without spaces or line breaks" $path) -}}
+{{- end -}}
+{{- $value := "" -}}
+{{- if not $secrets.existingSecret -}}{{- $value = $about.token | default (get $before $key | b64dec) | default (randAlphaNum 40) -}}{{- end -}}
+{{- $result = append $result (dict "name" $key "env" (include "sluice.adminTokenVariable" $name) "secret" ($secrets.existingSecret | default $own) "key" $key "value" $value) -}}
+{{- end -}}
 {{- toJson $result -}}
+{{- end }}
+
+{{/* The environment variable for a name in secrets.adminTokens. */}}
+{{- define "sluice.adminTokenVariable" -}}
+SLUICE_ADMIN_TOKEN_{{ upper . | replace "-" "_" }}
 {{- end }}
 
 {{/*

@@ -111,7 +111,7 @@ env:
   {{- range include "sluice.credentials" .root | fromJsonArray }}
   - name: {{ .env }}
     {{- if $.isCheck }}
-    value: rediss://placeholder{{ if eq .name "secondPeerSecret" }}-2{{ end }}
+    value: rediss://placeholder-{{ lower .name }}
     {{- else }}
     valueFrom:
       secretKeyRef:
