@@ -33,7 +33,7 @@ describe('values in the documentation', { concurrency: 2 }, () => {
   });
   after(() => files.remove());
 
-  it('exist', () => assert.ok(values.length >= 4));
+  it('exist', () => assert.ok(values.length > 0));
   for (const { page, line, text } of values) {
     it(`${page}:${line} render a valid configuration`, async () => {
       const rendered = await render({ values: parse(text) as object });

@@ -1,0 +1,115 @@
+# A small Redis Cluster for Sluice: three primaries with one replica each.
+# docs/guides/run-redis-cluster-on-kubernetes.md creates its Secret and joins the nodes.
+apiVersion: v1
+kind: Service
+metadata: { name: redis }
+spec:
+  clusterIP: None
+  # Nodes must find each other before they can be ready.
+  publishNotReadyAddresses: true
+  selector: { app: redis }
+  ports: [{ name: redis, port: 6379 }]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: redis }
+data:
+  redis.conf: |
+    dir /data
+    cluster-enabled yes
+    cluster-node-timeout 2000
+    # Keep serving the other shards if one fails.
+    cluster-require-full-coverage no
+    cluster-allow-replica-migration no
+    appendonly yes
+    save ""
+    maxmemory 256mb
+    maxmemory-policy noeviction
+  start.sh: |
+    # Nodes remember each other by IP address. If all pods are replaced at once, every address is
+    # wrong, so a node that misses another one sends its new address to all of them, by name.
+    while sleep 3; do
+      redis-cli cluster nodes | grep -q disconnected || continue
+      for node in 0 1 2 3 4 5; do
+        timeout 1 redis-cli -h "redis-$node.redis" cluster meet "$POD_IP" 6379
+      done
+    done >/dev/null 2>&1 &
+
+    exec redis-server /etc/redis/redis.conf --cluster-announce-ip "$POD_IP" \
+      --requirepass "$REDISCLI_AUTH" --masterauth "$REDISCLI_AUTH"
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: redis }
+spec:
+  serviceName: redis
+  replicas: 6
+  podManagementPolicy: Parallel
+  # Time for a replica to catch up before a rollout stops the next node.
+  minReadySeconds: 5
+  selector: { matchLabels: { app: redis } }
+  template:
+    metadata: { labels: { app: redis } }
+    spec:
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        fsGroup: 999
+        seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: { matchLabels: { app: redis } }
+      containers:
+        - name: redis
+          image: docker.io/library/redis:7.4-alpine
+          command: [sh, /etc/redis/start.sh]
+          env:
+            - name: POD_IP
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            - name: REDISCLI_AUTH
+              valueFrom: { secretKeyRef: { name: orders-gateway, key: redis-password } }
+          readinessProbe:
+            exec: { command: [sh, -c, "redis-cli ping | grep -q PONG"] }
+            periodSeconds: 5
+            timeoutSeconds: 3
+          resources:
+            # A busy primary needs a whole core.
+            requests: { cpu: 50m, memory: 384Mi }
+            limits: { memory: 512Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: config, mountPath: /etc/redis }
+            - { name: data, mountPath: /data }
+      volumes:
+        - { name: config, configMap: { name: redis } }
+  # A volume holds the counters and the identity of its node (nodes.conf).
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: 1Gi } }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: { name: redis }
+spec:
+  maxUnavailable: 1
+  selector: { matchLabels: { app: redis } }
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: redis }
+spec:
+  podSelector: { matchLabels: { app: redis } }
+  ingress:
+    - from: [{ podSelector: { matchLabels: { app.kubernetes.io/name: sluice } } }]
+      ports: [{ port: 6379 }]
+    # Replication, and the cluster bus, which has no password.
+    - from: [{ podSelector: { matchLabels: { app: redis } } }]
+      ports: [{ port: 6379 }, { port: 16379 }]
