@@ -1,0 +1,188 @@
+/** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Guide } from './guide.ts';
+import type { Release } from './release.ts';
+import { GATEWAYS, QUOTA_PER_KEY } from './release.ts';
+
+export interface Case {
+  readonly name: string;
+  readonly expected: string;
+  /** Returns what it has observed. Rejects if that is not what it expects. */
+  run(release: Release): Promise<string>;
+}
+
+const DEPLOY = new Guide('deploy-on-kubernetes.md');
+const REDIS = new Guide('run-redis-cluster-on-kubernetes.md');
+const KEYS = 10;
+const QUOTA = KEYS * QUOTA_PER_KEY;
+const WAIT_MS = 120_000;
+
+const keysOf = (prefix: string): string[] => Array.from({ length: KEYS }, (_, i) => prefix + i);
+const show = JSON.stringify;
+
+async function waitUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
+  const deadline = Date.now() + WAIT_MS;
+  while (!(await condition())) {
+    assert.ok(Date.now() < deadline, `waited ${WAIT_MS / 1000} s until ${what}`);
+    await sleep(1000);
+  }
+}
+
+/** Waits until Sluice has exactly `count` pods, all of them ready. */
+async function waitForPods(release: Release, count: number): Promise<void> {
+  await waitUntil(`Sluice has ${count} ready pods`, async () => {
+    const states = await release.pods('.status.conditions[?(@.type=="Ready")].status');
+    return states.length === count && states.every((state) => state === 'True');
+  });
+}
+
+async function waitForAnswer(release: Release): Promise<void> {
+  await waitUntil('the service answers with 200', async () => {
+    return (await release.send('/unlimited', { finalRequests: 1 }))[200] === 1;
+  });
+}
+
+async function scale(release: Release, count: number): Promise<void> {
+  // Helm 4 refuses to upgrade a field that another manager has changed.
+  const patch = show({ spec: { replicas: count } });
+  await release.sandbox.run('kubectl patch deployment sluice --field-manager helm -p "$1"', [
+    patch,
+  ]);
+  await waitForPods(release, count);
+}
+
+/** Waits until every pod of Sluice can reach every primary of Redis. */
+async function waitForRedis(release: Release): Promise<void> {
+  for (const ip of await release.pods('.status.podIP')) {
+    await waitUntil(`Redis decides the requests to ${ip}`, async () => {
+      const keys = Array.from({ length: 30 }, () => crypto.randomUUID());
+      const traffic = { url: `http://${ip}:8080/quota`, keys, finalRequests: keys.length };
+      return (await release.send('/quota', traffic))[200] === keys.length;
+    });
+  }
+}
+
+export const CASES: readonly Case[] = [
+  {
+    name: 'the steps of the guide',
+    expected: 'of 102 requests, 100 get 200 and 2 get 429',
+    async run(release) {
+      await release.startUpstream();
+      release.saveValues(DEPLOY.values());
+      await release.sandbox.run(DEPLOY.block('helm install'));
+      await waitForAnswer(release);
+
+      const counts = await release.send('/v1/orders/1', { finalRequests: 102 });
+      assert.deepEqual(counts, { 200: 100, 429: 2 });
+      return show(counts);
+    },
+  },
+  {
+    name: 'helm test',
+    expected: 'it fails without the upstream, and passes with it',
+    async run(release) {
+      const { sandbox } = release;
+      await sandbox.run('kubectl delete pod/orders');
+      await assert.rejects(sandbox.run(DEPLOY.block('helm test')), /\b50[234]\b/);
+
+      await release.startUpstream();
+      await waitForAnswer(release);
+      await sandbox.run(DEPLOY.block('helm test'));
+      return 'failed with 5xx, then passed';
+    },
+  },
+  {
+    name: 'a rollout under load',
+    expected: 'all pods are replaced, and at least 200 requests all get 200',
+    async run(release) {
+      const oldPods = await release.pods();
+      const rollOut = async (): Promise<void> => {
+        // This setting replaces the pods, and the next case needs it.
+        const change = '--set config.server.maxConnectionAge=5s';
+        await release.sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`);
+        await waitUntil('the old pods are gone', async () => {
+          return (await release.pods()).every((pod) => !oldPods.includes(pod));
+        });
+      };
+
+      const counts = await release.send('/unlimited', { perSecond: 50 }, rollOut());
+      assert.deepEqual(Object.keys(counts), ['200'], show(counts));
+      assert.ok((counts[200] ?? 0) >= 200, show(counts));
+      return show(counts);
+    },
+  },
+  {
+    name: 'scaling from 2 to 4 pods and back, with connections that stay open',
+    expected: `the new pods get traffic, and exactly ${QUOTA} requests of a quota of ${QUOTA} pass`,
+    async run(release) {
+      const scaleOutAndIn = async (): Promise<void> => {
+        await scale(release, 4);
+        await waitUntil('4 pods have traffic', async () => {
+          return (await release.countPodsWithTraffic()) === 4;
+        });
+        await scale(release, 2);
+      };
+
+      const traffic = { keys: keysOf('scaling'), perSecond: 10, finalRequests: QUOTA };
+      const counts = await release.send('/quota', traffic, scaleOutAndIn());
+      assert.deepEqual(Object.keys(counts), ['200', '429'], show(counts));
+      assert.equal(counts[200], QUOTA, show(counts));
+      return `traffic on 4 pods, ${show(counts)}`;
+    },
+  },
+  {
+    name: 'the nodes of the Redis Cluster example',
+    expected: 'they cover all slots',
+    async run({ sandbox }) {
+      const output = await sandbox.run(REDIS.block('kubectl apply'));
+      assert.match(output, /All 16384 slots covered/);
+      return 'All 16384 slots covered';
+    },
+  },
+  {
+    name: 'an upgrade with a wrong Redis password',
+    expected: 'Helm fails and rolls back, and the old pods restart and answer with 200',
+    async run(release) {
+      const { sandbox } = release;
+      const oldPods = await release.pods();
+      release.saveValues({ config: REDIS.values().config });
+      const change = '--set secrets.redisPassword=wrong --timeout 25s';
+      await assert.rejects(sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`), /rolled back/);
+      await waitForPods(release, 2);
+      assert.deepEqual(await release.pods(), oldPods);
+
+      // The end of the container can also end the command that has caused it.
+      for (const pod of oldPods) {
+        await sandbox.run(`kubectl exec ${pod} -- node -e 'process.kill(1)' || true`);
+      }
+      await sandbox.run(`kubectl wait pods ${GATEWAYS} --timeout 2m \
+        --for 'jsonpath={.status.containerStatuses[0].restartCount}=1'`);
+      await waitForPods(release, 2);
+      await waitForAnswer(release);
+      return 'rolled back, and 2 restarted pods are ready';
+    },
+  },
+  {
+    name: 'limits in the Redis Cluster example',
+    expected: `exactly ${QUOTA} requests pass, half of them after all Redis pods are replaced`,
+    async run(release) {
+      release.saveValues(REDIS.values());
+      await release.sandbox.run(REDIS.block('helm upgrade'));
+      await waitForPods(release, 2);
+      await waitForRedis(release);
+      const keys = keysOf('redis');
+      const before = await release.send('/quota', { keys, finalRequests: QUOTA / 2 });
+      assert.deepEqual(before, { 200: QUOTA / 2 });
+
+      const deletedAt = Date.now();
+      await release.sandbox.run('kubectl delete pods -l app=redis');
+      await waitForRedis(release);
+      const outageSeconds = Math.round((Date.now() - deletedAt) / 1000);
+
+      const after = await release.send('/quota', { keys, finalRequests: QUOTA });
+      assert.deepEqual(after, { 200: QUOTA / 2, 429: QUOTA / 2 });
+      return `${show(before)}, an outage of ${outageSeconds} s, then ${show(after)}`;
+    },
+  },
+];
