@@ -385,28 +385,15 @@ tests:
               description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
       - { eval_time: 170m, alertname: SluiceUsageLost, exp_alerts: [] }
 
-  - name: Redis restarts with old data, and later loses single counters
+  - name: a planned failover of Redis raises no alert
     interval: 1m
     input_series:
-      - { series: 'sluice_store_rollbacks_total{job="sluice",instance="a"}', values: '0x5 1x40' }
-      - { series: 'sluice_counters_restored_total{job="sluice",instance="a"}', values: '0x30 12x15' }
-    alert_rule_test:
-      - { eval_time: 5m, alertname: SluiceStoreLostData, exp_alerts: [] }
-      - eval_time: 7m
-        alertname: SluiceStoreLostData
-        exp_alerts:
-          - exp_labels: { severity: warning, job: sluice }
-            exp_annotations:
-              summary: The Redis of sluice may have lost counters
-              description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
-      - { eval_time: 25m, alertname: SluiceStoreLostData, exp_alerts: [] }
-      - eval_time: 32m
-        alertname: SluiceStoreLostData
-        exp_alerts:
-          - exp_labels: { severity: warning, job: sluice }
-            exp_annotations:
-              summary: The Redis of sluice may have lost counters
-              description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
+      - { series: 'sluice_store_rollbacks_total{job="sluice",instance="a"}', values: '0x5 1x20' }
+      - { series: 'sluice_counters_restored_total{job="sluice",instance="a"}', values: '0x5 3x20' }
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="api",policy="local"}', values: '0x5 4x20' }
+    alert_rule_test: []
+    promql_expr_test:
+      - { eval_time: 25m, expr: 'count_over_time(ALERTS{alertstate="firing"}[25m])', exp_samples: [] }
 
   - name: short troubles and values just below the thresholds stay silent
     interval: 1m

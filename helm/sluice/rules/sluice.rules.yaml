@@ -85,14 +85,6 @@ groups:
         annotations:
           summary: 'The 99th percentile of Redis calls is {{ $value | humanizeDuration }}'
           description: Requests wait for these calls, up to redis.timeout.
-      - alert: SluiceStoreLostData
-        expr: >-
-          sum by (cluster, namespace, job) (increase(sluice_store_rollbacks_total[15m])) > 0
-          or sum by (cluster, namespace, job) (increase(sluice_counters_restored_total[15m])) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: 'The Redis of {{ $labels.job }} may have lost counters'
-          description: It has restarted, failed over or evicted keys. Instances restore the counts that they remember; other clients get a new quota.
       - alert: SluiceUsageLost
         # An instance may notice a loss before its first scrape, which increase() would miss. For a
         # new series, the whole value counts.
