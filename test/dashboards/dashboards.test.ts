@@ -2,11 +2,22 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
+import { SHARING_NAMES } from '../../src/core/sharings.ts';
 import { BOARDS, dashboardFiles } from '../../tools/dashboards/files.ts';
 
 interface Target {
   readonly expr: string;
   readonly legendFormat: string;
+}
+interface FieldDefaults {
+  readonly unit?: string;
+  readonly max?: number;
+  readonly color?: object;
+  readonly thresholds?: object;
+  readonly custom?: {
+    readonly axisSoftMax?: number;
+    readonly scaleDistribution?: { readonly type: string };
+  };
 }
 interface Panel {
   readonly type: string;
@@ -18,7 +29,10 @@ interface Panel {
     readonly w: number;
     readonly h: number;
   };
-  readonly fieldConfig?: { readonly defaults: { readonly unit?: string } };
+  readonly fieldConfig?: {
+    readonly defaults: FieldDefaults;
+    readonly overrides: readonly { readonly matcher: { readonly options: string } }[];
+  };
   readonly targets?: readonly Target[];
 }
 interface Dashboard {
@@ -28,6 +42,8 @@ interface Dashboard {
   };
   readonly panels: readonly Panel[];
 }
+
+const FILTERS = 'job=~"$job",instance=~"$instance",namespace=~"$namespace"';
 
 describe('the Grafana dashboards', () => {
   const files = dashboardFiles();
@@ -41,10 +57,10 @@ describe('the Grafana dashboards', () => {
     const board = JSON.parse(text) as Dashboard;
     const panels = board.panels.filter(({ type }) => type !== 'row');
 
-    it(`${board.uid}: has variables for data source, job and instance`, () => {
+    it(`${board.uid}: has variables for data source, namespace, job and instance`, () => {
       assert.deepEqual(
         board.templating.list.map(({ name }) => name),
-        ['datasource', 'job', 'instance'],
+        ['datasource', 'namespace', 'job', 'instance'],
       );
     });
 
@@ -58,7 +74,7 @@ describe('the Grafana dashboards', () => {
         for (const { expr, legendFormat } of targets) {
           assert.ok(legendFormat.length > 0, title);
           for (const [, selector = ''] of expr.matchAll(/\{([^}]*)\}/g)) {
-            assert.match(selector, /^job=~"\$job",instance=~"\$instance"/, `${title}: ${expr}`);
+            assert.ok(selector.startsWith(FILTERS), `${title}: ${expr}`);
           }
         }
       }
@@ -66,6 +82,26 @@ describe('the Grafana dashboards', () => {
 
     it(`${board.uid}: panels have unique titles, by which the check in Grafana finds them`, () => {
       assert.equal(new Set(panels.map(({ title }) => title)).size, panels.length);
+    });
+
+    it(`${board.uid}: colors and axes do not rely on misleading defaults of Grafana`, () => {
+      for (const { type, title, fieldConfig } of panels) {
+        const { unit, max, color, thresholds, custom } = fieldConfig?.defaults ?? {};
+        if (type === 'stat') assert.ok(color ?? thresholds, title);
+        else if (unit === 'percentunit') assert.ok(max ?? custom?.axisSoftMax, title);
+      }
+    });
+
+    it(`${board.uid}: strategies keep their colors, and their latency has a log axis`, () => {
+      for (const { title, fieldConfig, targets = [] } of panels) {
+        if (targets.some(({ expr }) => expr.includes('sluice_decision_duration_seconds'))) {
+          assert.equal(fieldConfig?.defaults.custom?.scaleDistribution?.type, 'log', title);
+        }
+        if (targets.some(({ legendFormat }) => legendFormat === '{{sharing}}')) {
+          const colored = fieldConfig?.overrides.map(({ matcher }) => matcher.options);
+          assert.deepEqual(new Set(colored), new Set(SHARING_NAMES), title);
+        }
+      }
     });
 
     it(`${board.uid}: panels do not overlap`, () => {
@@ -86,7 +122,7 @@ describe('the Grafana dashboards', () => {
     .flatMap(({ panels }) => panels)
     .flatMap(({ queries }) => queries.map(({ expr }) => expr));
 
-  it('show slow upstreams, queues, crowds and uncertain charges', () => {
+  it('show slow upstreams, queues, crowds, bans and uncertain charges', () => {
     for (const metric of [
       'sluice_upstream_slow',
       'sluice_upstream_header_seconds',
@@ -94,6 +130,7 @@ describe('the Grafana dashboards', () => {
       'sluice_queue_length',
       'sluice_queue_wait_seconds',
       'sluice_client_addresses',
+      'sluice_bans_total',
       'sluice_uncertain_charges_total',
     ]) {
       assert.ok(

@@ -1,24 +1,37 @@
 /**
- * The common parts of all dashboards: filters for data source and instances, and a grid of panels.
+ * The common parts of all dashboards: filters, a grid of panels, their colors and their axes.
  */
-import type { LegendDisplayMode as LegendMode } from '@grafana/grafana-foundation-sdk/common';
-import { LegendDisplayMode, VizLegendOptionsBuilder } from '@grafana/grafana-foundation-sdk/common';
+import {
+  LegendDisplayMode,
+  LegendPlacement,
+  ScaleDistribution,
+  ScaleDistributionConfigBuilder,
+  StackingConfigBuilder,
+  StackingMode,
+  VisibilityMode,
+  VizLegendOptionsBuilder,
+} from '@grafana/grafana-foundation-sdk/common';
 import type { Dashboard } from '@grafana/grafana-foundation-sdk/dashboard';
 import {
   DashboardBuilder,
   DashboardLinkBuilder,
   DashboardLinkType,
   DatasourceVariableBuilder,
+  FieldColorBuilder,
+  FieldColorModeId,
   QueryVariableBuilder,
   RowBuilder,
+  ThresholdsConfigBuilder,
+  ThresholdsMode,
   VariableRefresh,
 } from '@grafana/grafana-foundation-sdk/dashboard';
 import { DataqueryBuilder } from '@grafana/grafana-foundation-sdk/prometheus';
 import { PanelBuilder as StatBuilder } from '@grafana/grafana-foundation-sdk/stat';
 import { PanelBuilder as TimeseriesBuilder } from '@grafana/grafana-foundation-sdk/timeseries';
+import type { SharingName } from '../../src/core/sharings.ts';
 
 /** The filter for instances, part of every selector. */
-export const CHOSEN = 'job=~"$job",instance=~"$instance"';
+export const CHOSEN = 'job=~"$job",instance=~"$instance",namespace=~"$namespace"';
 /** Includes at least four scrapes at any interval. */
 export const RANGE = '[$__rate_interval]';
 
@@ -29,20 +42,37 @@ export interface Query {
   readonly legend: string;
 }
 
-/** One graph or number on a dashboard. */
-export interface Panel {
+interface PanelBase {
   readonly title: string;
   readonly description: string;
   /** A unit of Grafana's: `reqps`, `s`, `percentunit`, `bytes`, `short`, … */
   readonly unit: string;
-  /** `stat`: one number, a quarter of the width. `graph`: over time, half of it. */
-  readonly kind: 'stat' | 'graph';
   readonly queries: readonly Query[];
+}
+
+/** One number, a quarter of the width. */
+interface Stat extends PanelBase {
+  readonly kind: 'stat';
+  /** The number is red from this value, and green below. Default: it is neither good nor bad. */
+  readonly redFrom?: number;
+}
+
+/** Values over time. */
+interface Graph extends PanelBase {
+  /**
+   * A `graph` takes half of the width. A `comparison` takes a third, and ranks its series by their
+   * means in a table.
+   */
+  readonly kind: 'graph' | 'comparison';
   /** Minimum of the axis. Default: automatic. */
   readonly min?: number;
   readonly max?: number;
+  readonly logarithmic?: boolean;
   readonly stacked?: boolean;
 }
+
+/** One graph or number on a dashboard. */
+export type Panel = Stat | Graph;
 
 /** Panels under a common heading. */
 export interface Row {
@@ -60,7 +90,22 @@ export interface Board {
 
 const DATASOURCE = { type: 'prometheus', uid: '$datasource' };
 const WIDTH = 24;
-const SIZES = { stat: { w: 6, h: 4 }, graph: { w: 12, h: 8 } } as const;
+const SIZES = { stat: { w: 6, h: 4 }, graph: { w: 12, h: 8 }, comparison: { w: 8, h: 8 } } as const;
+/** Without a maximum, Grafana ends the axis of a series of zeros at 100, which is 10000%. */
+const MIN_PERCENT_AXIS = 0.01;
+
+/** The legend of a query with one series for each sharing strategy, which gets its color. */
+export const BY_STRATEGY = '{{sharing}}';
+
+/** No strategy is red, which means failure. */
+const STRATEGY_COLORS: Readonly<Record<SharingName, string>> = {
+  local: 'text',
+  redis: 'orange',
+  mesh: 'green',
+  gossip: 'yellow',
+  leader: 'blue',
+  'random-leaders': 'purple',
+};
 
 /** Grafana's JSON of a board (schema version 42). */
 export function build(board: Board): Dashboard {
@@ -80,10 +125,9 @@ export function build(board: Board): Dashboard {
     .withVariable(
       new DatasourceVariableBuilder('datasource').label('Data source').type('prometheus'),
     )
-    .withVariable(choice('job', 'Job', 'label_values(sluice_build_info, job)'))
-    .withVariable(
-      choice('instance', 'Instance', 'label_values(sluice_build_info{job=~"$job"}, instance)'),
-    );
+    .withVariable(choice('namespace', 'Namespace', ''))
+    .withVariable(choice('job', 'Job', '{namespace=~"$namespace"}'))
+    .withVariable(choice('instance', 'Instance', '{namespace=~"$namespace",job=~"$job"}'));
   let y = 0;
   for (const row of board.rows) {
     builder.withRow(new RowBuilder(row.title).gridPos({ x: 0, y, w: WIDTH, h: 1 }));
@@ -108,10 +152,11 @@ export function build(board: Board): Dashboard {
   return builder.build();
 }
 
-function choice(name: string, label: string, query: string): QueryVariableBuilder {
+/** "All" also matches series without the label: outside Kubernetes, there is no namespace. */
+function choice(name: string, label: string, selector: string): QueryVariableBuilder {
   return new QueryVariableBuilder(name)
     .label(label)
-    .query(query)
+    .query(`label_values(sluice_build_info${selector}, ${name})`)
     .datasource(DATASOURCE)
     .refresh(VariableRefresh.OnTimeRangeChanged)
     .multi(true)
@@ -119,25 +164,68 @@ function choice(name: string, label: string, query: string): QueryVariableBuilde
     .allValue('.*');
 }
 
-function stat(panel: Panel): StatBuilder {
+/** Always sets the colors, because Grafana's default is green below 80 and red from there. */
+function stat(panel: Stat): StatBuilder {
   const builder = new StatBuilder();
   fill(builder, panel);
+  if (panel.redFrom === undefined) return builder.colorScheme(fixedColor('blue'));
+
+  const steps = [
+    { value: null, color: 'green' },
+    { value: panel.redFrom, color: 'red' },
+  ];
+  return builder.thresholds(
+    new ThresholdsConfigBuilder().mode(ThresholdsMode.Absolute).steps(steps),
+  );
+}
+
+function graph(panel: Graph): TimeseriesBuilder {
+  const builder = new TimeseriesBuilder().legend(legendOf(panel));
+  fill(builder, panel);
+
+  if (panel.min !== undefined) builder.min(panel.min);
+  if (panel.max !== undefined) builder.max(panel.max);
+  else if (panel.unit === 'percentunit') builder.axisSoftMax(MIN_PERCENT_AXIS);
+  if (panel.logarithmic === true) {
+    builder.scaleDistribution(
+      new ScaleDistributionConfigBuilder().type(ScaleDistribution.Log).log(10),
+    );
+  }
+
+  if (panel.stacked === true) {
+    // The line of a series of zeros would lie on top of the stack, and look like the total.
+    builder.fillOpacity(40).lineWidth(0).showPoints(VisibilityMode.Never);
+    builder.stacking(new StackingConfigBuilder().mode(StackingMode.Normal));
+  } else {
+    builder.fillOpacity(0).lineWidth(2);
+  }
+
+  if (panel.queries.some(({ legend }) => legend === BY_STRATEGY)) {
+    for (const [strategy, color] of Object.entries(STRATEGY_COLORS)) {
+      builder.overrideByName(strategy, [{ id: 'color', value: fixedColor(color).build() }]);
+    }
+  }
   return builder;
 }
 
-function graph(panel: Panel): TimeseriesBuilder {
-  const mode: LegendMode = LegendDisplayMode.List;
-  const builder = new TimeseriesBuilder()
-    .fillOpacity(panel.stacked === true ? 40 : 10)
-    .legend(new VizLegendOptionsBuilder().displayMode(mode).showLegend(true));
-  fill(builder, panel);
-  return builder;
+function legendOf({ kind }: Graph): VizLegendOptionsBuilder {
+  const legend = new VizLegendOptionsBuilder().showLegend(true);
+  if (kind === 'graph') return legend.displayMode(LegendDisplayMode.List);
+
+  return legend
+    .displayMode(LegendDisplayMode.Table)
+    .placement(LegendPlacement.Right)
+    .calcs(['mean'])
+    .sortBy('Mean')
+    .sortDesc(true);
+}
+
+function fixedColor(color: string): FieldColorBuilder {
+  return new FieldColorBuilder().mode(FieldColorModeId.Fixed).fixedColor(color);
 }
 
 function fill(builder: StatBuilder | TimeseriesBuilder, panel: Panel): void {
   builder.title(panel.title).description(panel.description).unit(panel.unit).datasource(DATASOURCE);
-  if (panel.min !== undefined) builder.min(panel.min);
-  if (panel.max !== undefined) builder.max(panel.max);
   for (const [i, { expr, legend }] of panel.queries.entries()) {
     builder.withTarget(
       new DataqueryBuilder()
@@ -157,6 +245,12 @@ export function rate(metric: string, by: string, more = ''): string {
 export function quantile(q: number, metric: string, by = '', more = ''): string {
   const labels = by === '' ? 'le' : `${by}, le`;
   return `histogram_quantile(${q}, ${rate(`${metric}_bucket`, labels, more)})`;
+}
+
+/** A quantile of the time of a decision, for each sharing strategy that is in use. */
+export function decisionDuration(q: number): string {
+  // The quantile of a strategy without decisions is NaN, which the comparison removes.
+  return `${quantile(q, 'sluice_decision_duration_seconds', 'sharing')} > 0`;
 }
 
 /** `dividend / divisor` */

@@ -67,6 +67,19 @@ export const limits: Board = {
           min: 0,
           queries: [{ expr: rate('sluice_cached_denials_total', 'limit'), legend: '{{limit}}' }],
         },
+        {
+          kind: 'graph',
+          title: 'Bans per minute',
+          description: 'Bans that limits have started. In shadow mode, they are only reported.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            {
+              expr: `60 * ${rate('sluice_bans_total', 'limit, mode')}`,
+              legend: '{{limit}} ({{mode}})',
+            },
+          ],
+        },
       ],
     },
     {

@@ -1,11 +1,13 @@
 /** The Grafana dashboard of requests, upstreams and the health of the instances. */
 import type { Board } from './board.ts';
-import { CHOSEN, divide, quantile, rate, sum } from './board.ts';
+import { BY_STRATEGY, CHOSEN, decisionDuration, divide, quantile, rate, sum } from './board.ts';
 
 const IS_SLOW = `max by (upstream) (sluice_upstream_slow{${CHOSEN}})`;
 const UNANSWERED = `sum by (upstream) (sluice_upstream_unanswered_requests{${CHOSEN}})`;
 /** One address can reach several instances, so these series must never be added. */
 const ADDRESSES = `sluice_client_addresses{${CHOSEN}}`;
+/** A threshold includes its value, so it must be above zero. */
+const ANY_RATE = 0.0001;
 
 export const overview: Board = {
   uid: 'sluice-overview',
@@ -43,6 +45,7 @@ export const overview: Board = {
           description:
             'Decisions per second without the shared counter, by onFailure. Should be zero.',
           unit: 'ops',
+          redFrom: ANY_RATE,
           queries: [
             { expr: `sum(${rate('sluice_fallback_decisions_total', 'job')})`, legend: 'fallback' },
           ],
@@ -61,6 +64,7 @@ export const overview: Board = {
             'Upstreams that are much slower than usual for any instance. Should be zero. ' +
             'If one client stands out, the dashboard on the admin listener names it.',
           unit: 'short',
+          redFrom: 1,
           queries: [{ expr: sum(IS_SLOW), legend: 'slow' }],
         },
         {
@@ -150,13 +154,8 @@ export const overview: Board = {
           description:
             '99th percentile of the time to check the limits of a request, by sharing strategy.',
           unit: 's',
-          min: 0,
-          queries: [
-            {
-              expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'),
-              legend: '{{sharing}}',
-            },
-          ],
+          logarithmic: true,
+          queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
         },
       ],
     },

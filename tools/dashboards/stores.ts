@@ -1,6 +1,6 @@
 /** The Grafana dashboard of Redis and of the peers, through which counters are shared. */
 import type { Board } from './board.ts';
-import { CHOSEN, quantile, RANGE, rate, sum } from './board.ts';
+import { CHOSEN, divide, quantile, RANGE, rate, sum } from './board.ts';
 
 export const stores: Board = {
   uid: 'sluice-stores',
@@ -51,13 +51,18 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Checks per call',
-          description: 'Median and 99th percentile of the batch size.',
+          description: 'Average batch size. Larger batches need less CPU time.',
           unit: 'short',
           min: 0,
-          queries: [0.5, 0.99].map((q) => ({
-            expr: quantile(q, 'sluice_store_batch_checks'),
-            legend: `p${q * 100}`,
-          })),
+          queries: [
+            {
+              expr: divide(
+                sum(rate('sluice_store_batch_checks_sum', 'job')),
+                sum(rate('sluice_store_batch_checks_count', 'job')),
+              ),
+              legend: 'average',
+            },
+          ],
         },
       ],
     },
@@ -128,8 +133,8 @@ export const stores: Board = {
           min: 0,
           queries: [
             {
-              expr: `sum by (job, sharing) (sluice_leader_partitions{${CHOSEN}})`,
-              legend: '{{job}} {{sharing}}',
+              expr: `sum by (namespace, job, sharing) (sluice_leader_partitions{${CHOSEN}})`,
+              legend: '{{namespace}} {{job}} {{sharing}}',
             },
           ],
         },

@@ -1,8 +1,31 @@
 /** The Grafana dashboard that compares what the sharing strategies cost and achieve. */
 import type { Board } from './board.ts';
-import { divide, quantile, rate, sum } from './board.ts';
+import { BY_STRATEGY, decisionDuration, divide, quantile, rate, sum } from './board.ts';
 
-const DECISIONS = rate('sluice_decisions_total', 'sharing');
+/** Has a series only for the strategies that are in use. */
+const DECISIONS = `(${rate('sluice_decisions_total', 'sharing')} > 0)`;
+
+const PEER_MESSAGES = rate('sluice_peer_messages_total', 'sharing', 'direction="sent"');
+const REDIS_CALLS = sum(rate('sluice_store_roundtrip_seconds_count', 'job'));
+/** A call is a request and a reply, and both count between peers, too. */
+const REDIS_MESSAGES = `label_replace(2 * ${REDIS_CALLS}, "sharing", "redis", "", "")`;
+const MESSAGES = `${REDIS_MESSAGES} or ${PEER_MESSAGES}`;
+const MESSAGES_BY_INSTANCE = rate('sluice_peer_messages_total', 'sharing, instance');
+const BYTES = rate('sluice_peer_bytes_total', 'sharing', 'direction="sent"');
+
+/** Identifies a limit, whose name can have another strategy in another fleet. */
+const LIMIT = 'namespace, job, instance, limit';
+const STRATEGY_OF_LIMIT = `(${rate('sluice_decisions_total', `${LIMIT}, sharing`)} > bool 0)`;
+/** Fallbacks have no label for the strategy, so they take it from the decisions of their limit. */
+const FALLBACKS =
+  `sum by (sharing) (${rate('sluice_fallback_decisions_total', LIMIT)} ` +
+  `* on (${LIMIT}) group_right () ${STRATEGY_OF_LIMIT})`;
+
+const STALENESS = 'sluice_peer_staleness_seconds';
+const MEAN_STALENESS = divide(
+  rate(`${STALENESS}_sum`, 'sharing'),
+  rate(`${STALENESS}_count`, 'sharing'),
+);
 
 export const tradeOffs: Board = {
   uid: 'sluice-trade-offs',
@@ -11,181 +34,109 @@ export const tradeOffs: Board = {
     'Latency, messages and accuracy of each sharing strategy, measured on these instances.',
   rows: [
     {
-      title: 'Latency',
+      title: 'What each strategy costs (lower is better)',
       panels: [
         {
-          kind: 'graph',
-          title: 'Decision duration, 99th percentile',
-          description: 'Time to check the limits of a request, by sharing strategy.',
+          kind: 'comparison',
+          title: 'Added latency, median',
+          description: 'Time to check the limits of a request.',
           unit: 's',
-          min: 0,
-          queries: [
-            {
-              expr: quantile(0.99, 'sluice_decision_duration_seconds', 'sharing'),
-              legend: '{{sharing}}',
-            },
-          ],
+          logarithmic: true,
+          queries: [{ expr: decisionDuration(0.5), legend: BY_STRATEGY }],
         },
         {
-          kind: 'graph',
-          title: 'Decision duration, median',
-          description: 'Time to check the limits of a request, by sharing strategy.',
-          unit: 's',
-          min: 0,
-          queries: [
-            {
-              expr: quantile(0.5, 'sluice_decision_duration_seconds', 'sharing'),
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-      ],
-    },
-    {
-      title: 'Messages',
-      panels: [
-        {
-          kind: 'graph',
-          title: 'Messages per decision',
+          kind: 'comparison',
+          title: 'Network messages per decision',
           description:
-            'Messages sent to peers, divided by the decisions of the same sharing strategy. ' +
-            'For redis: calls to Redis.',
+            'Messages between peers, or to and from Redis. Requests and replies both count.',
           unit: 'short',
           min: 0,
-          queries: [
-            {
-              expr: divide(
-                rate(
-                  'sluice_peer_messages_total',
-                  'sharing',
-                  'direction="sent",sharing!~"membership|top"',
-                ),
-                DECISIONS,
-              ),
-              legend: '{{sharing}}',
-            },
-            {
-              expr: divide(
-                sum(rate('sluice_store_roundtrip_seconds_count', 'job')),
-                sum(rate('sluice_decisions_total', 'job', 'sharing="redis"')),
-              ),
-              legend: 'redis',
-            },
-          ],
+          queries: [{ expr: perDecision(MESSAGES), legend: BY_STRATEGY }],
         },
         {
-          kind: 'graph',
-          title: 'Bytes to peers',
+          kind: 'comparison',
+          title: 'Decided without the shared count (fallbacks)',
           description:
-            'Bytes sent, by purpose. ' +
-            'membership is for all sharing strategies, top for requests for the busiest keys.',
-          unit: 'Bps',
-          min: 0,
-          queries: [
-            {
-              expr: rate('sluice_peer_bytes_total', 'sharing', 'direction="sent"'),
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-        {
-          kind: 'graph',
-          title: 'Messages to peers',
-          description: 'Messages sent per second by all instances together.',
-          unit: 'ops',
-          min: 0,
-          queries: [
-            {
-              expr: rate('sluice_peer_messages_total', 'sharing', 'direction="sent"'),
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-        {
-          kind: 'graph',
-          title: 'Messages of the busiest instance',
-          description:
-            'Messages sent and received per second by the instance with the most, ' +
-            'which is usually a leader.',
-          unit: 'ops',
-          min: 0,
-          queries: [
-            {
-              expr: `max by (sharing) (${rate('sluice_peer_messages_total', 'sharing, instance')})`,
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-      ],
-    },
-    {
-      title: 'Accuracy',
-      panels: [
-        {
-          kind: 'graph',
-          title: 'Age of counters from peers',
-          description: '99th percentile on arrival. Until then, an instance decides without them.',
-          unit: 's',
-          min: 0,
-          queries: [
-            {
-              expr: quantile(0.99, 'sluice_peer_staleness_seconds', 'sharing'),
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-        {
-          kind: 'graph',
-          title: 'Estimated excess over limits',
-          description:
-            'Decisions per second of a sharing strategy × mean age of counters on arrival: ' +
-            'the units that instances can allow before they receive counters from each other. ' +
-            'An upper estimate for all keys together. redis and local have none.',
-          unit: 'short',
-          min: 0,
-          queries: [
-            {
-              expr:
-                `${DECISIONS} * on (sharing) ` +
-                `(${rate('sluice_peer_staleness_seconds_sum', 'sharing')} / ` +
-                `${rate('sluice_peer_staleness_seconds_count', 'sharing')})`,
-              legend: '{{sharing}}',
-            },
-          ],
-        },
-        {
-          kind: 'graph',
-          title: 'Fallback decisions',
-          description: 'Fraction of decisions without the shared counter.',
+            'Fraction of decisions by onFailure, because Redis or a leader was unreachable. ' +
+            'local, mesh and gossip always decide in memory: see the next row.',
           unit: 'percentunit',
           min: 0,
-          queries: [
-            {
-              expr: divide(
-                sum(rate('sluice_fallback_decisions_total', 'job')),
-                sum(rate('sluice_decisions_total', 'job')),
-              ),
-              legend: 'fallback',
-            },
-          ],
+          queries: [{ expr: perDecision(FALLBACKS), legend: BY_STRATEGY }],
+        },
+      ],
+    },
+    {
+      title: 'Slow decisions, or old counts: mesh and gossip do not wait, and local shares nothing',
+      panels: [
+        {
+          kind: 'comparison',
+          title: 'Added latency, 99th percentile',
+          description: 'Time to check the limits of a request.',
+          unit: 's',
+          logarithmic: true,
+          queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
         },
         {
-          kind: 'graph',
-          title: 'Checks per Redis call',
-          description: 'Average batch size. Larger batches need less CPU time.',
+          kind: 'comparison',
+          title: 'Age of counts from peers, 99th percentile',
+          description: 'Measured on arrival. Until then, an instance decides without them.',
+          unit: 's',
+          min: 0,
+          queries: [{ expr: inUse(quantile(0.99, STALENESS, 'sharing')), legend: BY_STRATEGY }],
+        },
+        {
+          kind: 'comparison',
+          title: 'Possible excess over limits, in requests',
+          description:
+            'Decisions per second × mean age of counts on arrival: what instances can allow ' +
+            'before they hear from each other. An upper estimate for all keys together.',
+          unit: 'short',
+          min: 0,
+          queries: [{ expr: `${DECISIONS} * (${MEAN_STALENESS} > 0)`, legend: BY_STRATEGY }],
+        },
+      ],
+    },
+    {
+      title: 'Traffic',
+      panels: [
+        {
+          kind: 'comparison',
+          title: 'Messages per second',
+          description: 'Messages of all instances together, between peers or to and from Redis.',
+          unit: 'short',
+          min: 0,
+          queries: [{ expr: inUse(MESSAGES), legend: BY_STRATEGY }],
+        },
+        {
+          kind: 'comparison',
+          title: 'Peer messages per second, busiest instance',
+          description:
+            'Sent and received by the instance with the most, which is usually a leader.',
           unit: 'short',
           min: 0,
           queries: [
-            {
-              expr: divide(
-                sum(rate('sluice_store_batch_checks_sum', 'job')),
-                sum(rate('sluice_store_batch_checks_count', 'job')),
-              ),
-              legend: 'checks per call',
-            },
+            { expr: inUse(`max by (sharing) (${MESSAGES_BY_INSTANCE})`), legend: BY_STRATEGY },
           ],
+        },
+        {
+          kind: 'comparison',
+          title: 'Bytes to peers',
+          description: 'Bytes that all instances send, without the traffic for membership.',
+          unit: 'Bps',
+          min: 0,
+          queries: [{ expr: inUse(BYTES), legend: BY_STRATEGY }],
         },
       ],
     },
   ],
 };
+
+/** Keeps the series of the strategies that are in use. */
+function inUse(series: string): string {
+  return `(${series}) and on (sharing) ${DECISIONS}`;
+}
+
+/** Divides a rate by the decisions of each strategy in use. A strategy without the rate has 0. */
+function perDecision(series: string): string {
+  return divide(`(${series} or 0 * ${DECISIONS})`, DECISIONS);
+}

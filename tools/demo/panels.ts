@@ -75,6 +75,7 @@ async function queryError(prometheus: Prometheus, expr: string): Promise<string 
 /** With all filters of the dashboard at "All". */
 function withAllFilters(expr: string): string {
   return expr
+    .replaceAll('$namespace', '.*')
     .replaceAll('$job', '.*')
     .replaceAll('$instance', '.*')
     .replaceAll('$__rate_interval', '5s');

@@ -40,7 +40,7 @@ async function defectOf(page: Page, { title, kind }: Panel): Promise<string | un
   const [message] = await panel.getByTestId(MESSAGE_ID).allInnerTexts();
   if (message !== undefined) return `shows "${message}"`;
 
-  if (kind === 'graph') {
+  if (kind !== 'stat') {
     const hasGraph = (await panel.locator('canvas').count()) > 0;
     return hasGraph ? undefined : 'shows no graph';
   }

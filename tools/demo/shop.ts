@@ -69,12 +69,15 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
       ...limits.map(({ name }) => {
         return { name, match: { path: `/${name}` }, upstream: 'shop', limits: [name] };
       }),
+      { name: 'login', match: { path: '/login' }, upstream: 'shop', limits: ['login'] },
       { name: 'home', upstream: 'shop', limits: ['home-page'] },
     ],
     limits: {
       ...Object.fromEntries(limits.map(({ name, sharing }) => [name, { ...perClient, sharing }])),
       // All visitors share this key, which gives the Grafana panels about leases their data.
       'home-page': { key: 'global', rate: '10000/1m', lease: 'auto' },
+      // This limit gives the Grafana panel about bans its data.
+      login: { key: 'ip', rate: '5/1m', sharing: 'random-leaders', ban: '1m' },
     },
   };
 }
