@@ -211,9 +211,21 @@ describe('an upgrade', () => {
     assert.notDeepEqual(at(right, 'containers', 0, 'env'), at(wrong, 'containers', 0, 'env'));
   });
 
-  it('is tested with a request for the first upstream, with TLS if the pods have it', async () => {
-    const match = { host: '*.example.com', path: '/v1/*' };
-    const routes = [{ respond: { body: 'hello' } }, { match, upstream: 'orders' }];
+  it('does not give old pods a file that may refer to files that only new pods have', async () => {
+    const fileOf = async (values: object): Promise<unknown> =>
+      at((await render({ values })).one('Deployment'), 'spec', 'template', 'spec', 'volumes', 0);
+    const before = await fileOf({});
+    assert.notDeepEqual(await fileOf({ extraVolumes: [{ name: 'files', emptyDir: {} }] }), before);
+    assert.notDeepEqual(await fileOf({ extraInitContainers: [{ name: 'download' }] }), before);
+  });
+
+  it('is tested with a GET that reaches an upstream, with TLS if the pods have it', async () => {
+    const match = { host: '*.example.com', path: '/v1/*', method: ['GET', 'PUT'] };
+    const routes = [
+      { match: { path: '/hello' }, respond: { body: 'hello' } },
+      { match: { path: '/login', method: 'POST' }, upstream: 'orders' },
+      { match, upstream: 'orders' },
+    ];
     const values = { tls: { secretName: 'tls' }, config: config({ routes }) };
     const args = at(
       (await render({ values })).one('Pod', '-test'),

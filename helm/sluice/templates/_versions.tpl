@@ -11,7 +11,7 @@ those that existing pods use. The next upgrade removes them. Without access to t
 
 {{/* The name of the ConfigMap. It changes with whatever a pod needs in order to start with the file. */}}
 {{- define "sluice.configMapName" -}}
-{{- $inputs := pick .Values "tls" "extraEnv" "extraEnvFrom" "extraVolumeMounts" | toJson -}}
+{{- $inputs := pick .Values "tls" "extraEnv" "extraEnvFrom" "extraVolumes" "extraVolumeMounts" "extraInitContainers" | toJson -}}
 {{- $version := print (include "sluice.restartConfig" .) (include "sluice.image" .) $inputs | sha256sum | trunc 8 -}}
 {{- include "sluice.fullname" . }}-{{ $version -}}
 {{- end }}
