@@ -13,7 +13,7 @@ It needs kubectl, Helm 4, a default storage class, and the image (sluice:0.1.0) 
 
 const DIAGNOSIS = `kubectl get pods,pvc
   kubectl get events --field-selector type=Warning
-  kubectl logs ${GATEWAYS} --prefix --tail 20`;
+  kubectl logs ${GATEWAYS} --prefix --tail -1 | grep -v '"msg":"request"' | tail -40`;
 
 const messageOf = (error: unknown): string => (error instanceof Error ? error.message : `${error}`);
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
