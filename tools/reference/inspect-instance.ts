@@ -20,7 +20,7 @@ export async function inspectInstance(): Promise<Inspection> {
     peers: { listen: peer, discovery: { hosts: [peer] } },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: ['per-client'] }],
-    limits: { 'per-client': { key: 'ip', rate: '1/1h' } },
+    limits: { 'per-client': { key: 'ip', rate: '1/1h', ban: '1h' } },
   });
 
   // Routes, limits and upstreams have samples after their first use. The second request is denied.
