@@ -35,9 +35,8 @@ export async function shutDown(
   server.close();
   const graceMs = Math.min(MAX_GRACE_MS, timeoutMs * MAX_GRACE_SHARE);
   await poll(clock, timeoutMs, (waitedMs) => {
-    if (waitedMs >= graceMs) {
-      for (const connection of connections) if (connection.idle) connection.protocol?.close();
-    }
+    // Timers run before input is read. After a stall, a connection with a request still looks idle.
+    if (waitedMs >= graceMs) clock.endOfTurn(() => closeIdle(connections));
     return connections.size === 0 && active.size === 0;
   });
 
@@ -52,6 +51,10 @@ export async function shutDown(
 
   await poll(clock, BILLING_MS, () => active.size === 0);
   return isClean;
+}
+
+function closeIdle(connections: ReadonlySet<ClientConnection>): void {
+  for (const connection of connections) if (connection.idle) connection.protocol?.close();
 }
 
 /**

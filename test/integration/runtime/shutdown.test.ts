@@ -107,6 +107,23 @@ describe('an instance that stops', () => {
     await stopped;
   });
 
+  it('responds to a request that arrives while it gets no CPU time', async () => {
+    await using gateway = await startApp(config());
+    await using connection = await Connection.open(gateway.port);
+    connection.write(formatRequest({ port: gateway.port }));
+    assert.equal((await connection.readReply()).status, 200);
+    const stopped = gateway.stop();
+    await eventually('new connections are refused', () => refusesConnections(gateway.port));
+
+    connection.write(formatRequest({ port: gateway.port }));
+    // The gateway runs in this thread, which stands still for the grace period of idle connections.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_100);
+
+    const last = await connection.readReply();
+    assert.deepEqual([last.status, last.header('connection')], [200, 'close']);
+    await stopped;
+  });
+
   it('does not wait for requests longer than shutdownTimeout', async () => {
     await using silent = await startUpstream(() => {});
     const upstreams = { app: { servers: [silent.url] } };
