@@ -166,13 +166,17 @@ export class Claim {
   }
 
   /**
-   * Whether the claim waits longer for this peer: it is alive, and is the leader or may have
-   * counters of which this instance has no copy. Ignoring a slow peer would reset quotas.
+   * Whether the claim waits longer for this peer, because ignoring a slow peer would reset quotas.
+   * A member is awaited if it is the leader, or may have counters of which this instance has no
+   * copy. A leader that has just left is awaited only without a copy, as when its backup has left,
+   * too: it may have exited, and then the wait is in vain.
    */
   #waitsFor(peer: string): boolean {
-    const { leader, copy } = this.#partition;
-    const hasLed = peer === leader || peer === this.#firstLeader;
-    return this.#options.isAvailable(peer) && (hasLed || copy?.isComplete !== true);
+    const { ranking, isAvailable } = this.#options;
+    const partition = this.#partition;
+    const hasLed = peer === partition.leader || peer === this.#firstLeader;
+    if (hasLed && ranking.hasJustLeft(peer)) return !partition.hasCopyFrom(peer);
+    return isAvailable(peer) && (hasLed || partition.copy?.isComplete !== true);
   }
 
   /** Asks one peer until it has answered, or its answer is not worth another attempt. */

@@ -182,20 +182,26 @@ export class Leadership {
   }
 
   /**
-   * Resolves when peers have claimed all partitions, after at most 1.5 s. Call it after the goodbye
-   * of membership.
+   * Resolves when peers have all partitions and their counters, after at most 1.5 s without
+   * pauses. Call it after the goodbye of membership.
    */
   async leave(): Promise<void> {
     const { clock, membership, partitions, ranking } = this.#context;
-    const until = clock.monotonic() + LEAVE_MS;
+    let until = clock.monotonic() + LEAVE_MS;
     ranking.leave();
     this.#ticked();
 
-    const isNeeded = (): boolean =>
-      this.#handOver.isTransferring || partitions.all.some(({ state }) => state !== FOLLOWING);
+    // An instance that was interrupted no longer leads, but may have the only counters.
+    const isHeld = ({ state, unreturnedAt }: Partition): boolean =>
+      state !== FOLLOWING || unreturnedAt !== undefined;
+    const isNeeded = (): boolean => this.#handOver.isTransferring || partitions.all.some(isHeld);
     // A peer that has just started claims partitions as soon as it is ready.
     while (membership.peers.length > 0 && isNeeded() && clock.monotonic() < until) {
+      const before = clock.monotonic();
       await sleep(clock, POLL_MS);
+      // Peers could not fetch anything during a pause, so it does not use up their time.
+      const sleptMs = clock.monotonic() - before;
+      if (sleptMs >= PAUSE_MS) until += sleptMs;
     }
     this.#timer?.cancel();
   }

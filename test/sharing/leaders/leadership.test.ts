@@ -104,6 +104,28 @@ describe('counters move with the partitions', () => {
     }
   });
 
+  // Claims wait 500 ms for most peers; a leader stops leading after 1 s and leaves after 1.5 s.
+  for (const pauseMs of [700, 1_200, 1_700]) {
+    it(`when leaders leave together with their backups, and stall for ${pauseMs} ms`, async () => {
+      const { fleet, instances } = await started(2);
+      const staying = [...instances];
+      const leaving = [fleet.add(), fleet.add()];
+      await fleet.start(...leaving);
+      assert.deepEqual(await fleet.check(LATER, LIMIT), USED);
+      await fleet.run(200);
+
+      const stopped = Promise.all(leaving.map((instance) => instance.stop()));
+      for (const { machine } of leaving) machine.pause(pauseMs);
+      await fleet.run(pauseMs - 50);
+      assert.deepEqual(await fleet.check(LATER, 1, staying), NONE);
+
+      await fleet.wait(stopped);
+      await fleet.run(200);
+      assertOneLeader(fleet);
+      assert.deepEqual(await fleet.check(LATER, 1), NONE);
+    });
+  }
+
   it('when sending them takes longer than peers have to answer a claim', async () => {
     const fleet = new LeaderFleet(2, 1, 80);
     const [a, b] = fleet.instances as [Leader, Leader];

@@ -67,11 +67,8 @@ export class Ranking {
 
   /** Returns the peers to which claims can go now. */
   audience(): Audience {
-    const { self, peers, all } = this.#membership;
-    const leftAfter = this.#clock.monotonic() - LEFT_MS;
-    const left = all
-      .filter(({ state, since }) => state === 'gone' && since > leftAfter)
-      .map(({ address }) => address);
+    const { self, peers } = this.#membership;
+    const left = this.#justLeft();
 
     const running = new Set([
       ...peers.map(({ address }) => address),
@@ -91,10 +88,22 @@ export class Ranking {
     return peer !== undefined && this.#present.has(peer);
   }
 
+  /** Returns whether the peer is gone, but so recently that it may still hand over. */
+  hasJustLeft(peer: string): boolean {
+    return this.#justLeft().includes(peer);
+  }
+
   /** From now on, this instance is not a candidate. */
   leave(): void {
     this.#isLeaving = true;
     this.#peers = undefined;
+  }
+
+  #justLeft(): readonly string[] {
+    const leftAfter = this.#clock.monotonic() - LEFT_MS;
+    return this.#membership.all
+      .filter(({ state, since }) => state === 'gone' && since > leftAfter)
+      .map(({ address }) => address);
   }
 
   #update(): void {
