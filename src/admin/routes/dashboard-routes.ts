@@ -57,6 +57,7 @@ const FILES = [
   'limit-totals.js',
   'limits.js',
   'main.js',
+  'navigation.js',
   'own-rate.js',
   'peers.js',
   'queues.js',

@@ -7,6 +7,7 @@ import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
 import { stateItems } from './explain.js';
 import { clientName, expiryAfter } from './format.js';
+import { openView } from './navigation.js';
 import { OwnRate } from './own-rate.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -71,6 +72,7 @@ export function clientDialog() {
   byId('client-explain').addEventListener('click', () => {
     dialog.close();
     address.value = ip;
+    openView('clients');
     byId('x-url').focus();
   });
   byId('client-reset').addEventListener('click', () => {

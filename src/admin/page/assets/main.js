@@ -11,6 +11,7 @@ import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
 import { Latency } from './latency.js';
 import { Limits } from './limits.js';
+import { startNavigation } from './navigation.js';
 import { Peers } from './peers.js';
 import { Queues } from './queues.js';
 import { Reload } from './reload.js';
@@ -69,6 +70,11 @@ async function update() {
   if (last === undefined || isLost || isHidden) return;
   setText(byId('instance'), `${last.version} · ${last.instance}`);
   document.body.dataset['may'] = last.may.join(' ');
+  draw();
+}
+
+function draw() {
+  if (last === undefined) return;
   for (const part of parts) part.show(last);
 }
 
@@ -83,6 +89,7 @@ async function run() {
 document.addEventListener('visibilitychange', () => {
   if (!document.hidden) void update();
 });
+startNavigation(draw);
 explainBox();
 clientDialog();
 void run();
