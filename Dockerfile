@@ -46,6 +46,8 @@ COPY --from=build /build/bin/ /usr/local/bin/
 COPY --from=build /build/envoy/ /bin/
 # Node alone gives its heap 256 MiB even in a smaller container. The other half is for buffers and Node itself.
 ENV NODE_OPTIONS=--max-old-space-size-percentage=50
+# Log collectors read the output of a container even if it has a terminal.
+ENV SLUICE_LOG_FORMAT=json
 WORKDIR /etc/sluice
 # By number, so that a platform can see that it is not root.
 USER 65532:65532

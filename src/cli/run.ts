@@ -12,7 +12,7 @@ import { systemRandom } from '../core/random.ts';
 import { formatRate } from '../core/units.ts';
 import { App } from '../runtime/app.ts';
 import type { ConfigSource, FlagSource } from '../runtime/config-source.ts';
-import { createLogger } from '../telemetry/log.ts';
+import { createLogger, formatOfStandardOutput } from '../telemetry/log.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
 import type { DemoUpstream } from './demo-upstream.ts';
 import { startDemoUpstream } from './demo-upstream.ts';
@@ -144,7 +144,7 @@ async function serve(
   demo: DemoUpstream | undefined,
 ): Promise<number> {
   const clock = systemClock;
-  const logs = createLogger({ level });
+  const logs = createLogger({ level, format: formatOfStandardOutput() });
   const { logger } = logs;
   for (const warning of warnings) logger.warn({ warning }, 'configuration warning');
 
@@ -179,10 +179,9 @@ async function serve(
     if (watcher) await watcher.start();
 
     const url = urlOf(config.tls === undefined ? 'http' : 'https', gateway);
+    const adminListener = `${urlOf('http', admin)} (dashboard and metrics)`;
     // Standard output is for the log only, so that tools such as jq can parse each line.
-    process.stderr.write(
-      `sluice ${version} listening on ${url}, admin on ${urlOf('http', admin)}\n`,
-    );
+    process.stderr.write(`sluice ${version} listening on ${url}, admin on ${adminListener}\n`);
     if (demo !== undefined) process.stderr.write(`${demoHint(url, config)}\n`);
 
     const signal = await signals.stop;

@@ -1,16 +1,23 @@
-/** The log of the process: lines of JSON, and the buffer through which they are written. */
+/** The log of the process: its format, and the buffer through which its lines are written. */
 import { closeSync, constants, fstatSync, openSync, write, writeSync } from 'node:fs';
+import { isatty } from 'node:tty';
 import type { Logger } from 'pino';
 import { pino, stdTimeFunctions } from 'pino';
 import type { Clock, Timer } from '../core/clock.ts';
 import { systemClock } from '../core/clock.ts';
-import { codeOf, reasonOf } from '../core/errors.ts';
+import { codeOf, reasonOf, SluiceError } from '../core/errors.ts';
+import { readableLine } from './readable-line.ts';
+
+/** `json` is for programs, and `text` is for people. */
+type LogFormat = 'json' | 'text';
 
 /** Says which lines {@link createLogger} writes, and where to. */
 export interface LoggerOptions {
   readonly level: 'debug' | 'info' | 'warn' | 'error' | 'silent';
   /** A file descriptor or the path of a file. The default is standard output. */
   readonly destination?: number | string;
+  /** The default is `json`. */
+  readonly format?: LogFormat;
   readonly clock?: Clock;
 }
 
@@ -36,8 +43,23 @@ const STANDARD_OUTPUT = 1;
 const SECRET_FIELDS = ['authorization', 'cookie', 'password', 'secret', 'token', 'headers', 'key'];
 
 /**
- * Creates the loggers of the process, which write lines of JSON. The buffer is also written when
- * the process exits.
+ * Returns `text` if standard output is a terminal, unless `SLUICE_LOG_FORMAT` is `json`. Workers
+ * inherit both, so all processes of an instance agree.
+ *
+ * @throws SluiceError SLUICE_USAGE if the variable has another value
+ */
+export function formatOfStandardOutput(): LogFormat {
+  const wanted = process.env['SLUICE_LOG_FORMAT'];
+  if (wanted === 'json') return 'json';
+  if (wanted) {
+    const problem = `SLUICE_LOG_FORMAT: ${JSON.stringify(wanted)} is not a format`;
+    throw new SluiceError('SLUICE_USAGE', `${problem} (use json, or unset it)`);
+  }
+  return isatty(STANDARD_OUTPUT) ? 'text' : 'json';
+}
+
+/**
+ * Creates the loggers of the process. The buffer is also written when the process exits.
  *
  * @throws if the destination is a file that cannot be opened
  */
@@ -46,6 +68,11 @@ export function createLogger(options: LoggerOptions): LogSink {
     options.destination ?? STANDARD_OUTPUT,
     options.clock ?? systemClock,
   );
+  // Text is made from the JSON, so that both formats have the same redaction.
+  const writeLine =
+    options.format === 'text'
+      ? (line: string) => writer.write(readableLine(line))
+      : (line: string) => writer.write(line);
   const logger = pino(
     {
       base: null,
@@ -58,11 +85,11 @@ export function createLogger(options: LoggerOptions): LogSink {
       },
       serializers: { err: describeError, error: describeError },
     },
-    writer,
+    { write: writeLine },
   );
   return {
     logger,
-    writeAccess: options.level === 'silent' ? undefined : (line) => writer.write(line),
+    writeAccess: options.level === 'silent' ? undefined : writeLine,
     flush: writer.flush,
     close: () => writer.close(),
     dropped: () => writer.dropped,

@@ -43,7 +43,10 @@ describe('sluice run', { concurrency: 3 }, () => {
       await eventually('the request is logged', () => gateway.stdout().includes('"msg":"request"'));
 
       for (const line of gateway.stdout().trimEnd().split('\n')) JSON.parse(line);
-      assert.match(gateway.stderr(), /^sluice \S+ listening on \S+, admin on \S+\n$/);
+      assert.match(
+        gateway.stderr(),
+        /^sluice \S+ listening on \S+, admin on \S+ \(dashboard.*\)\n$/,
+      );
     });
   }
 

@@ -9,7 +9,7 @@ import { printable } from '../../src/core/text/printable.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
-import { end, spawnOwned } from '../support/child.ts';
+import { spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { runSluice } from '../support/gateway-process.ts';
@@ -17,6 +17,8 @@ import type { Upstream } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
+import type { Terminal } from '../support/terminal.ts';
+import { collected, inTerminal } from '../support/terminal.ts';
 
 const TOKEN = 'a-token-long-enough';
 const env = { SLUICE_ADMIN_TOKEN: TOKEN };
@@ -131,7 +133,7 @@ describe('sluice top', { timeout: 120_000 }, () => {
   for (const [how, stop] of endings) {
     it(`uses the alternate screen of a terminal, and restores it after ${how}`, async () => {
       const admin = `127.0.0.1:${gateway.adminPort}`;
-      const terminal = inTerminal(['top', '--admin', admin, '--interval', '200ms'], 12, 60);
+      const terminal = inTerminal(['top', '--admin', admin, '--interval', '200ms'], 12, 60, env);
       try {
         await eventually('two frames', () => terminal.output().split('\x1b[?2026h').length > 2, {
           within: 20_000,
@@ -294,40 +296,3 @@ describe('names and keys in a terminal', () => {
     );
   });
 });
-
-interface Terminal {
-  readonly output: () => string;
-  readonly code: () => number | null;
-  write(text: string): void;
-  /** Sends the signal to the command itself. */
-  signal(name: NodeJS.Signals): void;
-  stop(): Promise<unknown>;
-}
-
-/** `sluice ARGS` in a pseudo-terminal of `script` (util-linux). */
-function inTerminal(args: readonly string[], rows: number, columns: number): Terminal {
-  const command =
-    `stty rows ${rows} cols ${columns}; echo pid $$; ` +
-    `exec '${process.execPath}' src/main.ts ${args.join(' ')}`;
-  const child = spawnOwned('script', ['-qfec', command, '/dev/null'], {
-    stdio: ['pipe', 'pipe', 'pipe'],
-    env: { ...process.env, ...env, TERM: 'xterm' },
-  });
-  const all = collected(child.stdout);
-  const pid = (): number => Number(/pid (\d+)/.exec(all())?.[1]);
-  return {
-    output: () => all().replace(/^pid \d+\r\r?\n/, ''),
-    code: () => child.exitCode,
-    write: (text) => void child.stdin?.write(text),
-    signal: (name) => void process.kill(pid(), name),
-    stop: () => end(child, 'SIGTERM', 5_000),
-  };
-}
-
-function collected(stream: NodeJS.ReadableStream | null): () => string {
-  let text = '';
-  stream?.setEncoding('utf8').on('data', (piece: string) => {
-    text += piece;
-  });
-  return () => text;
-}

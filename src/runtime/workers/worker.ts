@@ -21,7 +21,7 @@ import type { UpstreamLoad } from '../../diagnosis/leading-clients/upstream-clie
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
 import { writeTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { LogSink } from '../../telemetry/log.ts';
-import { createLogger } from '../../telemetry/log.ts';
+import { createLogger, formatOfStandardOutput } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics/metrics.ts';
 import { DataPlane } from '../data-plane.ts';
 import { warmUp } from '../warm-up.ts';
@@ -101,7 +101,7 @@ function run(): void {
 
   const handlers: Handlers = {
     start: async (settings: WorkerSettings): Promise<Address> => {
-      const logs = createLogger({ level: settings.logLevel });
+      const logs = createLogger({ level: settings.logLevel, format: formatOfStandardOutput() });
       const config = receivedConfig(settings.config);
       const calls = new SupervisorCalls({
         link,
