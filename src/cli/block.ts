@@ -3,6 +3,7 @@ import { systemClock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { parseClient } from '../customers/client-id.ts';
+import { HASHED } from '../request/keys/key-hash.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
 
@@ -23,15 +24,14 @@ export async function blockCommand(
   text: string,
   flags: BlockFlags,
 ): Promise<number> {
-  const client = parseClient(text);
-  if ('error' in client) throw usageError(`${client.error.message} (${client.error.hint})`);
+  const client = clientIdOf(text);
   const expires = flags.for === undefined ? undefined : expiryAfter(flags.for);
   const body = method === 'PUT' ? { reason: flags.reason, expires } : undefined;
 
   let response: unknown;
   try {
     // The ID contains no credential.
-    const path = `/v1/blocked/${encodeURIComponent(client.value)}`;
+    const path = `/v1/blocked/${encodeURIComponent(client)}`;
     response = await callAdmin(adminUrl(parseAdminFlag(flags.admin)), path, { method, body });
   } catch (error) {
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
@@ -40,9 +40,42 @@ export async function blockCommand(
 
   const state = method === 'PUT' ? 'blocked' : 'unblocked';
   const until = expires === undefined ? '' : ` until ${expires}`;
-  await print(`${client.value} is ${state}${until}\n`);
+  await print(`${client} is ${state}${until}\n`);
   warnIfUnsaved(response);
   return 0;
+}
+
+/** Matches the first hash of a text, and all that follows it. */
+const FROM_HASH = /sha256=.*/s;
+/** Matches text that is meant as an address or as a block of addresses. */
+const LIKE_ADDRESS = /^(?:ip=)?(?:\d+\.[\d.]*|[\da-f]*:[\da-f:.]*)(?:\/\d*)?$/i;
+/** Matches the marks that `sluice top` prints after a key. */
+const BAN_MARK = / {2}(?:would be )?banned$/;
+
+/**
+ * Returns the ID of the client that the text names. `sluice top` prints most keys without their
+ * source, which is not guessed: a block by the wrong source would succeed and stop nobody.
+ * @throws SluiceError SLUICE_USAGE with the way to write the client, and without credentials
+ */
+function clientIdOf(typed: string): string {
+  const text = typed.trim().replace(BAN_MARK, '');
+  const hash = FROM_HASH.exec(text)?.[0];
+  if (hash !== undefined && !HASHED.test(hash)) {
+    throw usageError(
+      'a hash is sha256= and 22 characters, with nothing after it (leave out labels and other ' +
+        'parts of the key, and write the source first, such as header:x-api-key=sha256=…)',
+    );
+  }
+
+  const client = parseClient(text);
+  if ('value' in client) return client.value;
+  if (LIKE_ADDRESS.test(text)) throw usageError(`${client.error.message} (${client.error.hint})`);
+
+  const example = text === hash ? `header:x-api-key=${hash}` : 'header:x-tenant=acme or jwt:sub=42';
+  throw usageError(
+    'a client is an address, an address block, or one value with its source (write the source ' +
+      `that sluice top shows after "by" first, such as ${example})`,
+  );
 }
 
 /** Prints the warning with which an instance says that a change will not survive a restart. */

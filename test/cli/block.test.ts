@@ -1,6 +1,7 @@
 /** `sluice block`: blocks a client on all routes of a running instance. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { blockCommand } from '../../src/cli/block.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { startApp } from '../support/app.ts';
 import { runSluice } from '../support/gateway-process.ts';
@@ -43,6 +44,34 @@ describe('sluice block', { timeout: 60_000 }, () => {
     );
     assert.equal((await run(TOKEN, 'block', '127.0.0')).code, 2);
     assert.equal((await run(TOKEN, 'block', '127.0.0.1', '--for', 'ever')).code, 2);
+  });
+
+  it('accepts a key as sluice top prints it, or says how to write it', async () => {
+    await using app = await startApp({
+      admin: { listen: '127.0.0.1:0', tokens: { oncall: TOKEN } },
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'header:x-api-key', rate: '100/1m' } },
+    });
+    const run = (...args: readonly string[]) =>
+      runSluice([...args, '--admin', `127.0.0.1:${app.adminPort}`], {
+        env: { SLUICE_ADMIN_TOKEN: TOKEN },
+      });
+    const status = async (): Promise<number> =>
+      (await request({ port: app.port, headers: { 'x-api-key': 'stolen' } })).status;
+
+    const hash = hashText('stolen');
+    const bare = await run('block', hash);
+    assert.equal(bare.code, 2);
+    const [, suggested = ''] = /such as (\S+)\)$/m.exec(bare.stderr) ?? [];
+    assert.equal(await status(), 200);
+    assert.equal((await run('block', `${suggested}  banned`)).code, 0);
+    assert.equal(await status(), 403);
+
+    // Hashing these again would block nobody.
+    for (const text of [`${suggested} (Acme)`, `${suggested},orders`, suggested.slice(0, -1)])
+      await assert.rejects(blockCommand('PUT', text, {}), /a hash is sha256= and 22 characters/);
+    for (const text of ['secret', 'a.secret.token', '192.0.2.7,secret'])
+      await assert.rejects(blockCommand('DELETE', text, {}), /^(?!.*secret).*sluice top shows/);
   });
 
   it('names the scope that its token lacks', async () => {
