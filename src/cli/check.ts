@@ -3,7 +3,7 @@ import { waits } from '../config/checks/check-waiting.ts';
 import { formatConfigError, formatWarning } from '../config/config-errors.ts';
 import type { Env } from '../config/reading/env-references.ts';
 import { loadFromFile } from '../runtime/config-source.ts';
-import { DEFAULT_FILE, findConfigFile } from './find-config-file.ts';
+import { requireConfigFile } from './find-config-file.ts';
 import { print } from './program.ts';
 
 /** The flags of `sluice check`. */
@@ -21,12 +21,8 @@ export async function checkCommand(
   argument: string | undefined,
   flags: CheckFlags,
 ): Promise<number> {
-  const file = findConfigFile(argument, flags.config);
-  if (file === undefined) {
-    const problem = `${DEFAULT_FILE} does not exist in the working directory`;
-    process.stderr.write(`sluice: ${problem} (name a file: sluice check FILE)\n`);
-    return 1;
-  }
+  const file = requireConfigFile(argument, flags.config, 'sluice check FILE');
+  if (file === undefined) return 1;
 
   const { lines, exitCode } = checkFile(file, process.env, flags);
   const text = `${lines.join('\n')}\n`;

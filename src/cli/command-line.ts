@@ -7,6 +7,7 @@ import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { BlockFlags } from './block.ts';
 import type { CheckFlags } from './check.ts';
+import { addExamples } from './examples.ts';
 import type { ExplainFlags } from './explain.ts';
 import type { HealthcheckFlags } from './healthcheck.ts';
 import { createProgram } from './program.ts';
@@ -43,6 +44,7 @@ export function commandLine(version: string, exit: Exit): Command {
   addBlock(program, exit);
   addReplay(program, exit);
   addSuggest(program, exit);
+  addExamples(program);
   return program;
 }
 
@@ -129,7 +131,7 @@ function addExplain(program: Command, exit: Exit): void {
   program
     .command('explain <url>')
     .description('show the route, limits and keys of a request')
-    .requiredOption('-c, --config <file>', 'configuration file')
+    .option('-c, --config <file>', 'configuration file (default: sluice.yaml)')
     .option('-X, --request <method>', 'method of the request', 'GET')
     .option('-H, --header <line>', "header, such as 'name: value'; repeatable", collect, [])
     .option('--client-ip <address>', 'address of the client', '127.0.0.1')

@@ -18,11 +18,12 @@ import type { Explanation } from '../limiter/request-decision.ts';
 import { Router } from '../proxy/router.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import { configFromFile } from './configs.ts';
+import { requireConfigFile } from './find-config-file.ts';
 import { print, usageError } from './program.ts';
 
 /** The flags of `sluice explain`, which are named like those of curl. */
 export interface ExplainFlags {
-  readonly config: string;
+  readonly config?: string;
   readonly request: string;
   /** `name: value` lines. */
   readonly header: readonly string[];
@@ -31,11 +32,15 @@ export interface ExplainFlags {
 }
 
 /**
- * Prints the explanation. Returns the exit code, which is 1 if the configuration has errors.
+ * Prints the explanation. Returns the exit code, which is 1 if the configuration is missing or has
+ * errors.
  * @throws SluiceError SLUICE_USAGE if the method, the URL, a header or the address is invalid
  */
 export async function explainCommand(url: string, flags: ExplainFlags): Promise<number> {
-  const loaded = configFromFile(flags.config);
+  const file = requireConfigFile(undefined, flags.config, 'sluice explain --config FILE URL');
+  if (file === undefined) return 1;
+
+  const loaded = configFromFile(file);
   if (loaded === undefined) return 1;
   const request = { method: methodOf(flags.request), url: absolute(url), clientIp: flags.clientIp };
   const explanation = explainOffline(loaded.config, {

@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs';
 import { usageError } from './program.ts';
 
-/** The file that `run` and `check` read from the working directory if the command names none. */
-export const DEFAULT_FILE = 'sluice.yaml';
+/** The file that a command reads from the working directory if it names none. */
+const DEFAULT_FILE = 'sluice.yaml';
 
 /**
  * Returns the configuration file that the argument or `--config` names, or else the default file if
@@ -22,4 +22,21 @@ export function findConfigFile(
   if (named === '') throw usageError('the name of the configuration file is empty');
   if (named !== undefined) return named;
   return existsSync(DEFAULT_FILE) ? DEFAULT_FILE : undefined;
+}
+
+/**
+ * Like {@link findConfigFile}, for commands that need a file. If there is none, it prints an error.
+ * @param usage shows how to name a file, such as `sluice check FILE`
+ */
+export function requireConfigFile(
+  argument: string | undefined,
+  configFlag: string | undefined,
+  usage: string,
+): string | undefined {
+  const file = findConfigFile(argument, configFlag);
+  if (file === undefined) {
+    const problem = `${DEFAULT_FILE} does not exist in the working directory`;
+    process.stderr.write(`sluice: ${problem} (name a file: ${usage})\n`);
+  }
+  return file;
 }

@@ -70,6 +70,18 @@ describe('sluice explain', { concurrency: 3 }, () => {
     assert.match(await from('10.0.0.2'), /does not apply: the client is exempt/);
   });
 
+  it('reads sluice.yaml in the working directory by default', async (t) => {
+    const cwd = mkdtempSync(join(tmpdir(), 'sluice-explain-'));
+    t.after(() => rmSync(cwd, { recursive: true }));
+    const missing = await runSluice(['explain', 'http://a/'], { cwd });
+    assert.equal(missing.code, 1);
+    assert.match(missing.stderr, /^sluice: sluice\.yaml does not exist .*--config FILE URL\)\n$/);
+
+    writeFileSync(join(cwd, 'sluice.yaml'), 'routes: [{ name: found, respond: {} }]');
+    const { stdout } = await runSluice(['explain', 'http://a/'], { cwd });
+    assert.match(stdout, /^route {5}found$/m);
+  });
+
   it('reports a request without a route', async () => {
     const { code, stdout } = await explain('http://elsewhere.example/');
     assert.equal(code, 0);

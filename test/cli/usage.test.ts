@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { commandLine } from '../../src/cli/command-line.ts';
 import { runSluice } from '../support/gateway-process.ts';
 
 const { version } = JSON.parse(
@@ -38,6 +39,23 @@ describe('sluice --help and --version', { concurrency: 3 }, () => {
       stdout: `sluice ${version}\n`,
       stderr: '',
     });
+  });
+
+  it('shows examples, of which each has only flags of its command', () => {
+    const program = commandLine(version, () => assert.fail('no command is run'));
+    for (const command of [program, ...program.commands]) {
+      let help = '';
+      command.configureOutput({ writeOut: (text) => (help += text) }).outputHelp();
+      const examples = [...help.matchAll(/^ {2}sluice (\w+)(.*)$/gm)];
+      assert.ok(examples.length > 0, command.name());
+
+      for (const [example, name, rest = ''] of examples) {
+        const { options } = program.commands.find((each) => each.name() === name) ?? assert.fail();
+        const known = options.flatMap(({ short, long }) => [short, long]);
+        for (const flag of rest.match(/(?<= )-[\w-]+/g) ?? [])
+          assert.ok(known.includes(flag), example);
+      }
+    }
   });
 
   it('lists its commands, and their flags', async () => {

@@ -1,0 +1,42 @@
+/** The examples at the end of `--help`. */
+import type { Command } from 'commander';
+
+/** The arguments of the examples, by command. The first one is also in the help of the program. */
+const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
+  run: [
+    '--upstream http://localhost:3000 --limit 100/1m',
+    '-u http://localhost:3000 -l 100/1m --redis redis://localhost:6379',
+    'production.yaml',
+  ],
+  check: ['--strict sluice.yaml'],
+  explain: ['http://localhost/orders', "-X POST -H 'x-api-key: abc' http://localhost/orders"],
+  schema: ['> sluice.schema.json'],
+  healthcheck: ['--admin 127.0.0.1:9090'],
+  top: ['--fleet', '--limit per-client --once --json'],
+  block: [
+    '203.0.113.7 --for 1h --reason scraping',
+    '198.51.100.0/24',
+    'header:x-api-key=sha256=ungWv48Bz-pBQUDeXa4iIw',
+    'jwt:sub=42',
+  ],
+  unblock: ['203.0.113.7'],
+  replay: ['--limit 100/1m access.log', '--config new.yaml --against sluice.yaml access.log'],
+  suggest: ['access.log'],
+};
+
+/** Adds examples to the help of the program and of each of its commands. */
+export function addExamples(program: Command): void {
+  for (const command of program.commands) command.addHelpText('after', section(linesOf(command)));
+
+  const firstLines = program.commands.flatMap((command) => linesOf(command).slice(0, 1));
+  program.addHelpText('after', section(firstLines));
+}
+
+function linesOf(command: Command): string[] {
+  const name = command.name();
+  return (EXAMPLES[name] ?? []).map((args) => `  sluice ${name} ${args}`);
+}
+
+function section(lines: readonly string[]): string {
+  return ['', 'Examples:', ...lines].join('\n');
+}
