@@ -17,6 +17,7 @@ import type { Explanation } from '../limiter/request-decision.ts';
 import type { PeersStatus } from '../sharing/peers/peers-status.ts';
 import type { Metrics } from '../telemetry/metrics/metrics.ts';
 import type { AdminRules } from './access.ts';
+import type { History } from './history.ts';
 import type { LimitSummary } from './schemas.ts';
 
 /** The functions and data of an instance that the admin API needs. */
@@ -29,6 +30,7 @@ export interface AdminDeps {
   /** Name of this instance, unique among those that share limits. */
   readonly instance: string;
   readonly metrics: Pick<Metrics, 'totals' | 'render'>;
+  readonly history: History;
   /** A second path for `/metrics`. */
   readonly metricsPath?: string | undefined;
   readonly keys: KeyAdmin;

@@ -1,26 +1,37 @@
 /**
- * The recent past of the metrics of this instance, for the chart and the rates of the dashboard.
+ * The recent past of the metrics of a process, for the chart and the rates of the dashboard.
  */
-import type { Timer } from '../core/clock.ts';
+import type { Clock, Timer } from '../core/clock.ts';
+import { SHARING_NAMES } from '../core/sharings.ts';
 import { CrowdHistory } from '../diagnosis/crowds/crowd-history.ts';
+import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../diagnosis/crowds/distinct-count.ts';
-import type { Totals } from '../telemetry/metrics/metrics.ts';
+import type { TrafficSummary } from '../diagnosis/traffic/traffic-summary.ts';
+import {
+  MAX_HISTORY_STEPS,
+  MAX_LIMITS_IN_SUMMARY,
+  mostDecisionsFirst,
+} from '../diagnosis/traffic/traffic-summary.ts';
+import type { Metrics, Totals } from '../telemetry/metrics/metrics.ts';
 import { RESULTS } from '../telemetry/metrics/metrics.ts';
 import { eachOf } from '../telemetry/metrics/series.ts';
-import type { AdminDeps } from './admin-deps.ts';
 import type { Rates } from './rates.ts';
-import { quantiles, ratesBetween } from './rates.ts';
+import { quantiles, ratesBetween, rounded } from './rates.ts';
 
 /** The time between two samples. */
 export const STEP_SECONDS = 5;
-/** 15 minutes. */
-const MAX_STEPS = 180;
 /** The last minute, including both ends. */
 const MAX_SAMPLES = 13;
 
 const QUANTILES = ['p50', 'p99'] as const;
 /** More digits would only make snapshots larger. */
 const LATENCY_DIGITS = 3;
+
+interface HistoryDeps {
+  readonly clock: Clock;
+  readonly metrics: Pick<Metrics, 'totals'>;
+  crowd(): CrowdSummary;
+}
 
 interface Sample {
   /** On the monotonic clock. */
@@ -29,20 +40,20 @@ interface Sample {
 }
 
 /**
- * Samples the totals of this instance, so that the dashboard shows the last 15 minutes as soon as
- * it opens. Rates do not depend on who else looks at it.
+ * Samples the totals of a process, so that the dashboard shows the last 15 minutes as soon as it
+ * opens. Rates do not depend on who else looks at it. A supervisor's totals include its workers.
  */
 export class History {
   /** Requests per second in each step, the oldest first. */
   readonly requests = eachOf(RESULTS, (): number[] => []);
   /** The seconds until upstreams have answered in each step, or null for a step without answers. */
   readonly latency = eachOf(QUANTILES, (): (number | null)[] => []);
-  readonly crowd = new CrowdHistory(STEP_SECONDS, MAX_STEPS);
-  readonly #deps: Pick<AdminDeps, 'clock' | 'metrics' | 'crowd'>;
+  readonly crowd = new CrowdHistory(STEP_SECONDS, MAX_HISTORY_STEPS);
+  readonly #deps: HistoryDeps;
   readonly #samples: Sample[];
   readonly #sampling: Timer;
 
-  constructor(deps: Pick<AdminDeps, 'clock' | 'metrics' | 'crowd'>) {
+  constructor(deps: HistoryDeps) {
     this.#deps = deps;
     this.#samples = [this.#sample()];
     this.#sampling = deps.clock.every(STEP_SECONDS * 1_000, () => this.#addStep());
@@ -55,6 +66,28 @@ export class History {
     return {
       totals: now.totals,
       rates: ratesBetween(before.totals, now.totals, (now.at - before.at) / 1_000),
+    };
+  }
+
+  /** Describes the recent traffic, in the form in which the traffic of instances is added up. */
+  summary(): TrafficSummary {
+    const { totals, rates } = this.read();
+    const limits = Array.from(totals.limits.keys(), (name) => {
+      const { allowed, denied, shadowDenied } = rates.limit(name);
+      const deniedPerSecond = rounded(denied + shadowDenied);
+      return { name, allowedPerSecond: rounded(allowed), deniedPerSecond };
+    }).filter((limit) => limit.allowedPerSecond + limit.deniedPerSecond > 0);
+    const bySharing = SHARING_NAMES.map((sharing) => {
+      const { perSecond, histogram } = rates.decisions(sharing);
+      return { sharing, perSecond: rounded(perSecond), ...histogram };
+    });
+
+    return {
+      history: eachOf(RESULTS, (result) => [...this.requests[result]]),
+      perSecond: eachOf(RESULTS, (result) => rounded(rates.requests[result])),
+      limits: limits.toSorted(mostDecisionsFirst).slice(0, MAX_LIMITS_IN_SUMMARY),
+      hasAllLimits: limits.length <= MAX_LIMITS_IN_SUMMARY,
+      bySharing: bySharing.filter(({ perSecond }) => perSecond > 0),
     };
   }
 
@@ -75,7 +108,7 @@ export class History {
       const count = now.totals.requests[result] - before.totals.requests[result];
       const tenthsPerSecond = Math.round((10 * 1_000 * count) / (now.at - before.at));
       rates.push(tenthsPerSecond / 10);
-      if (rates.length > MAX_STEPS) rates.shift();
+      if (rates.length > MAX_HISTORY_STEPS) rates.shift();
     }
     this.#addLatency(before.totals, now.totals);
     this.#samples.push(now);
@@ -89,7 +122,7 @@ export class History {
     for (const name of QUANTILES) {
       const steps = this.latency[name];
       steps.push(seconds === undefined ? null : Number(seconds[name].toPrecision(LATENCY_DIGITS)));
-      if (steps.length > MAX_STEPS) steps.shift();
+      if (steps.length > MAX_HISTORY_STEPS) steps.shift();
     }
   }
 }

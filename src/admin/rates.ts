@@ -4,6 +4,7 @@ import { quantile } from '../core/quantiles.ts';
 import type { SharingName } from '../core/types.ts';
 import type { ResponseClass } from '../telemetry/metrics/declared-series.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
+import { RESULTS } from '../telemetry/metrics/metrics.ts';
 import type { HistogramTotals } from '../telemetry/metrics/series.ts';
 import { eachOf } from '../telemetry/metrics/series.ts';
 
@@ -21,6 +22,7 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
   const per = (then: number, count: number): number =>
     seconds > 0 ? Math.max(0, count - then) / seconds : 0;
   return {
+    requests: eachOf(RESULTS, (result) => per(before.requests[result], now.requests[result])),
     limit(name: string) {
       const then = before.limits.get(name);
       const count = now.limits.get(name);
@@ -54,6 +56,7 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
       return {
         perSecond: per(sum(then.counts), sum(totals.counts)),
         seconds: quantiles(then, totals),
+        histogram: { bounds: totals.bounds, counts: countsBetween(then, totals) },
       };
     },
     storeCalls: per(sum(before.storeSeconds.counts), sum(now.storeSeconds.counts)),
@@ -72,7 +75,7 @@ export function ratesBetween(before: Totals, now: Totals, seconds: number) {
  * there are none.
  */
 export function quantiles(before: HistogramTotals | undefined, now: HistogramTotals) {
-  const counts = now.counts.map((value, i) => value - (before?.counts[i] ?? 0));
+  const counts = countsBetween(before, now);
   const total = sum(counts);
   if (total <= 0) return undefined;
   return {
@@ -81,7 +84,17 @@ export function quantiles(before: HistogramTotals | undefined, now: HistogramTot
   };
 }
 
-function sum(numbers: Iterable<number>): number {
+function countsBetween(before: HistogramTotals | undefined, now: HistogramTotals): number[] {
+  return now.counts.map((value, i) => value - (before?.counts[i] ?? 0));
+}
+
+/** Rounds a rate to thousandths, which keeps messages short and one request per minute visible. */
+export function rounded(perSecond: number): number {
+  return Math.round(perSecond * 1_000) / 1_000;
+}
+
+/** Adds up numbers. */
+export function sum(numbers: Iterable<number>): number {
   let total = 0;
   for (const each of numbers) total += each;
   return total;

@@ -13,8 +13,12 @@ import { PeersReport } from './routes/peer-routes.ts';
 import { LeadingClientSchema, TopSchema } from './routes/top-routes.ts';
 import { ServerReport } from './routes/upstream-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
-
-const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
+import {
+  FleetTrafficSchema,
+  LimitTrafficSchema,
+  PerSecond,
+  SharingDecisions,
+} from './traffic-schema.ts';
 
 const Queue = Type.Object(
   {
@@ -29,6 +33,7 @@ const Limit = Type.Object({
   allowedPerSecond: PerSecond,
   deniedPerSecond: PerSecond,
   shadowDeniedPerSecond: PerSecond,
+  traffic: Type.Optional(LimitTrafficSchema),
   queue: Type.Optional(Queue),
   totals: Type.Optional(
     Type.Object(
@@ -96,12 +101,6 @@ const Crowd = Type.Object(
   { description: 'Clients of the instances in `fleet`, or else of this instance.' },
 );
 
-const SharingDecisions = Type.Object({
-  sharing: Type.String({ description: 'The sharing strategy.' }),
-  perSecond: PerSecond,
-  latency: Type.Optional(Quantiles),
-});
-
 const Fleet = Type.Object(
   {
     instances: Type.Integer({ description: 'Instances whose keys are included, with this one.' }),
@@ -151,6 +150,7 @@ export const Snapshot = Type.Object(
       },
       { description: 'Requests per second in the last 15 minutes, the oldest first.' },
     ),
+    traffic: FleetTrafficSchema,
     crowd: Crowd,
     decisions: Type.Object({
       fallbackPerSecond: PerSecond,
@@ -218,7 +218,7 @@ export const Snapshot = Type.Object(
   },
   {
     description:
-      'State of one instance, with the busiest keys of all instances. ' +
+      'State of one instance, with the traffic and the busiest keys of all instances. ' +
       'Rates and latency are those of the last minute.',
   },
 );

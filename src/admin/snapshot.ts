@@ -6,6 +6,7 @@ import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { FleetTraffic } from './fleet-traffic.ts';
 import type { FleetState } from './fleet-view.ts';
 import { countsIn, MAX_TOPS } from './fleet-view.ts';
 import type { History } from './history.ts';
@@ -35,13 +36,11 @@ type Peer = Snapshot['peers']['peers'][number];
 /**
  * Returns everything that the dashboard shows about the instance.
  *
- * @param fleet if undefined, the snapshot has only the busiest keys of this instance
+ * @param fleet if undefined, the snapshot covers only this instance
  */
-export function snapshot(
-  deps: AdminDeps,
-  history: History,
-  fleet: FleetState | undefined,
-): Omit<Snapshot, 'may'> {
+export function snapshot(deps: AdminDeps, fleet: FleetState | undefined): Omit<Snapshot, 'may'> {
+  const { history } = deps;
+  const traffic = new FleetTraffic(deps, fleet);
   const { totals, rates } = history.read();
   const { ready, reasons } = deps.readiness();
   const peers = peersReport(deps);
@@ -56,12 +55,13 @@ export function snapshot(
     unsavedFiles: [...deps.unsavedFiles()],
     requests: definedFields({ latency: rates.requestSeconds }),
     history: { stepSeconds: STEP_SECONDS, ...history.requests, latency: history.latency },
+    traffic: traffic.report(),
     crowd: crowdOf(deps, history, fleet),
     decisions: decisionsOf(deps, rates),
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
     ...snapshotUpstreams(deps, rates),
-    ...snapshotLimits(deps, totals, rates, fleet),
+    ...snapshotLimits(deps, totals, rates, fleet, traffic),
     ...definedFields({ fleet: fleet && fleetOf(deps, fleet) }),
     fleetTop: deps.fleetTop !== undefined,
     peers: { ...peers, peers: shown, leaders: peers.leaders.slice(0, MAX_PEERS) },
@@ -144,6 +144,7 @@ function snapshotLimits(
   totals: Totals,
   rates: Rates,
   fleet: FleetState | undefined,
+  traffic: FleetTraffic,
 ): Pick<Snapshot, 'limits' | 'limitsLeftOut'> {
   const limits = deps.limits().map((limit) => {
     const { allowed = 0, denied = 0, shadowDenied = 0 } = totals.limits.get(limit.name) ?? {};
@@ -171,13 +172,14 @@ function snapshotLimits(
     const { limit, now } = each;
     const top = withTop.has(each) ? topOf(limit.name) : undefined;
     const overview = each.hasFleetTop ? fleet?.overview : ownOverview;
+    const decisions = top ? traffic.ofLimitByInstance(limit.name) : traffic.ofLimit(limit.name);
     return {
       ...limit,
       routes: lines(limit.routes),
       allowedPerSecond: now.allowed,
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
-      ...definedFields({ queue: queueOf(limit.name, totals, rates) }),
+      ...definedFields({ traffic: decisions, queue: queueOf(limit.name, totals, rates) }),
       ...definedFields({ totals: top && overview && totalsOf(limit.name, top, overview) }),
       ...definedFields({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };

@@ -20,7 +20,6 @@ import { MemoryRecordStore } from '../customers/records/record-store.ts';
 import { Records } from '../customers/records/records.ts';
 import { recordsFile } from '../customers/records/records-file.ts';
 import { RedisUsage } from '../customers/usage/redis-usage.ts';
-import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { mergeTops } from '../diagnosis/top-keys/top-summary.ts';
@@ -33,6 +32,8 @@ import { createLimiter } from './limiter.ts';
 import { usageUnitOf } from './usage-periods.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
+type OverviewExtras = Pick<TopSummary, 'crowd' | 'traffic'>;
+
 /** What an {@link InstanceLimiter} depends on. */
 export interface InstanceLimiterOptions
   extends Omit<InstanceSharingOptions, 'dataDirectory' | 'topOfProcess' | 'topOfInstance'> {
@@ -41,8 +42,8 @@ export interface InstanceLimiterOptions
    * replace the worker's own strategies of the same names.
    */
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
-  /** Describes the clients to other instances. Applications that use the library have none. */
-  readonly crowd?: { ofProcess(): CrowdSummary; ofInstance(): CrowdSummary };
+  /** Describes clients and traffic to other instances. Applications with the library have none. */
+  readonly overviewExtras?: Readonly<Record<'ofProcess' | 'ofInstance', () => OverviewExtras>>;
 }
 
 /** Loads the modules that the configuration uses, for the constructor of the limiter. */
@@ -88,7 +89,7 @@ export class InstanceLimiter {
     options: InstanceLimiterOptions,
     modules: Awaited<ReturnType<typeof loadSharing>>,
   ) {
-    const { clock, random, logger, supervisorStrategies, crowd } = options;
+    const { clock, random, logger, supervisorStrategies, overviewExtras: extras } = options;
     // The supervisor saves the counters of its workers, and sends them the records.
     const isWorker = supervisorStrategies !== undefined;
     const directory = isWorker ? undefined : config.data;
@@ -97,8 +98,8 @@ export class InstanceLimiter {
     const sharingOptions: InstanceSharingOptions = {
       ...options,
       dataDirectory: directory,
-      topOfProcess: (limit) => withCrowd(limit, this.#limits.top(limit), () => crowd?.ofProcess()),
-      topOfInstance: (limit) => withCrowd(limit, this.top(limit), () => crowd?.ofInstance()),
+      topOfProcess: (limit) => withExtras(limit, this.#limits.top(limit), extras?.ofProcess),
+      topOfInstance: (limit) => withExtras(limit, this.top(limit), extras?.ofInstance),
     };
     this.sharing = new InstanceSharing(config, sharingOptions, modules);
     this.strategies = new Map([...this.sharing.strategies, ...(supervisorStrategies ?? [])]);
@@ -266,12 +267,11 @@ export function createOfflineLimiter(
   });
 }
 
-/** Adds the clients to the overview of all limits, so that they need no collection of their own. */
-function withCrowd(
+/** Adds the extras to the overview of all limits, so that they need no collection of their own. */
+function withExtras(
   limit: string,
   top: TopSummary | undefined,
-  readCrowd: () => CrowdSummary | undefined,
+  readExtras: (() => OverviewExtras) | undefined,
 ): TopSummary | undefined {
-  const crowd = limit === ALL_LIMITS ? readCrowd() : undefined;
-  return top && crowd ? { ...top, crowd } : top;
+  return top && limit === ALL_LIMITS ? { ...top, ...readExtras?.() } : top;
 }

@@ -146,7 +146,7 @@ export class App {
 
   #createAdmin(): ReturnType<typeof createAdmin> {
     const { config, version, clock, logs } = this.#options;
-    const { instance, metrics, limiter, gateway, crowd } = this.#dataPlane;
+    const { instance, metrics, history, limiter, gateway, crowd } = this.#dataPlane;
     return createAdmin({
       access: () => adminRules(this.#dataPlane.config.admin),
       logger: logs.logger,
@@ -154,6 +154,7 @@ export class App {
       version,
       instance,
       metrics,
+      history,
       metricsPath: config.rateLimitService?.metricsPath,
       keys: {
         peek: (limit, key) => limiter.limits.keys.peek(limit, key),

@@ -4,6 +4,7 @@
  * An instance is one process, or a supervisor with worker processes that serve the clients.
  */
 
+import { History } from '../admin/history.ts';
 import type { Address, Config, RedisConfig } from '../config/config.ts';
 import { deepFreeze, withAlternatives } from '../config/config.ts';
 import { partsOf } from '../config/config-parts.ts';
@@ -73,6 +74,7 @@ export class DataPlane {
   /** Name of this process, unique among those that share limits. */
   readonly instance: string;
   readonly metrics: Metrics;
+  readonly history: History;
   readonly limiter: InstanceLimiter;
   readonly gateway: Gateway;
   readonly crowd: CrowdCounter;
@@ -101,13 +103,21 @@ export class DataPlane {
     await loadPriceCatalog(config);
     const geoIp = GeoIp.read(config.geoip);
     const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
+    const history = new History({ clock, metrics, crowd: () => crowd.ofInstance() });
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,
       counterBytes: memory.counters,
       supervisorStrategies,
       inheritedCredentials: options.inheritedCredentials,
-      crowd,
+      overviewExtras: {
+        ofInstance: () => ({ crowd: crowd.ofInstance(), traffic: history.summary() }),
+        ofProcess: () => ({
+          crowd: crowd.ofProcess(),
+          // The traffic of a supervisor is that of its workers, which publish their own.
+          ...(!options.isSupervisor && { traffic: history.summary() }),
+        }),
+      },
     });
 
     let tracing: TracingEngine | undefined;
@@ -126,13 +136,16 @@ export class DataPlane {
       maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
-    const parts = { instance, metrics, limiter, tracing, gateway, crowd, envoy, geoIp };
+    const parts = { instance, metrics, history, limiter, tracing, gateway, crowd, envoy, geoIp };
     return new DataPlane(options, parts);
   }
 
   private constructor(
     { config, clock, logs, isSupervisor }: DataPlaneOptions,
-    parts: Pick<DataPlane, 'instance' | 'metrics' | 'limiter' | 'gateway' | 'crowd' | 'envoy'> & {
+    parts: Pick<
+      DataPlane,
+      'instance' | 'metrics' | 'history' | 'limiter' | 'gateway' | 'crowd' | 'envoy'
+    > & {
       readonly tracing: TracingEngine | undefined;
       readonly geoIp: GeoIp;
     },
@@ -140,6 +153,7 @@ export class DataPlane {
     const { instance, metrics, limiter, gateway, tracing } = parts;
     this.instance = instance;
     this.metrics = metrics;
+    this.history = parts.history;
     this.limiter = limiter;
     this.gateway = gateway;
     this.crowd = parts.crowd;
@@ -235,6 +249,7 @@ export class DataPlane {
     this.envoy?.close();
     await Promise.all([this.#tracing?.stop(), this.limiter.close(), this.#geoIp.close()]);
     this.crowd.close();
+    this.history.close();
     this.metrics.close();
   }
 

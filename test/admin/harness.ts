@@ -10,6 +10,7 @@ import { adminRules } from '../../src/admin/access.ts';
 import type { Admin } from '../../src/admin/admin.ts';
 import { createAdmin } from '../../src/admin/admin.ts';
 import type { AdminDeps } from '../../src/admin/admin-deps.ts';
+import { History } from '../../src/admin/history.ts';
 import type { LimitSummary } from '../../src/admin/schemas.ts';
 import type { Config } from '../../src/config/config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
@@ -91,7 +92,7 @@ export async function startAdmin({
   const named = new Map(
     Object.entries(tokens).map(([name, token]) => [name, { name, token, may: undefined }]),
   );
-  const deps: AdminDeps = {
+  const parts: Omit<AdminDeps, 'history'> = {
     access: () => adminRules({ listen: LOOPBACK, token, tokens: named }),
     logger: silentLogger,
     version: '1.2.3',
@@ -138,7 +139,8 @@ export async function startAdmin({
     peers: () => undefined,
     ...changes,
   };
-  const admin = await createAdmin(deps);
+  const history = new History(parts);
+  const admin = await createAdmin({ history, ...parts });
   const { port } = await admin.listen({ host: '127.0.0.1', port: 0 });
   const any = token ?? Object.values(tokens)[0];
   const authorization: Record<string, string> =
@@ -154,7 +156,10 @@ export async function startAdmin({
       mustBeDocumented(document, options.method ?? 'GET', options.path ?? '/', reply);
       return reply;
     },
-    [Symbol.asyncDispose]: () => admin.close(),
+    [Symbol.asyncDispose]() {
+      history.close();
+      return admin.close();
+    },
   };
 }
 

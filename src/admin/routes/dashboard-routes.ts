@@ -7,7 +7,6 @@ import { Type } from 'typebox';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { FleetView } from '../fleet-view.ts';
-import { History } from '../history.ts';
 import { problems } from '../openapi-problems.ts';
 import { asIs, content } from '../schemas.ts';
 import { snapshot } from '../snapshot.ts';
@@ -156,11 +155,9 @@ const SnapshotQuery = Type.Object({
   ),
 });
 
-/** Adds `GET /v1/snapshot`, and samples the metrics for it until the server closes. */
+/** Adds `GET /v1/snapshot`. */
 export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
-  const history = new History(deps);
   const fleetView = deps.fleetTop && new FleetView(deps, deps.fleetTop);
-  app.addHook('onClose', async () => history.close());
   app.get(
     '/v1/snapshot',
     {
@@ -175,7 +172,7 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ query, may }) => {
       const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
-      return { ...snapshot(deps, history, fleet), may: [...may] };
+      return { ...snapshot(deps, fleet), may: [...may] };
     },
   );
 }

@@ -1,5 +1,6 @@
 /** Adds up the top keys that the instances of a fleet have sent, through Redis or as peers. */
 import { mergeCrowds } from '../crowds/crowd-summary.ts';
+import type { InstanceTraffic } from '../traffic/traffic-summary.ts';
 import type { TopSummary } from './top-summary.ts';
 import { mergeTops } from './top-summary.ts';
 
@@ -11,6 +12,8 @@ export interface SentTop extends TopSummary {
 
 /** The sum over all instances that responded. */
 export interface FleetTop extends TopSummary {
+  /** The traffic of each instance that has sent it. Older versions of Sluice send none. */
+  readonly trafficByInstance?: readonly InstanceTraffic[];
   readonly instances: readonly {
     readonly id: string;
     readonly host: string;
@@ -36,9 +39,13 @@ export function addUpTops(
   missing: readonly string[],
 ): FleetTop {
   const crowds = [...found.values()].flatMap(({ crowd }) => crowd ?? []);
+  const trafficByInstance = [...found].flatMap(([id, { host, traffic }]) =>
+    traffic === undefined ? [] : [{ id, host, ...traffic }],
+  );
   return {
     ...mergeTops([...found.values()]),
     ...(crowds.length > 0 && { crowd: mergeCrowds(crowds) }),
+    ...(trafficByInstance.length > 0 && { trafficByInstance }),
     instances: [...found].map(([id, { host, seconds }]) => ({ id, host, seconds })),
     missing,
   };

@@ -17,9 +17,11 @@ import {
 import type { Denials, KeyCount, KeyCounts } from '../counting/key-counts.ts';
 import { MAX_ROUTES } from '../counting/key-counts.ts';
 import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
+import { readTraffic } from '../traffic/traffic-summary.ts';
 import type { SentTop } from './fleet-top.ts';
 
 const FORMAT_VERSION = 1;
+const TRAFFIC_POSITION = 8;
 /** Bounds of a message. Keys that are cut off raise the floor. */
 const MAX_KEYS = 100;
 const MAX_KEY_LENGTH = 128;
@@ -34,18 +36,22 @@ const HOST = /^[ -~]*$/;
 
 /**
  * Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list:
- * `[version, host, seconds, requested, denied, used, upstreamMs?, crowd?]`. Lists are arrays and
- * the crowd is an object, so either optional element can be left out.
+ * `[version, host, seconds, requested, denied, used, upstreamMs?, crowd?, traffic?]`. Lists are
+ * arrays and the crowd is an object, so either can be left out. Before `traffic`, they are `null`
+ * instead. Older versions ignore further elements.
  */
 export function writeTop(top: SentTop): string {
-  const { host, seconds, requested, denied, used, upstreamMs, crowd } = top;
+  const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic } = top;
   const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
   const rounded = Math.round(seconds * 10) / 10;
   const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
   const sentCrowd = crowd === undefined ? [] : [writeCrowd(crowd)];
   const encode = (maxNames: number): string => {
     const sent = lists.map((list) => sentList(list, maxNames));
-    return JSON.stringify([FORMAT_VERSION, name, rounded, ...sent, ...sentCrowd]);
+    const elements: unknown[] = [FORMAT_VERSION, name, rounded, ...sent, ...sentCrowd];
+    // JSON writes `null` for the positions in between.
+    if (traffic !== undefined) elements[TRAFFIC_POSITION] = traffic;
+    return JSON.stringify(elements);
   };
 
   const message = encode(MAX_KEYS);
@@ -94,7 +100,12 @@ export function readTop(message: string): SentTop | undefined {
   const [, host, seconds, requested, denied, used, timesOrCrowd, crowdAfterTimes] = elements;
   const upstreamMs = lenient(optional(readList))(timesOrCrowd);
   const crowd = readCrowd(crowdAfterTimes ?? timesOrCrowd);
-  const present = { ...(upstreamMs && { upstreamMs }), ...(crowd && { crowd }) };
+  const traffic = elements[TRAFFIC_POSITION];
+  const present = {
+    ...(upstreamMs && { upstreamMs }),
+    ...(crowd && { crowd }),
+    ...(traffic && { traffic }),
+  };
   return { host, seconds, requested, denied, used, ...present };
 }
 
@@ -112,6 +123,7 @@ const readElements = tuple(
   readList,
   anything,
   anything,
+  readTraffic,
 );
 
 const readSentList = tuple(amount, array(readKeyCount, MAX_KEYS));

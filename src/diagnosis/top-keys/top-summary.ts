@@ -2,6 +2,7 @@
 import type { KeyCounts } from '../counting/key-counts.ts';
 import { mergeKeyCounts } from '../counting/key-counts.ts';
 import type { CrowdSummary } from '../crowds/crowd-summary.ts';
+import type { TrafficSummary } from '../traffic/traffic-summary.ts';
 
 /** The busiest and most throttled keys of one limit. Named like the fields of `GET /v1/top`. */
 export interface TopSummary {
@@ -17,6 +18,8 @@ export interface TopSummary {
   readonly upstreamMs?: KeyCounts;
   /** The clients of all limits. Only the overview of `ALL_LIMITS` carries them to peers. */
   readonly crowd?: CrowdSummary;
+  /** The requests of all limits. Like `crowd`, only the overview carries them. */
+  readonly traffic?: TrafficSummary;
 }
 
 /** Adds up summaries of one limit that cover about the same time. */

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { Snapshot } from '../../../src/admin/snapshot-schema.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -54,6 +55,12 @@ describe('the busiest keys of all instances', { timeout: 120_000 }, () => {
     );
     assert.ok(Math.abs(Date.parse(since) - Date.now()) < 30_000, since);
     assert.deepEqual(whole.fleet.missing, []);
+    await eventually('the traffic of all three', async () => {
+      const response = await fetch(`${last.adminUrl}/v1/snapshot`);
+      const { traffic, limits } = (await response.json()) as Snapshot;
+      const busy = limits[0]?.traffic?.byInstance?.filter((each) => each.deniedPerSecond > 0);
+      return traffic.scope === 'all' && traffic.instances === 3 && busy?.length === 2;
+    });
     await last.kill9();
     await eventually('it is missed', async () => (await top()).fleet.missing.length === 1, {
       within: 10_000,

@@ -47,6 +47,19 @@ function warningOf({ missing, error }) {
   return missing > 0 ? `Incomplete: no data from ${plural(missing, 'instance')}.` : '';
 }
 
+/**
+ * Names the instances that `traffic` covers.
+ * @param {Snapshot} snapshot
+ * @returns {string} all 3 instances
+ */
+export function trafficScope({ traffic: { scope, instances, knownInstances } }) {
+  if (scope === 'instance') return 'this instance';
+  if (scope === 'all') return `all ${count(instances)} instances`;
+
+  const part = `${count(instances)} of ${count(knownInstances)} instances`;
+  return scope === 'sample' ? `a sample of ${part}` : part;
+}
+
 /** @param {Snapshot['fleet']} fleet */
 function scopeOf(fleet) {
   if (fleet === undefined) return 'this instance';

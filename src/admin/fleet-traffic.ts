@@ -1,0 +1,149 @@
+/** Adds up the traffic of instances for the dashboard. */
+import { isDeepStrictEqual } from 'node:util';
+import { SHARING_NAMES } from '../core/sharings.ts';
+import type { InstanceTraffic, LimitTraffic } from '../diagnosis/traffic/traffic-summary.ts';
+import { mostDecisionsFirst } from '../diagnosis/traffic/traffic-summary.ts';
+import { RESULTS } from '../telemetry/metrics/metrics.ts';
+import { eachOf } from '../telemetry/metrics/series.ts';
+import type { AdminDeps } from './admin-deps.ts';
+import type { FleetState } from './fleet-view.ts';
+import { STEP_SECONDS } from './history.ts';
+import { definedFields } from './json-values.ts';
+import { quantiles, rounded, sum } from './rates.ts';
+import type { Snapshot, SnapshotLimit } from './snapshot-schema.ts';
+
+/** More instances could not be told apart in a chart. */
+const MAX_INSTANCES = 8;
+
+type Report = Snapshot['traffic'];
+type Decisions = Omit<LimitTraffic, 'name'>;
+
+/**
+ * The traffic of the instances that have reported theirs, or else of this instance. An instance
+ * without a report is left out and counted as unknown. Nothing is extrapolated.
+ */
+export class FleetTraffic {
+  readonly #deps: AdminDeps;
+  readonly #included: readonly InstanceTraffic[];
+  readonly #knownInstances: number;
+  readonly #scope: Report['scope'];
+  /** The decisions of the included instances, by the name of the limit and then by instance. */
+  readonly #byLimit = new Map<string, Map<InstanceTraffic, Decisions>>();
+
+  constructor(deps: AdminDeps, fleet: FleetState | undefined) {
+    const reported = fleet?.overview?.trafficByInstance ?? [];
+    this.#deps = deps;
+    this.#included =
+      reported.length > 0 ? reported : [{ id: deps.instance, host: '', ...deps.history.summary() }];
+    this.#knownInstances = Math.max(this.#included.length, knownInstances(deps, fleet));
+
+    if (reported.length === 0) this.#scope = 'instance';
+    else if (fleet?.overview?.sampledFrom !== undefined) this.#scope = 'sample';
+    else if (reported.length < this.#knownInstances) this.#scope = 'some';
+    else this.#scope = reported.length === 1 ? 'instance' : 'all';
+
+    for (const instance of this.#included) {
+      for (const { name, ...decisions } of instance.limits) {
+        const byInstance = this.#byLimit.get(name) ?? new Map<InstanceTraffic, Decisions>();
+        this.#byLimit.set(name, byInstance.set(instance, decisions));
+      }
+    }
+  }
+
+  /** Returns the requests and latencies of all included instances. */
+  report(): Report {
+    const included = this.#included;
+    const steps = eachOf(RESULTS, (result) =>
+      addUpFromEnd(included.map(({ history }) => history[result])),
+    );
+    return {
+      scope: this.#scope,
+      instances: included.length,
+      knownInstances: this.#knownInstances,
+      history: { stepSeconds: STEP_SECONDS, ...steps },
+      perSecond: eachOf(RESULTS, (result) => total(included, (each) => each.perSecond[result])),
+      bySharing: this.#bySharing(),
+    };
+  }
+
+  /** Returns the decisions of a limit, or undefined if they are unknown for some instance. */
+  ofLimit(name: string): Decisions | undefined {
+    const shares = this.#sharesOf(name);
+    return shares && addUpDecisions(shares);
+  }
+
+  /** Like {@link ofLimit}, with the shares of the busiest instances and the sum of the others. */
+  ofLimitByInstance(name: string): SnapshotLimit['traffic'] {
+    const shares = this.#sharesOf(name)?.sort(mostDecisionsFirst);
+    if (shares === undefined) return undefined;
+
+    const others = shares.slice(MAX_INSTANCES);
+    return {
+      ...addUpDecisions(shares),
+      // The order of IDs keeps rows in place while their numbers change.
+      byInstance: shares.slice(0, MAX_INSTANCES).sort((a, b) => a.id.localeCompare(b.id)),
+      ...(others.length > 0 && { others: { instances: others.length, ...addUpDecisions(others) } }),
+    };
+  }
+
+  #sharesOf(name: string) {
+    const listed = this.#byLimit.get(name);
+    const isKnown = this.#included.every((each) => each.hasAllLimits || listed?.has(each));
+    if (!isKnown) return undefined;
+
+    return this.#included.map((instance) => {
+      const decisions = listed?.get(instance) ?? { allowedPerSecond: 0, deniedPerSecond: 0 };
+      return { id: instance.id, host: instance.host, ...decisions };
+    });
+  }
+
+  /** Adds histograms bucket by bucket, because quantiles cannot be added or averaged. */
+  #bySharing(): Report['bySharing'] {
+    const configured = new Set(this.#deps.limits().map(({ sharing }) => sharing));
+    const all = this.#included.flatMap(({ bySharing }) => bySharing);
+    return SHARING_NAMES.flatMap((sharing) => {
+      const reports = all.filter((each) => each.sharing === sharing);
+      const [first] = reports;
+      if (first === undefined) return configured.has(sharing) ? [{ sharing, perSecond: 0 }] : [];
+
+      // Another version of Sluice may have other buckets.
+      const comparable = reports.filter(({ bounds }) => isDeepStrictEqual(bounds, first.bounds));
+      const counts = addUpFromEnd(comparable.map((each) => each.counts));
+      const latency = quantiles(undefined, { bounds: first.bounds, counts });
+      const perSecond = total(reports, (each) => each.perSecond);
+      return [{ sharing, perSecond, ...definedFields({ latency }) }];
+    });
+  }
+}
+
+/** Counts the instances that should report their traffic. */
+function knownInstances(deps: AdminDeps, fleet: FleetState | undefined): number {
+  const ofStore = deps.store()?.instances ?? 1;
+  if (fleet?.overview === undefined) return ofStore;
+
+  const { instances, missing, sampledFrom, trafficByInstance = [] } = fleet.overview;
+  // In Redis, the workers of a supervisor report in its place.
+  const hasOwnTraffic = trafficByInstance.some(({ id }) => id === deps.instance);
+  const serving = instances.filter(({ id }) => id !== deps.instance || hasOwnTraffic);
+  return sampledFrom ?? Math.max(ofStore, serving.length + missing.length);
+}
+
+/**
+ * Adds lists whose last elements belong together. Histories are aligned in this way because the
+ * clocks and the start times of instances differ.
+ */
+function addUpFromEnd(lists: readonly (readonly number[])[]): number[] {
+  const length = Math.max(0, ...lists.map((list) => list.length));
+  return Array.from({ length }, (_, i) => total(lists, (list) => list.at(i - length) ?? 0));
+}
+
+function addUpDecisions(all: readonly Decisions[]): Decisions {
+  return {
+    allowedPerSecond: total(all, (each) => each.allowedPerSecond),
+    deniedPerSecond: total(all, (each) => each.deniedPerSecond),
+  };
+}
+
+function total<T>(all: readonly T[], numberOf: (one: T) => number): number {
+  return rounded(sum(all.map(numberOf)));
+}

@@ -1,0 +1,56 @@
+/** The schemas of the traffic of all instances in a snapshot. See `fleet-traffic.ts`. */
+import { Type } from 'typebox';
+import { Quantiles } from './schemas.ts';
+
+/** The schema of a rate. */
+export const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
+const Steps = Type.Array(PerSecond);
+const Decisions = { allowedPerSecond: PerSecond, deniedPerSecond: PerSecond };
+
+/** The schema of the decisions of one sharing strategy. */
+export const SharingDecisions = Type.Object({
+  sharing: Type.String({ description: 'The sharing strategy.' }),
+  perSecond: PerSecond,
+  latency: Type.Optional(Quantiles),
+});
+
+/** The schema of the requests of all instances. */
+export const FleetTrafficSchema = Type.Object(
+  {
+    scope: Type.Enum(['instance', 'all', 'some', 'sample'], {
+      description: 'The instances that are included: only this one, all, some, or a sample.',
+    }),
+    instances: Type.Integer({ description: 'Included. With Redis, each worker counts as one.' }),
+    knownInstances: Type.Integer({ description: 'Including those without data.' }),
+    history: Type.Object(
+      { stepSeconds: Type.Integer(), successful: Steps, throttled: Steps, failed: Steps },
+      { description: 'The last 15 minutes, the oldest first, without instances that have ended.' },
+    ),
+    perSecond: Type.Object({ successful: PerSecond, throttled: PerSecond, failed: PerSecond }),
+    bySharing: Type.Array(SharingDecisions),
+  },
+  { description: 'The sum over instances, in the last minute. Each request counts once.' },
+);
+
+/** The schema of the decisions of one limit on all instances. */
+export const LimitTrafficSchema = Type.Object(
+  {
+    ...Decisions,
+    byInstance: Type.Optional(
+      Type.Array(Type.Object({ id: Type.String(), host: Type.String(), ...Decisions }), {
+        description: 'The busiest instances, sorted by ID. Only for limits with `top`.',
+      }),
+    ),
+    others: Type.Optional(
+      Type.Object(
+        { instances: Type.Integer(), ...Decisions },
+        { description: 'The sum of the instances beyond those in `byInstance`.' },
+      ),
+    ),
+  },
+  {
+    description:
+      'The last minute on the instances in `traffic`, with denials in shadow mode. ' +
+      'Left out if an instance has reported only busier limits.',
+  },
+);

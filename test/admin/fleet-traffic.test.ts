@@ -1,0 +1,115 @@
+/** The traffic of all instances in `GET /v1/snapshot`, from the messages that they exchange. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { History } from '../../src/admin/history.ts';
+import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
+import { addUpTops } from '../../src/diagnosis/top-keys/fleet-top.ts';
+import { ALL_LIMITS, TopKeys } from '../../src/diagnosis/top-keys/top-keys.ts';
+import { readTop, writeTop } from '../../src/diagnosis/top-keys/top-messages.ts';
+import type { TrafficSummary } from '../../src/diagnosis/traffic/traffic-summary.ts';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
+import { requestEvent } from '../telemetry/events.ts';
+import { LIMIT, startAdmin } from './harness.ts';
+
+const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
+const BOUNDS = [0.001, 0.002, 0.1];
+
+function summary(changes: Partial<TrafficSummary> = {}): TrafficSummary {
+  return {
+    history: { successful: [10], throttled: [1], failed: [0] },
+    perSecond: { successful: 10, throttled: 1, failed: 0 },
+    limits: [{ name: LIMIT.name, allowedPerSecond: 10, deniedPerSecond: 1 }],
+    hasAllLimits: true,
+    bySharing: [],
+    ...changes,
+  };
+}
+
+/** Returns the snapshot of a fleet. An instance without a summary runs an older version. */
+async function snapshotOf(
+  summaries: readonly (TrafficSummary | undefined)[],
+  sampledFrom?: number,
+): Promise<Snapshot> {
+  const found = summaries.map((traffic, i) => {
+    const received = readTop(writeTop({ host: 'web', ...NO_KEYS, ...(traffic && { traffic }) }));
+    assert.ok(received !== undefined);
+    return [`instance-${i}`, received] as const;
+  });
+  await using running = await startAdmin({
+    top: () => NO_KEYS,
+    fleetTop: { collect: async () => ({ ...addUpTops(new Map(found), []), sampledFrom }) },
+  });
+  return (await running.call({ path: '/v1/snapshot' })).json() as Snapshot;
+}
+
+describe('the traffic of a fleet', () => {
+  it('aligns the histories of older and younger instances at the present', async () => {
+    const history = { successful: [1, 2, 3], throttled: [0, 0, 4], failed: [0, 0, 0] };
+    const { traffic } = await snapshotOf([summary(), summary({ history })]);
+
+    assert.equal(traffic.scope, 'all');
+    assert.deepEqual(traffic.history.successful, [1, 2, 13]);
+    assert.deepEqual(traffic.history.throttled, [0, 0, 5]);
+    assert.deepEqual(traffic.perSecond, { successful: 20, throttled: 2, failed: 0 });
+  });
+
+  it('weights latency by the decisions of each instance', async () => {
+    const deciding = (counts: number[]) =>
+      summary({ bySharing: [{ sharing: 'redis', perSecond: 1, bounds: BOUNDS, counts }] });
+    const { traffic } = await snapshotOf([deciding([0, 99, 0, 0]), deciding([0, 0, 1, 0])]);
+
+    const redis = traffic.bySharing.find(({ sharing }) => sharing === 'redis');
+    assert.equal(redis?.latency?.p99, 0.002);
+  });
+
+  it('lists eight instances of a limit, and adds up the others', async () => {
+    const { limits } = await snapshotOf(Array.from({ length: 20 }, () => summary()));
+
+    const { byInstance, ...sums } = limits[0]?.traffic ?? {};
+    assert.equal(byInstance?.length, 8);
+    assert.deepEqual(sums, {
+      allowedPerSecond: 200,
+      deniedPerSecond: 20,
+      others: { instances: 12, allowedPerSecond: 120, deniedPerSecond: 12 },
+    });
+  });
+
+  it('has no sum for a limit that an instance has left out', async () => {
+    const { limits } = await snapshotOf([summary(), summary({ limits: [], hasAllLimits: false })]);
+    assert.equal(limits[0]?.traffic, undefined);
+  });
+
+  it('counts instances with an invalid summary or none as unknown', async () => {
+    const invalid = summary({ perSecond: { successful: -1, throttled: 0, failed: 0 } });
+    const { traffic } = await snapshotOf([summary(), summary(), undefined, invalid]);
+    assert.deepEqual([traffic.scope, traffic.instances, traffic.knownInstances], ['some', 2, 4]);
+  });
+
+  it('does not extrapolate a sample', async () => {
+    const { traffic } = await snapshotOf([summary(), summary()], 900);
+    assert.deepEqual([traffic.scope, traffic.knownInstances], ['sample', 900]);
+    assert.equal(traffic.perSecond.successful, 20);
+  });
+
+  it('is that of this instance if there are no others', async () => {
+    await using running = await startAdmin();
+    const { traffic } = (await running.call({ path: '/v1/snapshot' })).json() as Snapshot;
+    assert.deepEqual([traffic.scope, traffic.instances], ['instance', 1]);
+  });
+
+  it('includes a worker, whose metrics go to its supervisor', () => {
+    const clock = new VirtualClock();
+    const metrics = new Metrics({ version: '1', clock });
+    const history = new History({ clock, metrics, crowd: () => mergeCrowds([]) });
+    for (let i = 0; i < 10; i++) metrics.requestFinished(requestEvent());
+    metrics.takeReport();
+    clock.advance(5_000);
+
+    assert.deepEqual(history.summary().history.successful, [2]);
+    assert.equal(history.summary().perSecond.successful, 2);
+    history.close();
+    metrics.close();
+  });
+});
