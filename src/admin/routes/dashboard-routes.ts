@@ -53,6 +53,8 @@ const FILES = [
   'format.js',
   'icon.svg',
   'latency.js',
+  'limit.js',
+  'limit-clients.js',
   'limit-totals.js',
   'limits.js',
   'main.js',

@@ -38,7 +38,7 @@ export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(
     '/v1/limits',
     {
-      config: { scopes: ['read'] },
+      config: { access: 'page', scopes: ['read'] },
       schema: {
         tags: ['limits'],
         operationId: 'listLimits',

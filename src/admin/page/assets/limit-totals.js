@@ -1,4 +1,4 @@
-/** The totals on the card of a limit. They cover the same time and instances as its list. */
+/** The totals above the clients of a limit. They cover the same time and instances as its list. */
 import { count, percent, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -24,7 +24,7 @@ export function totalsText(limit) {
 }
 
 /**
- * Describes the difference between the totals and the rows of a card. Empty if there is none.
+ * Describes the difference between the totals and the listed clients. Empty if there is none.
  * @param {Limit} limit
  * @param {readonly { readonly key: string }[]} rows
  */

@@ -10,8 +10,10 @@ import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
 import { Latency } from './latency.js';
+import { OpenLimit } from './limit.js';
+import { BusiestClients } from './limit-clients.js';
 import { Limits } from './limits.js';
-import { startNavigation } from './navigation.js';
+import { currentPlace, startNavigation } from './navigation.js';
 import { Peers } from './peers.js';
 import { Queues } from './queues.js';
 import { Reload } from './reload.js';
@@ -30,6 +32,7 @@ const HIDDEN_MS = 20_000;
 
 const status = new Status();
 const fleet = new Fleet(() => void update());
+const openLimit = new OpenLimit();
 const parts = [
   fleet,
   new Requests(),
@@ -37,6 +40,7 @@ const parts = [
   new Throttled(),
   new Crowd(),
   new Limits(),
+  new BusiestClients(),
   new Latency(),
   new Queues(),
   new Upstreams(),
@@ -47,20 +51,28 @@ const parts = [
 ];
 /** @type {Snapshot | undefined} */
 let last;
+/**
+ * The limit that was open when `last` was requested.
+ * @type {string | undefined}
+ */
+let lastLimit;
 
 async function update() {
   const isOfFleet = fleet.isChosen;
   // A hidden page only updates its status, so that a forgotten tab costs other instances nothing.
   const isHidden = document.hidden;
-  const path = isOfFleet && !isHidden ? '/v1/snapshot' : '/v1/snapshot?fleet=false';
+  const { limit } = currentPlace();
+  const query = new URLSearchParams({ fleet: String(isOfFleet && !isHidden) });
+  if (limit !== undefined) query.set('limit', limit);
   let isLost = false;
   try {
-    const snapshot = /** @type {Snapshot} */ (await callApi(path));
+    const snapshot = /** @type {Snapshot} */ (await callApi(`/v1/snapshot?${query}`));
     // The user has changed the choice in the meantime, which has started another update.
     if (isOfFleet !== fleet.isChosen) return;
     // This page may not understand the data of another version.
     if (last !== undefined && last.version !== snapshot.version) location.reload();
     last = snapshot;
+    lastLimit = limit;
   } catch {
     isLost = true;
   }
@@ -76,6 +88,7 @@ async function update() {
 function draw() {
   if (last === undefined) return;
   for (const part of parts) part.show(last);
+  openLimit.show(last, lastLimit);
 }
 
 async function run() {

@@ -28,7 +28,7 @@ class TimeRow {
   }
 }
 
-/** The table in the card of a limit. It is hidden if no request has been forwarded. */
+/** The table in the view of a limit. It is hidden if no request has been forwarded. */
 export class UpstreamTimes {
   #body = el('tbody');
   #rows = new Rows(this.#body, () => new TimeRow());
