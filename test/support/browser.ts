@@ -51,6 +51,12 @@ export async function openPage(
   return { page, errors, [Symbol.asyncDispose]: () => context.close() };
 }
 
+/** Opens a view of the dashboard by its link, as a user does. */
+export async function openView(page: Page, name: string): Promise<void> {
+  await page.locator('#views a', { hasText: name }).click();
+  await page.locator('#views a[aria-current]', { hasText: name }).waitFor();
+}
+
 /** Text of the first element that matches, with whitespace collapsed. */
 export async function textOf(page: Page, selector: string): Promise<string> {
   return (await page.locator(selector).first().innerText()).replaceAll(/\s+/g, ' ').trim();

@@ -1,4 +1,4 @@
-/** The cards of limits, the dialog of a client and the layout of the dashboard, in a browser. */
+/** The clients of a limit and the dialog of a client on the dashboard, in a browser. */
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -32,14 +32,6 @@ async function expectText(page: Page, selector: string, text: RegExp): Promise<v
   await eventually(String(text), async () => text.test(await textOf(page, selector)));
 }
 
-/** Returns the pixels that each row of cards leaves empty at its right end. */
-const HOLES = `[...document.querySelectorAll('.cards')].flatMap((cards) => {
-  const boxes = [...cards.children].map((card) => card.getBoundingClientRect());
-  const rows = Map.groupBy(boxes.filter((box) => box.width > 0), (box) => box.top);
-  const { right } = cards.getBoundingClientRect();
-  return [...rows.values()].map((row) => Math.round(Math.abs(right - row.at(-1).right)));
-})`;
-
 describe('clients on the dashboard', { timeout: 240_000 }, () => {
   let browser: Browser;
 
@@ -53,22 +45,22 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     await send(app, 'greedy', 13);
     for (let i = 0; i < 7; i++) await send(app, `modest-${i}`, 1);
 
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page, errors } = watched;
-    await expectText(page, '.limit .head', /^api 20 requests, 10 would be throttled \(50%\)$/);
-    assert.match(await textOf(page, '.limit thead'), /Would be throttled/);
-    assert.equal(await page.locator('.limit tbody tr').count(), 5);
-    assert.equal(await textOf(page, '.limit .remainder'), 'Not listed: 3 requests');
+    await expectText(page, '#limit-totals', /^20 requests, 10 would be throttled \(50%\)$/);
+    assert.match(await textOf(page, '#limit thead'), /Would be throttled/);
+    assert.equal(await page.locator('#limit tbody tr').count(), 5);
+    assert.equal(await textOf(page, '#limit .remainder'), 'Not listed: 3 requests');
     assert.deepEqual(errors, []);
   });
 
   it('gives a client another rate for an hour, and takes it back', async () => {
     await using app = await startWith({ rate: ['2/1h', '40/1d'] });
     await send(app, 'ada', 2);
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page, errors } = watched;
 
-    await page.click('.limit .key');
+    await page.click('#limit .key');
     await expectText(page, '#client-quota', /0 of 2 left/);
     assert.equal(await page.inputValue('#c-rate'), '2/1h, 40/1d');
     await page.fill('#c-rate', '3/1h, 40/1d');
@@ -90,7 +82,7 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
   it('shows a ban, and ends it by a reset', async () => {
     await using app = await startWith({ rate: '1/1h', ban: '2h' });
     await send(app, 'ada', 3);
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/overview`);
     const { page, errors } = watched;
 
     await expectText(page, '#throttled', /2 requests, banned/);
@@ -105,10 +97,10 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
   it('sets the maximum of a concurrency limit, and blocks nobody by the Enter key', async () => {
     await using app = await startWith({ algorithm: 'concurrency', max: 8 });
     await send(app, 'ada', 1);
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page, errors } = watched;
 
-    await page.click('.limit .key');
+    await page.click('#limit .key');
     await expectText(page, '#client-quota', /of 8 left/);
     assert.equal(await page.inputValue('#c-client'), `header:x-api-key=${hashText('ada')}`);
     await page.press('#c-reason', 'Enter');
@@ -122,10 +114,10 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
   it('does not offer to block a whole network', async () => {
     await using app = await startWith({ key: 'ip', ipv4Prefix: 24, rate: '5/1h' });
     await send(app, 'ada', 1);
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page } = watched;
 
-    await page.click('.limit .key');
+    await page.click('#limit .key');
     assert.equal(await textOf(page, '#client-id'), 'api: 127.0.0.0/24');
     assert.equal(await page.inputValue('#c-client'), '');
   });
@@ -133,26 +125,10 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
   it('explains how long a request would wait, and what decides its turn', async () => {
     const limit = { key: 'global', rate: '5/1s', wait: '3s', fair: 'ip' };
     await using app = await startWith(limit, { priority: 'high' });
-    await using watched = await openPage(browser, app.adminUrl);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
 
     await watched.page.click('#explain button');
     const facts = /Priority high .*Wait at most 3\.0 s Fair takes turns as client 127\.0\.0\.1/;
     await expectText(watched.page, '#explained', facts);
-  });
-
-  it('leaves no hole next to any number of cards', async () => {
-    await using app = await startWith({ rate: '5/1h' });
-    await using watched = await openPage(browser, app.adminUrl);
-    const { page } = watched;
-    await expectText(page, '.limit h3', /api/);
-
-    for (let cards = 2; cards <= 5; cards++) {
-      await page.evaluate("limits.append(document.querySelector('.limit').cloneNode(true))");
-      for (const width of [1400, 900, 390]) {
-        await page.setViewportSize({ width, height: 900 });
-        const holes = await page.evaluate<number[]>(HOLES);
-        assert.deepEqual(new Set(holes), new Set([0]), `${cards} cards, ${width} pixels`);
-      }
-    }
   });
 });

@@ -41,7 +41,7 @@ describe('the table of instances', { timeout: 120_000 }, () => {
 
   it('shows states, leaders and losses', async () => {
     await using running = await startAdmin({ peers: () => report(7) });
-    await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/`);
+    await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/#/fleet`);
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
     assert.match(
@@ -60,7 +60,7 @@ describe('the table of instances', { timeout: 120_000 }, () => {
 
   it('stays readable with very many instances', async () => {
     await using running = await startAdmin({ peers: () => report(1_000) });
-    await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/`, {
+    await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/#/fleet`, {
       viewport: { width: 360, height: 800 },
     });
     const { page, errors } = watched;
@@ -83,7 +83,7 @@ describe('the table of instances', { timeout: 120_000 }, () => {
     const [first, , last] = fleet.instances;
     assert.ok(first !== undefined && last !== undefined);
     const httpCredentials = { username: 'me', password: TOKEN };
-    await using watched = await openPage(browser, first.gateway.adminUrl, { httpCredentials });
+    await using watched = await openPage(browser, `${first.gateway.adminUrl}/#/fleet`, { httpCredentials });
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
     const inState = (state: string): Promise<number> =>

@@ -10,7 +10,7 @@ import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
@@ -107,18 +107,23 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       await textOf(page, '#throttled li'),
       /^Alice & Co. [\d,]+ requests per-client since \d/,
     );
-    const card = page.locator('.limit', { hasText: '5/1m by header:x-api-key|ip' });
-    assert.equal(await card.locator('h3').innerText(), 'per-client');
-    assert.match(await card.innerText(), /5\/1m by header:x-api-key\|ip · sliding-window · redis/);
+    await openView(page, 'Limits');
     assert.match(
-      await textOf(page, '.limit:has-text("monthly")'),
-      / · sliding-window · calendar · redis/,
+      await textOf(page, '#limit-rows tr'),
+      /^per-client 5\/1m by header:x-api-key\|ip redis [\d.]+ [\d.]+%$/,
     );
+    await page.click('#limits a:text("monthly")');
+    await page.waitForSelector('#limit-rule:has-text("sliding-window · calendar · sharing: redis")');
+    await page.goBack();
+    await page.click('#limits a:text("per-client")');
+    await page.waitForSelector('#limit-name:text("per-client")');
+    const card = page.locator('#limit-clients');
     const [name, requests, throttled] = (await card.locator('tbody tr').first().innerText()).split(
       /\t/,
     );
     assert.equal(name?.trim(), 'Alice & Co.');
     assert.ok(Number(requests?.replace(',', '')) > Number(throttled?.replace(',', '')));
+    await openView(page, 'Fleet');
     assert.match(
       await textOf(page, '#store'),
       /Circuit breaker closed Latency .* Shared by 2 instances/,
@@ -131,6 +136,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
+    await openView(page, 'Clients');
     await page.fill('#x-headers', 'x-api-key: <img src=x onerror=alert(1)>');
     await page.fill('#x-url', 'http://a.example/<script>alert(9)</script>');
     await page.click('#explain button');
@@ -147,7 +153,9 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
-    const card = page.locator('.limit', { hasText: 'per-client' });
+    await openView(page, 'Limits');
+    await page.click('#limits a:text("per-client")');
+    const card = page.locator('#limit-clients');
     const elsewhere = `${hashText('elsewhere').slice(7, 15)}…`;
     await eventually('both', async () => /\(2\)/.test(await textOf(page, '#fleet-note')));
     await eventually('the other one’s key', async () =>
@@ -177,19 +185,19 @@ describe('the dashboard', { timeout: 240_000 }, () => {
   });
 
   it('explains a request by keyboard alone, and reports invalid input', async () => {
-    await using watched = await openPage(browser, gateway.adminUrl);
+    await using watched = await openPage(browser, `${gateway.adminUrl}/#/clients`);
     const { page, errors } = watched;
-    await live(page);
+    await page.waitForSelector('#busiest .key');
     const reached: string[] = [];
     while (reached.length < 50 && !reached.includes('x-headers')) {
       await page.keyboard.press('Tab');
       reached.push(
         await page.evaluate(
-          "document.activeElement.id || document.activeElement.className || 'BUTTON'",
+          "document.activeElement.id || document.activeElement.className || 'LINK'",
         ),
       );
     }
-    const fields = reached.filter((id) => id !== 'key' && id !== 'BUTTON');
+    const fields = reached.filter((id) => id !== 'key' && id !== 'LINK');
     assert.deepEqual(fields, [
       'skip',
       'fleet',
@@ -252,6 +260,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await page.locator('#throttled button', { hasText: 'Alice' }).click();
     await page.fill('#c-reason', 'scraping');
     await page.click('#client-form [data-list=blocked]');
+    await openView(page, 'Clients');
     await eventually('it is listed', async () =>
       new RegExp(`${hashText('alice')} blocked · until 20.* · scraping`).test(
         await textOf(page, '#clients'),
@@ -268,6 +277,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
+    await openView(page, 'Fleet');
     const change = async (from: string, to: string): Promise<void> => {
       writeFileSync(gateway.configFile, readFileSync(gateway.configFile, 'utf8').replace(from, to));
       await request({ method: 'POST', port: gateway.adminPort, path: '/v1/reload' });
@@ -299,6 +309,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         });
         await problem.waitFor();
         const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
+        await openView(page, 'Fleet');
         const server = page.locator('#upstreams .server');
         assert.match(await server.innerText(), /in use, but the upstream fails requests/);
         assert.ok(y + height < 200, `it ends at ${y + height}`);
@@ -306,6 +317,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
           await problem.innerText(),
           /Affected routes: login, everything\nIt responds with errors/,
         );
+        assert.deepEqual(await accessibilityErrors(page), []);
+        await openView(page, 'Clients');
         await page.fill('#x-url', `http://shop.example/${'long-'.repeat(60)}?q=${'w'.repeat(300)}`);
         await page.click('#explain button');
         await page.waitForSelector('#explained:not([hidden])');
@@ -315,7 +328,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
           'fits',
         );
         const heights = await page
-          .locator('.key')
+          .locator('.key:visible')
           .evaluateAll((keys) => keys.map((key) => key.clientHeight));
         assert.ok(heights.length > 3 && Math.max(...heights) < 30, `no key wraps: ${heights}`);
         assert.deepEqual(await accessibilityErrors(page), []);
@@ -328,6 +341,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
+    await openView(page, 'Fleet');
     assert.equal(await textOf(page, '#announcer'), '');
     await redis.kill9();
     const state =
@@ -373,6 +387,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       await using watched = await openPage(browser, url, options);
       const { page, errors } = watched;
       await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+      await openView(page, 'Clients');
+      assert.ok(!(await page.evaluate<string>('document.links[1].href')).includes(TOKEN));
       await page.click('#explain button');
       await page.waitForSelector('#explained:not([hidden])');
       assert.match(await textOf(page, '#explained'), /5 of 5 left/);

@@ -54,9 +54,9 @@ describe('scopes on the dashboard', { timeout: 240_000 }, () => {
   /** Logs in, and opens the dialog of a client. */
   async function openClient(password: string): Promise<BrowserPage> {
     const httpCredentials = { username: 'any', password };
-    const watched = await openPage(browser, app.adminUrl, { httpCredentials });
+    const watched = await openPage(browser, `${app.adminUrl}/#/clients`, { httpCredentials });
     await watched.page.waitForSelector('#clients tbody tr');
-    await watched.page.click('.limit .key');
+    await watched.page.click('#busiest .key');
     await watched.page.waitForSelector('#client-quota li');
     return watched;
   }

@@ -41,7 +41,7 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
   it('is a notice on the dashboard, whose link leads to the recipe', async () => {
     await using browser = await startBrowser();
     await using gateway = await startApp(CONFIG);
-    await using opened = await openPage(browser, gateway.adminUrl);
+    await using opened = await openPage(browser, `${gateway.adminUrl}/#/clients`);
     const { page, errors } = opened;
     await visit(gateway.port, 5, 'Mozilla/5.0');
     await eventually(

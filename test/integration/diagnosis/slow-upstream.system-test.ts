@@ -88,7 +88,7 @@ describe('a slow upstream', { timeout: 240_000 }, () => {
 
       const responses = Array.from({ length: REPORTS }, () => send('globex', '/report'));
       try {
-        await using watched = await openPage(browser, gateway.adminUrl);
+        await using watched = await openPage(browser, `${gateway.adminUrl}/#/fleet`);
         const status = () => textOf(watched.page, '#status');
         await eventually(
           'the problem',

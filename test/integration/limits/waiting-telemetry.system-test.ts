@@ -119,7 +119,7 @@ describe('waiting requests', { timeout: 120_000 }, () => {
     await request({ port: gateway.port });
     await using waiting = await Connection.open(gateway.port);
     waiting.write(formatRequest({ port: gateway.port }));
-    await using opened = await openPage(browser, gateway.adminUrl);
+    await using opened = await openPage(browser, `${gateway.adminUrl}/#/limits`);
 
     const shows = (row: RegExp) =>
       eventually(String(row), async () => row.test(await textOf(opened.page, '#queue-rows')));
