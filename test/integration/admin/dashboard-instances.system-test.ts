@@ -83,7 +83,9 @@ describe('the table of instances', { timeout: 120_000 }, () => {
     const [first, , last] = fleet.instances;
     assert.ok(first !== undefined && last !== undefined);
     const httpCredentials = { username: 'me', password: TOKEN };
-    await using watched = await openPage(browser, `${first.gateway.adminUrl}/#/fleet`, { httpCredentials });
+    await using watched = await openPage(browser, `${first.gateway.adminUrl}/#/fleet`, {
+      httpCredentials,
+    });
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
     const inState = (state: string): Promise<number> =>

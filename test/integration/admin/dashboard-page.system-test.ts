@@ -113,7 +113,9 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       /^per-client 5\/1m by header:x-api-key\|ip redis [\d.]+ [\d.]+%$/,
     );
     await page.click('#limits a:text("monthly")');
-    await page.waitForSelector('#limit-rule:has-text("sliding-window · calendar · sharing: redis")');
+    await page.waitForSelector(
+      '#limit-rule:has-text("sliding-window · calendar · sharing: redis")',
+    );
     await page.goBack();
     await page.click('#limits a:text("per-client")');
     await page.waitForSelector('#limit-name:text("per-client")');
