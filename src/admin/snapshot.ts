@@ -37,8 +37,13 @@ type Peer = Snapshot['peers']['peers'][number];
  * Returns everything that the dashboard shows about the instance.
  *
  * @param fleet if undefined, the snapshot covers only this instance
+ * @param openLimit the name of a limit that is included even if others are busier
  */
-export function snapshot(deps: AdminDeps, fleet: FleetState | undefined): Omit<Snapshot, 'may'> {
+export function snapshot(
+  deps: AdminDeps,
+  fleet: FleetState | undefined,
+  openLimit: string | undefined,
+): Omit<Snapshot, 'may'> {
   const { history } = deps;
   const traffic = new FleetTraffic(deps, fleet);
   const { totals, rates } = history.read();
@@ -61,7 +66,7 @@ export function snapshot(deps: AdminDeps, fleet: FleetState | undefined): Omit<S
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
     records: deps.records.digest,
     ...snapshotUpstreams(deps, rates),
-    ...snapshotLimits(deps, totals, rates, fleet, traffic),
+    ...snapshotLimits(deps, totals, rates, fleet, traffic, openLimit),
     ...definedFields({ fleet: fleet && fleetOf(deps, fleet) }),
     fleetTop: deps.fleetTop !== undefined,
     peers: { ...peers, peers: shown, leaders: peers.leaders.slice(0, MAX_PEERS) },
@@ -145,6 +150,7 @@ function snapshotLimits(
   rates: Rates,
   fleet: FleetState | undefined,
   traffic: FleetTraffic,
+  openLimit: string | undefined,
 ): Pick<Snapshot, 'limits' | 'limitsLeftOut'> {
   const limits = deps.limits().map((limit) => {
     const { allowed = 0, denied = 0, shadowDenied = 0 } = totals.limits.get(limit.name) ?? {};
@@ -166,7 +172,7 @@ function snapshotLimits(
   );
   const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
   const ownOverview = deps.top(ALL_LIMITS);
-  const shown = new Set(first.slice(0, MAX_LIMITS));
+  const shown = new Set(first.filter(({ limit }, i) => i < MAX_LIMITS || limit.name === openLimit));
   const withTop = new Set(first.slice(0, MAX_TOPS));
   const report = (each: (typeof limits)[number]): SnapshotLimit => {
     const { limit, now } = each;

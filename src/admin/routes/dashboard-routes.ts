@@ -149,6 +149,9 @@ function mediaType(file: string): string {
 }
 
 const SnapshotQuery = Type.Object({
+  limit: Type.Optional(
+    Type.String({ description: 'A limit to include even if there are too many to list all.' }),
+  ),
   fleet: Type.Optional(
     Type.String({
       description: 'false: do not ask other instances for their busiest keys. Default true.',
@@ -174,7 +177,7 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ query, may }) => {
       const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
-      return { ...snapshot(deps, fleet), may: [...may] };
+      return { ...snapshot(deps, fleet, query.limit), may: [...may] };
     },
   );
 }

@@ -64,13 +64,13 @@ describe('the views of the dashboard', { timeout: 240_000 }, () => {
 
   it('list 500 limits, and open any of them with its clients', async () => {
     await using app = await startWithLimits(500);
-    for (let i = 100; i < 300; i++) await send(app, `/${i}`, 2);
-    await send(app, '/400', 5);
-    await send(app, '/499', 1);
     await using watched = await openPage(browser, `${app.adminUrl}/#/limits`, { httpCredentials });
     const { page, errors } = watched;
 
     await page.waitForSelector('#limit-rows tr:nth-child(500)');
+    for (let i = 100; i < 300; i++) await send(app, `/${i}`, 2);
+    await send(app, '/400', 5);
+    await send(app, '/499', 1);
     await page.waitForSelector('#limit-rows tr:first-child:has-text("limit-400")');
     await page.fill('#limit-filter', 'limit-499');
     assert.equal(await textOf(page, '#limit-rows'), 'limit-499 2/1h by ip local – –');
