@@ -46,7 +46,7 @@ describe('the table of instances', { timeout: 120_000 }, () => {
     await page.waitForSelector('#peers table');
     assert.match(
       await textOf(page, '#status'),
-      /2 of 7 instances are unreachable Limits apply onFailure/,
+      /2 of 7 instances are unreachable Each limit falls back/,
     );
     assert.equal(await page.locator('#peers tbody tr').count(), 8);
     assert.equal(await page.locator('#peers b').count(), 0);

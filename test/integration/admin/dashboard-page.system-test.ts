@@ -126,10 +126,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.equal(name?.trim(), 'Alice & Co.');
     assert.ok(Number(requests?.replace(',', '')) > Number(throttled?.replace(',', '')));
     await openView(page, 'Fleet');
-    assert.match(
-      await textOf(page, '#store'),
-      /Circuit breaker closed Latency .* Shared by 2 instances/,
-    );
+    assert.match(await textOf(page, '#store'), /State in use Latency .* Shared by 2 instances/);
     assert.ok(!(await page.locator('#peers-panel').isVisible()), 'hides what does not apply');
     assert.deepEqual(errors, []);
   });
@@ -353,7 +350,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
     assert.match(
       await textOf(page, '#store'),
-      /Errors .*[1-9].* Shared by last known: 2 instances/,
+      /Failed calls since the start: .*[1-9].* Shared by last known: 2 instances/,
     );
     await redis.restart();
     await eventually('the recovery', async () =>

@@ -50,7 +50,8 @@ export class Crowd {
 
     const instances = fleet?.instances ?? 1;
     const scope = instances > 1 ? `${count(instances)} instances` : 'this instance';
-    setText(this.#inFleet, instances > 1 ? `On all ${scope}: ${count(crowd.addresses)}. ` : '');
+    const together = `Distinct addresses in the last minute on ${scope}`;
+    setText(this.#inFleet, instances > 1 ? `${together}: ${count(crowd.addresses)}. ` : '');
     for (const id of ['networks-scope', 'agents-scope']) setText(byId(id), `on ${scope}`);
 
     this.#networks.show(rowsOf(crowd.networks, crowd.requests, 'networks'));

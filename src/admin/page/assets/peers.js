@@ -27,11 +27,16 @@ export class Peers {
     const discovery = peers.discovery === undefined ? '' : `discovery: ${peers.discovery}`;
     setText(this.#note, more + discovery);
     const rows = [
-      [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
+      [
+        self.address,
+        'this instance',
+        unbroken(ago(self.incarnation, at)),
+        leadsOf(snapshot, self.address),
+      ],
       ...shown.map((peer) => [
         peer.address,
         stateOf(peer),
-        ago(peer.since, at),
+        unbroken(ago(peer.since, at)),
         leadsOf(snapshot, peer.address),
       ]),
     ];
@@ -44,12 +49,20 @@ export class Peers {
           'table',
           {},
           el('caption', { class: 'hidden' }, 'Instances as seen by this one'),
-          el('thead', {}, el('tr', {}, th('Address'), th('State'), th('Since'), th('Leads'))),
+          el('thead', {}, el('tr', {}, th('Address'), th('State'), th('Since'), th('Leader for'))),
           el('tbody', {}, ...lines),
         ),
       ];
     });
   }
+}
+
+/**
+ * Keeps a short text on one line, also in a narrow column.
+ * @param {string} text
+ */
+function unbroken(text) {
+  return text.replaceAll(' ', '\u00a0');
 }
 
 /** @param {string} address */
@@ -74,6 +87,8 @@ function stateOf({ state, clockAheadMs = 0 }) {
  */
 function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
-  const texts = led.map(({ sharing, partitions }) => `${partitions} partitions (${sharing})`);
+  const texts = led.map(
+    ({ sharing, partitions }) => `${partitions} partitions of the keys (${sharing})`,
+  );
   return texts.join(', ') || '–';
 }

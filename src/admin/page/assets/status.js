@@ -307,7 +307,7 @@ function peerProblems({ peers, visibleShare }, all) {
   const suspect = peers.filter(({ state }) => state === 'suspect').length;
   if (dead > 0 || visibleShare < 1) {
     const title = `${dead} of ${all} instances are unreachable`;
-    return [bad(title, 'Limits apply onFailure to their share')];
+    return [bad(title, 'Each limit falls back to its onFailure setting for their share')];
   }
   return suspect > 0 ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
 }

@@ -5,13 +5,26 @@ import { amount, count, plural, secondsText } from './format.js';
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
 const KINDS = { single: 'single server', cluster: 'Redis Cluster', sentinel: 'Redis Sentinel' };
-const CIRCUITS = {
-  closed: 'closed',
-  open: 'open: no calls until a probe succeeds',
-  half_open: 'half-open: waiting for a probe',
+/** What each state of the circuit breaker means for an operator. */
+const STATES = {
+  closed: 'in use',
+  open: 'unreachable; Sluice decides without it and keeps retrying',
+  half_open: 'was unreachable; Sluice is testing it again',
 };
 
-/** The panel with the circuit breaker, latency, calls and errors of Redis. */
+/**
+ * What has happened to a call, by the kind of its error.
+ * @type {Readonly<Record<string, string>>}
+ */
+const FAILURES = {
+  timeout: 'timed out',
+  connection: 'without a connection',
+  reply: 'answered with an error',
+  circuit_open: 'skipped while Redis was unreachable',
+  overloaded: 'skipped because too many were waiting',
+};
+
+/** The panel with the state, latency, calls and errors of Redis. */
 export class Store {
   #panel = byId('store-panel');
   #note = byId('store-note');
@@ -25,18 +38,21 @@ export class Store {
     const { circuit, instances, callsPerSecond, errors, evictions, latency } = store;
     const errorTexts = Object.entries(errors)
       .filter(([, times]) => times > 0)
-      .map(([kind, times]) => `${count(times)} ${kind.replaceAll('_', ' ')}`);
+      .map(([kind, times]) => `${count(times)} ${FAILURES[kind] ?? kind}`);
     const fallbacks = amount(decisions.fallbackPerSecond);
     const facts = [
-      ['Circuit breaker', CIRCUITS[circuit]],
+      ['State', STATES[circuit]],
       [
         'Latency',
         latency === undefined
-          ? 'no calls now'
+          ? 'no calls in the last minute'
           : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
       ],
-      ['Calls', `${amount(callsPerSecond)}/s; ${fallbacks}/s decided without Redis`],
-      ['Errors', `${errorTexts.join(', ') || 'none'} since the start`],
+      ['Calls', `${amount(callsPerSecond)}/s in the last minute`],
+      ...(decisions.fallbackPerSecond > 0
+        ? [['Without Redis', `${fallbacks} decisions/s in the last minute`]]
+        : []),
+      ['Failed calls', `since the start: ${errorTexts.join(', ') || 'none'}`],
       ...(evictions > 0 ? [['Evicted', `${plural(evictions, 'counter')} since the start`]] : []),
       [
         'Shared by',
