@@ -8,6 +8,7 @@ import { basename, join } from 'node:path';
 import type { BuildOptions, Metafile } from 'esbuild';
 import { build } from 'esbuild';
 import manifest from '../package.json' with { type: 'json' };
+import { packageFiles } from '../src/admin/page/package-files.ts';
 import { loadScript } from '../src/redis/lua-script.ts';
 
 process.chdir(join(import.meta.dirname, '..'));
@@ -16,10 +17,12 @@ const scripts = globSync('lua/*.lua').map((file) => [
   basename(file),
   loadScript(basename(file, '.lua')).source,
 ]);
-const page = globSync('src/admin/page/assets/*').map((file) => [
-  basename(file),
-  readFileSync(file, 'utf8'),
+const assets = globSync('src/admin/page/assets/*.{css,html,js,svg}');
+const pagePaths = new Map([
+  ...assets.map((path) => [basename(path), path] as const),
+  ...packageFiles(),
 ]);
+const page = Array.from(pagePaths, ([name, path]) => [name, readFileSync(path, 'utf8')]);
 
 export const bundleOptions = {
   bundle: true,
@@ -94,7 +97,9 @@ interface BundledPackage {
 
 /** Each package once, also if several folders have the same version. */
 export function bundledPackages(...bundles: readonly Metafile[]): readonly BundledPackage[] {
-  const inputs = bundles.flatMap((bundle) => Object.keys(bundle.inputs));
+  const modules = bundles.flatMap((bundle) => Object.keys(bundle.inputs));
+  // The files of the dashboard are part of a bundle as text, so esbuild does not list them.
+  const inputs = [...modules, ...packageFiles().values()];
   const folders = new Set(
     inputs.flatMap((file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []),
   );

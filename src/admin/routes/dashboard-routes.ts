@@ -8,6 +8,7 @@ import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { FleetView } from '../fleet-view.ts';
 import { problems } from '../openapi-problems.ts';
+import { packageFiles } from '../page/package-files.ts';
 import { asIs, content } from '../schemas.ts';
 import { snapshot } from '../snapshot.ts';
 import { Snapshot } from '../snapshot-schema.ts';
@@ -71,6 +72,8 @@ const FILES = [
   'status.js',
   'store.js',
   'throttled.js',
+  'uplot.css',
+  'uplot.js',
   'upstream-time.js',
   'upstreams.js',
 ] as const;
@@ -138,7 +141,11 @@ const bundled =
   typeof PAGE_FILES === 'undefined' ? {} : (JSON.parse(PAGE_FILES) as Record<string, string>);
 
 function read(file: FileName | 'index.html'): string {
-  return bundled[file] ?? readFileSync(new URL(`../page/assets/${file}`, import.meta.url), 'utf8');
+  const text = bundled[file];
+  if (text !== undefined) return text;
+
+  const path = packageFiles().get(file) ?? new URL(`../page/assets/${file}`, import.meta.url);
+  return readFileSync(path, 'utf8');
 }
 
 function mediaType(file: string): string {

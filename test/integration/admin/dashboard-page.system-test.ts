@@ -100,8 +100,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),
     );
     assert.match(
-      await page.locator('#requests desc').innerHTML(),
-      /^Now .* successful, .* throttled, 0 failed/,
+      (await page.locator('#requests .plot').getAttribute('aria-label')) ?? '',
+      /Now .* successful, .* throttled, 0 failed/,
     );
     assert.match(
       await textOf(page, '#throttled li'),

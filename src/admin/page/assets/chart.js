@@ -1,11 +1,13 @@
-/** A chart of the recent past, with a scale, ticks of time, and the numbers under the pointer. */
-import { el, rebuild, setText, svg } from './dom.js';
+/** A chart of the recent past, drawn by uPlot, with the numbers under the pointer above it. */
+import { el, setText } from './dom.js';
 import { percent } from './format.js';
+import uPlot from './uplot.js';
 
 /**
  * @typedef {object} Series
  * @property {string} label its name in the legend
- * @property {'successful' | 'throttled' | 'failed' | 'accent'} color a class of chart.css
+ * @property {'successful' | 'throttled' | 'failed' | 'accent' | 'median' | 'p99'} color what the
+ *   series means; a color of theme.css
  * @property {boolean} [showsShare] whether its share of all series stands next to its number
  */
 /**
@@ -24,116 +26,88 @@ import { percent } from './format.js';
  *   same steps, the oldest first. A step without a value is null, and is drawn as a gap.
  */
 
-const WIDTH = 900;
-const HEIGHT = 200;
 /** A new chart is this long, so that its first steps are not stretched over its width. */
 const MIN_SECONDS = 120;
-/** More ticks would touch each other on a phone. */
-const MAX_TICKS = 4;
-const MINUTE_MS = 60_000;
-const TICK_MINUTES = [1, 2, 5, 10, 15, 30];
-const HOUR_MINUTES = 60;
-/** Each of these multiples of a power of ten has a round half, for the middle of the scale. */
-const ROUND_TOPS = [1, 2, 4, 6, 8, 10];
+/** The distances between ticks of time, in seconds. */
+const TICK_SECONDS = [60, 120, 300, 600, 900, 1_800, 3_600];
+const FONT = '12px Inter, system-ui, sans-serif';
+const darkScheme = matchMedia('(prefers-color-scheme: dark)');
 
 /** Draws series over time. The newest step is at the right edge. */
 export class TimeChart {
   element = el('div', { class: 'chart' });
   #options;
-  #parts;
-  #description = svg('desc');
-  #grid = svg('path', { class: 'grid' });
-  #cursor = svg('path', { class: 'cursor' });
-  #scale = el('p', { class: 'scale', 'aria-hidden': 'true' });
-  #times = el('p', { class: 'times', 'aria-hidden': 'true' });
-  #pointedTime = el('span', { class: 'pointed', 'aria-hidden': 'true' });
-  /** @type {ChartData | undefined} */
-  #data;
+  #figures;
+  #plot;
+  #frame = el('div', { class: 'plot', role: 'img' });
+  #pointedTime = el('span', { class: 'pointed' });
+  #sizes = new ResizeObserver(() => this.#resize());
+  #repaint = () => this.#plot.redraw(false, true);
   /**
-   * The position of the pointer, as a fraction of the width.
-   * @type {number | undefined}
+   * The values of each series at the times of the plot. Unlike those of the plot, they are not
+   * stacked.
+   * @type {ChartData['values']}
    */
-  #pointer;
+  #values = [];
 
   /** @param {ChartOptions} options */
   constructor(options) {
     this.#options = options;
-    this.#parts = options.series.map((series) => partOf(series, options.shape));
+    this.#figures = options.series.map(figureOf);
+    this.#frame.setAttribute('aria-label', options.title);
+    this.#frame.append(this.#pointedTime);
+    const figures = el('ul', { class: 'figures' }, ...this.#figures.map(({ element }) => element));
+    this.element.append(figures, this.#frame);
 
-    const plot = svg(
-      'svg',
-      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img' },
-      svg('title', {}, options.title),
-      this.#description,
-      this.#grid,
-      ...this.#parts.map(({ path }) => path),
-      this.#cursor,
-    );
-    plot.addEventListener('pointermove', ({ offsetX }) => this.#point(offsetX / plot.clientWidth));
-    plot.addEventListener('pointerleave', () => this.#point(undefined));
-
-    this.element.append(
-      el('ul', { class: 'figures' }, ...this.#parts.map(({ figure }) => figure)),
-      this.#scale,
-      el('div', { class: 'plot' }, plot, this.#pointedTime),
-      this.#times,
-    );
+    const hooks = { setCursor: [() => this.#showFigures()] };
+    this.#plot = new uPlot({ ...plotOptions(options), hooks }, undefined, this.#frame);
+    this.#sizes.observe(this.#frame);
+    darkScheme.addEventListener('change', this.#repaint);
   }
 
   /** @param {ChartData} data */
-  show(data) {
-    this.#data = data;
-    const { shape, minTop, format } = this.#options;
-    const peak = Math.max(0, ...(shape === 'stacked' ? sumsOf(data.values) : knownOf(data.values)));
-    const frame = new Frame(data, roundAbove(Math.max(minTop, peak)));
+  show({ at, stepSeconds, values }) {
+    const { title, shape, format } = this.#options;
+    const steps = Math.max(Math.ceil(MIN_SECONDS / stepSeconds), values[0]?.length ?? 0);
+    const end = Date.parse(at) / 1_000;
+    const times = Array.from({ length: steps }, (_, i) => end - (steps - 1 - i) * stepSeconds);
+    const padded = values.map((series) => times.map((_, i) => series.at(i - steps) ?? null));
+    // Each bar reaches from zero to the top of its series, and the next series covers its base.
+    const drawn = shape === 'stacked' ? padded.map((_, i) => sumsOf(padded.slice(i))) : padded;
 
-    for (const [i, { path }] of this.#parts.entries()) {
-      const values = data.values.slice(i);
-      path.setAttribute('d', shape === 'stacked' ? barsOf(values, frame) : lineOf(values, frame));
-    }
-    this.#showAxes(frame);
-    this.#showFigures(data, frame);
+    this.#values = padded;
+    this.#plot.setData([times, ...drawn]);
+    this.#showFigures();
 
-    const now = this.#parts.map(({ label }, i) => `${this.#text(data.values[i]?.at(-1))} ${label}`);
-    setText(this.#description, `Now ${now.join(', ')}. Maximum: ${format(peak)}.`);
+    const peak = Math.max(0, ...drawn.flat().filter((value) => value !== null));
+    const now = this.#figures.map(({ label }, i) => `${this.#text(values[i]?.at(-1))} ${label}`);
+    const description = `${title}. Now ${now.join(', ')}. Maximum: ${format(peak)}.`;
+    this.#frame.setAttribute('aria-label', description);
   }
 
-  /** @param {number | undefined} fraction */
-  #point(fraction) {
-    this.#pointer = fraction;
-    if (this.#data !== undefined) this.show(this.#data);
+  /** Releases the listeners of a chart that is not shown again. */
+  destroy() {
+    this.#sizes.disconnect();
+    darkScheme.removeEventListener('change', this.#repaint);
+    this.#plot.destroy();
   }
 
-  /** @param {Frame} frame */
-  #showAxes(frame) {
-    // A round value needs no decimal: "2.0 s" becomes "2 s".
-    const labels = [frame.top, frame.top / 2].map((value) =>
-      this.#options.format(value).replace(/\.0(?!\d)/, ''),
-    );
-    rebuild(this.#scale, labels, () => [...labels, '0'].map((label) => el('span', {}, label)));
-
-    const ticks = frame.ticks();
-    rebuild(this.#times, ticks, () => ticks.map(tickLabel));
-
-    const across = [0, HEIGHT / 2, HEIGHT].map((y) => `M0 ${y}H${WIDTH}`);
-    const down = ticks.map(({ fraction }) => `M${(fraction * WIDTH).toFixed(1)} 0V${HEIGHT}`);
-    this.#grid.setAttribute('d', [...across, ...down].join(''));
+  #resize() {
+    const { clientWidth: width, clientHeight: height } = this.#frame;
+    // The chart of a hidden view has no size.
+    if (width > 0) this.#plot.setSize({ width, height });
   }
 
-  /**
-   * Shows the numbers of the step under the pointer, or else of the newest step.
-   * @param {ChartData} data
-   * @param {Frame} frame
-   */
-  #showFigures({ values }, frame) {
-    const isPointing = this.#pointer !== undefined;
-    const step = frame.stepAt(this.#pointer ?? 1);
-    this.#cursor.setAttribute('d', isPointing ? `M${frame.x(step + 0.5)} 0V${HEIGHT}` : '');
-    setText(this.#pointedTime, isPointing ? frame.timeOf(step) : '');
+  /** Shows the numbers of the step under the pointer, or else of the newest step. */
+  #showFigures() {
+    const pointed = this.#plot.cursor.idx;
+    const time = typeof pointed === 'number' ? this.#plot.data[0][pointed] : undefined;
+    setText(this.#pointedTime, time === undefined ? '' : clockText(time, 'medium'));
 
-    const total = sumsOf(values)[step];
-    for (const [i, { number, share, showsShare }] of this.#parts.entries()) {
-      const value = values[i]?.[step];
+    const step = pointed ?? -1;
+    const total = sumsOf(this.#values).at(step);
+    for (const [i, { number, share, showsShare }] of this.#figures.entries()) {
+      const value = this.#values[i]?.at(step);
       setText(number, this.#text(value));
       setText(share, showsShare && value && total ? percent(value / total) : '');
     }
@@ -145,94 +119,106 @@ export class TimeChart {
   }
 }
 
-/** Converts between steps, values and times, and the coordinates of a chart. */
-class Frame {
-  #length;
-  /** The steps before the first value, in a new chart. */
-  #emptySteps;
-  #stepMs;
-  #end;
-
-  /**
-   * @param {ChartData} data
-   * @param {number} top the value at the upper edge
-   */
-  constructor({ at, stepSeconds, values: [first = []] }, top) {
-    this.top = top;
-    this.#length = first.length;
-    this.#emptySteps = Math.max(0, Math.ceil(MIN_SECONDS / stepSeconds) - first.length);
-    this.#stepMs = stepSeconds * 1_000;
-    this.#end = Date.parse(at);
-  }
-
-  get #steps() {
-    return this.#emptySteps + this.#length;
-  }
-
-  /** @param {number} step */
-  x(step) {
-    return ((WIDTH * (this.#emptySteps + step)) / this.#steps).toFixed(1);
-  }
-
-  /** @param {number} value */
-  y(value) {
-    return (HEIGHT * (1 - value / this.top)).toFixed(1);
-  }
-
-  /**
-   * Returns the step with a value that is nearest to a fraction of the width.
-   * @param {number} fraction
-   */
-  stepAt(fraction) {
-    const step = Math.floor(fraction * this.#steps) - this.#emptySteps;
-    return Math.max(0, Math.min(this.#length - 1, step));
-  }
-
-  /** @param {number} step */
-  timeOf(step) {
-    const time = this.#end - (this.#length - 1 - step) * this.#stepMs;
-    return new Date(time).toLocaleTimeString('en-GB');
-  }
-
-  /** Returns round minutes in the time zone of the browser, with their fractions of the width. */
-  ticks() {
-    const spanMs = this.#steps * this.#stepMs;
-    const start = this.#end - spanMs;
-    const minutes = TICK_MINUTES.find((each) => spanMs / (each * MINUTE_MS) <= MAX_TICKS);
-    const gapMs = (minutes ?? HOUR_MINUTES) * MINUTE_MS;
-
-    const ticks = [];
-    for (let time = (Math.floor(start / gapMs) + 1) * gapMs; time <= this.#end; time += gapMs) {
-      const label = new Date(time).toLocaleTimeString('en-GB', { timeStyle: 'short' });
-      ticks.push({ label, fraction: (time - start) / spanMs });
-    }
-    return ticks;
-  }
+/**
+ * @param {ChartOptions} options
+ * @returns {uPlot.Options}
+ */
+function plotOptions({ shape, series, format, minTop }) {
+  const axis = {
+    font: FONT,
+    stroke: () => colorOf('quiet'),
+    grid: { stroke: () => colorOf('line'), width: 1 },
+    ticks: { show: false },
+  };
+  return {
+    // The size is replaced as soon as the chart is visible.
+    width: 300,
+    height: 150,
+    padding: [8, 16, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
+    scales: {
+      y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(minTop, max)] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 26,
+        space: 70,
+        incrs: TICK_SECONDS,
+        values: (_plot, ticks) => ticks.map((time) => clockText(time, 'short')),
+      },
+      {
+        ...axis,
+        size: 54,
+        space: 36,
+        // A round value needs no decimal: "2.0 s" becomes "2 s".
+        values: (_plot, ticks) =>
+          ticks.map((value) => (value === 0 ? '0' : format(value).replace(/\.0(?!\d)/, ''))),
+      },
+    ],
+    series: [{}, ...series.map(shape === 'stacked' ? barsOf : lineOf)],
+  };
 }
 
 /**
- * Creates the elements of a series: its shape, and its figure above the chart.
  * @param {Series} series
- * @param {ChartOptions['shape']} shape
+ * @returns {uPlot.Series}
  */
-function partOf({ label, color, showsShare = false }, shape) {
+function barsOf({ color }) {
+  // A bar fills its whole step, which ends at its time.
+  const paths = uPlot.paths.bars?.({ size: [1, Number.POSITIVE_INFINITY], align: -1 });
+  return { ...(paths && { paths }), fill: () => colorOf(color), width: 0, points: { show: false } };
+}
+
+/**
+ * @param {Series} series
+ * @returns {uPlot.Series}
+ */
+function lineOf({ color }) {
+  const stroke = () => colorOf(color);
+  return { stroke, width: 2, points: { show: false, fill: stroke, filter: isolatedSteps } };
+}
+
+/**
+ * Returns the steps between two gaps. No line reaches them, so they are drawn as points.
+ * @param {uPlot} plot
+ * @param {number} series
+ */
+function isolatedSteps(plot, series) {
+  const hasValue = Array.from(plot.data[series] ?? [], (value) => typeof value === 'number');
+  return [...hasValue.keys()].filter((i) => hasValue[i] && !hasValue[i - 1] && !hasValue[i + 1]);
+}
+
+/**
+ * Returns a color of theme.css in the current scheme. A canvas cannot resolve `light-dark()`.
+ * @param {string} name
+ */
+function colorOf(name) {
+  const probe = document.body.appendChild(el('span', { hidden: '' }));
+  probe.style.color = `var(--${name})`;
+  const { color } = getComputedStyle(probe);
+  probe.remove();
+  return color;
+}
+
+/**
+ * Creates the figure of a series, which is also its legend.
+ * @param {Series} series
+ */
+function figureOf({ label, color, showsShare = false }) {
   const number = el('b', {}, '–');
   const share = el('span', { class: 'quiet' });
-  const figure = el('li', {}, el('span', { class: `legend ${color}` }, label), number, share);
-  const path = svg('path', { class: `${shape === 'stacked' ? 'area' : 'line'} ${color}` });
-  return { label, showsShare, number, share, figure, path };
+  const element = el('li', {}, el('span', { class: `legend ${color}` }, label), number, share);
+  return { label, showsShare, number, share, element };
 }
 
-/** @param {{ readonly label: string, readonly fraction: number }} tick */
-function tickLabel({ label, fraction }) {
-  const element = el('span', {}, label);
-  element.style.left = `${(100 * fraction).toFixed(2)}%`;
-  return element;
-}
-
-/** @param {ChartData['values']} values */
-function knownOf(values) {
-  return values.flat().filter((value) => value !== null);
+/**
+ * @param {number} seconds since 1970
+ * @param {'short' | 'medium'} timeStyle 14:05 or 14:05:30
+ */
+function clockText(seconds, timeStyle) {
+  return new Date(seconds * 1_000).toLocaleTimeString('en-GB', { timeStyle });
 }
 
 /**
@@ -242,47 +228,4 @@ function knownOf(values) {
 function sumsOf(values) {
   const [first = []] = values;
   return first.map((_, step) => values.reduce((sum, series) => sum + (series[step] ?? 0), 0));
-}
-
-/**
- * Returns the path of the bars of the first series, which stand on those of the other series.
- * @param {ChartData['values']} values
- * @param {Frame} frame
- */
-function barsOf(values, frame) {
-  const bars = sumsOf(values).map((top, step) => {
-    const height = values[0]?.[step];
-    if (!height) return '';
-    const left = frame.x(step);
-    return `M${left} ${frame.y(top)}H${frame.x(step + 1)}V${frame.y(top - height)}H${left}Z`;
-  });
-  return bars.join('');
-}
-
-/**
- * Returns the path of the first series. Each value spans its step, so that one between two gaps is
- * visible too.
- * @param {ChartData['values']} values
- * @param {Frame} frame
- */
-function lineOf([series = []], frame) {
-  const pieces = series.map((value, step) => {
-    if (value === null) return '';
-    const middle = frame.x(step + 0.5);
-    const y = frame.y(value);
-    const isFirst = typeof series[step - 1] !== 'number';
-    const isLast = typeof series[step + 1] !== 'number';
-    const start = isFirst ? `M${frame.x(step)} ${y}H${middle}` : `L${middle} ${y}`;
-    return isLast ? `${start}H${frame.x(step + 1)}` : start;
-  });
-  return pieces.join('');
-}
-
-/**
- * Rounds a positive value up to one of 1, 2, 4, 6, 8, 10, 20, …
- * @param {number} value
- */
-function roundAbove(value) {
-  const power = 10 ** Math.floor(Math.log10(value));
-  return ROUND_TOPS.map((top) => top * power).find((top) => top >= value) ?? value;
 }

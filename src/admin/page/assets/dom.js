@@ -1,6 +1,5 @@
 /** Creates elements from text only, so that text from clients cannot become markup. */
 
-const SVG = 'http://www.w3.org/2000/svg';
 /** Matches a port, together with its host if that is an IPv4 address. */
 const WITH_PORT = /((?:\b\d{1,3}(?:\.\d{1,3}){3})?:\d+\b)/;
 
@@ -15,20 +14,6 @@ export function el(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes))
     if (value !== undefined) element.setAttribute(name, value);
-  element.append(...children);
-  return element;
-}
-
-/**
- * @template {keyof SVGElementTagNameMap} Tag
- * @param {Tag} tag
- * @param {Readonly<Record<string, string | number>>} [attributes]
- * @param {...(Node | string)} children
- * @returns {SVGElementTagNameMap[Tag]}
- */
-export function svg(tag, attributes = {}, ...children) {
-  const element = document.createElementNS(SVG, tag);
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
   element.append(...children);
   return element;
 }

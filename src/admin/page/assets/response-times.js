@@ -14,8 +14,8 @@ export class ResponseTimes {
     title: 'Latency of upstreams over the last 15 minutes',
     shape: 'lines',
     series: [
-      { label: 'median', color: 'accent' },
-      { label: 'p99', color: 'throttled' },
+      { label: 'median', color: 'median' },
+      { label: 'p99', color: 'p99' },
     ],
     format: secondsText,
     minTop: 0.01,
