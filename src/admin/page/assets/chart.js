@@ -24,6 +24,8 @@ import uPlot from './uplot.js';
  * @property {number} stepSeconds
  * @property {readonly (readonly (number | null)[])[]} values For each series, the values of the
  *   same steps, the oldest first. A step without a value is null, and is drawn as a gap.
+ * @property {readonly number[]} [lastMinute] the figure of each series without a pointer, instead
+ *   of its newest step
  */
 
 /** A new chart is this long, so that its first steps are not stretched over its width. */
@@ -40,22 +42,24 @@ export class TimeChart {
   #figures;
   #plot;
   #frame = el('div', { class: 'plot', role: 'img' });
-  #pointedTime = el('span', { class: 'pointed' });
+  #period = el('span', { class: 'pointed' });
   #sizes = new ResizeObserver(() => this.#resize());
-  #repaint = () => this.#plot.redraw(false, true);
+  #repaint = () => this.#plot.redraw(true, true);
   /**
    * The values of each series at the times of the plot. Unlike those of the plot, they are not
    * stacked.
    * @type {ChartData['values']}
    */
   #values = [];
+  /** @type {ChartData['lastMinute']} */
+  #lastMinute;
 
   /** @param {ChartOptions} options */
   constructor(options) {
     this.#options = options;
     this.#figures = options.series.map(figureOf);
     this.#frame.setAttribute('aria-label', options.title);
-    this.#frame.append(this.#pointedTime);
+    this.#frame.append(this.#period);
     const figures = el('ul', { class: 'figures' }, ...this.#figures.map(({ element }) => element));
     this.element.append(figures, this.#frame);
 
@@ -66,7 +70,7 @@ export class TimeChart {
   }
 
   /** @param {ChartData} data */
-  show({ at, stepSeconds, values }) {
+  show({ at, stepSeconds, values, lastMinute }) {
     const { title, shape, format } = this.#options;
     const steps = Math.max(Math.ceil(MIN_SECONDS / stepSeconds), values[0]?.length ?? 0);
     const end = Date.parse(at) / 1_000;
@@ -76,6 +80,7 @@ export class TimeChart {
     const drawn = shape === 'stacked' ? padded.map((_, i) => sumsOf(padded.slice(i))) : padded;
 
     this.#values = padded;
+    this.#lastMinute = lastMinute;
     this.#plot.setData([times, ...drawn]);
     this.#showFigures();
 
@@ -98,16 +103,18 @@ export class TimeChart {
     if (width > 0) this.#plot.setSize({ width, height });
   }
 
-  /** Shows the numbers of the step under the pointer, or else of the newest step. */
+  /** Shows the numbers of the step under the pointer, or else the newest numbers. */
   #showFigures() {
-    const pointed = this.#plot.cursor.idx;
-    const time = typeof pointed === 'number' ? this.#plot.data[0][pointed] : undefined;
-    setText(this.#pointedTime, time === undefined ? '' : clockText(time, 'medium'));
+    const step = this.#plot.cursor.idx ?? -1;
+    const time = this.#plot.data[0]?.[step];
+    const means = time === undefined ? this.#lastMinute : undefined;
+    const period = means === undefined ? '' : 'Mean of the last minute';
+    setText(this.#period, time === undefined ? period : clockText(time, 'medium'));
 
-    const step = pointed ?? -1;
-    const total = sumsOf(this.#values).at(step);
+    const values = means ?? this.#values.map((series) => series.at(step) ?? null);
+    const total = values.filter((value) => value !== null).reduce((sum, value) => sum + value, 0);
     for (const [i, { number, share, showsShare }] of this.#figures.entries()) {
-      const value = this.#values[i]?.at(step);
+      const value = values[i];
       setText(number, this.#text(value));
       setText(share, showsShare && value && total ? percent(value / total) : '');
     }
@@ -138,6 +145,7 @@ function plotOptions({ shape, series, format, minTop }) {
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: {
+      x: { range: withHalfSteps },
       y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(minTop, max)] },
     },
     axes: [
@@ -162,12 +170,21 @@ function plotOptions({ shape, series, format, minTop }) {
 }
 
 /**
+ * Widens the axis of time for the outer bars, which are centered on their times.
+ * @type {uPlot.Range.Function}
+ */
+function withHalfSteps(plot, min, max) {
+  const [first = 0, second = 0] = plot.data[0] ?? [];
+  const halfStep = (second - first) / 2;
+  return [min - halfStep, max + halfStep];
+}
+
+/**
  * @param {Series} series
  * @returns {uPlot.Series}
  */
 function barsOf({ color }) {
-  // A bar fills its whole step, which ends at its time.
-  const paths = uPlot.paths.bars?.({ size: [1, Number.POSITIVE_INFINITY], align: -1 });
+  const paths = uPlot.paths.bars?.({ size: [1, Number.POSITIVE_INFINITY] });
   return { ...(paths && { paths }), fill: () => colorOf(color), width: 0, points: { show: false } };
 }
 

@@ -19,6 +19,7 @@ import { Queues } from './queues.js';
 import { Reload } from './reload.js';
 import { Requests } from './requests.js';
 import { ResponseTimes } from './response-times.js';
+import { Shares } from './shares.js';
 import { Status } from './status.js';
 import { Store } from './store.js';
 import { Throttled } from './throttled.js';
@@ -36,6 +37,7 @@ const openLimit = new OpenLimit();
 const parts = [
   fleet,
   new Requests(),
+  new Shares(),
   new ResponseTimes(),
   new Throttled(),
   new Crowd(),

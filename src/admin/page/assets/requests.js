@@ -1,11 +1,12 @@
 /** Successful, throttled and failed requests of the last 15 minutes. */
 import { TimeChart } from './chart.js';
 import { byId, el, setText } from './dom.js';
+import { trafficScope } from './fleet.js';
 import { amount, secondsText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
-/** The chart of requests per second. */
+/** The chart of requests per second, on all instances together. */
 export class Requests {
   #chart = new TimeChart({
     title: 'Requests per second over the last 15 minutes',
@@ -25,9 +26,16 @@ export class Requests {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ at, history, requests, fleetTop }) {
-    const { stepSeconds, successful, throttled, failed } = history;
-    this.#chart.show({ at, stepSeconds, values: [successful, throttled, failed] });
+  show(snapshot) {
+    const { at, traffic, requests, fleetTop } = snapshot;
+    const { history, perSecond } = traffic;
+    this.#chart.show({
+      at,
+      stepSeconds: history.stepSeconds,
+      values: [history.successful, history.throttled, history.failed],
+      lastMinute: [perSecond.successful, perSecond.throttled, perSecond.failed],
+    });
+    setText(byId('requests-scope'), `on ${trafficScope(snapshot)}`);
     setText(this.#facts, factsOf(requests, fleetTop));
   }
 }
@@ -39,7 +47,7 @@ export class Requests {
 function factsOf({ latency }, isInFleet) {
   if (latency !== undefined) {
     const times = `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
-    return `Response time in the last minute: ${times}`;
+    return `Response time${isInFleet ? ' on this instance' : ''} in the last minute: ${times}`;
   }
   if (isInFleet) return 'This instance got no requests in the last minute.';
   return 'No requests in the last minute. Check that clients use the address of Sluice.';

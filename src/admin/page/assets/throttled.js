@@ -6,6 +6,7 @@ import { listed, plural, timeOf } from './format.js';
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {NonNullable<Limit['top']>['denied'][number] & { readonly limit: Limit }} Denied */
+/** @typedef {ReturnType<typeof clientOf>} Client */
 
 const ROWS = 6;
 
@@ -15,17 +16,20 @@ class Row {
   #where = el('p', { class: 'quiet' });
   element = el('li', {}, this.#key.element, this.#times, this.#where);
 
-  /**
-   * @param {{ readonly denied: readonly [Denied, ...Denied[]], readonly at: string }} item by each
-   *   limit
-   */
-  show({ denied, at }) {
-    const [{ limit, count, since, routes = [], ...key }] = denied;
+  /** @param {Client & { readonly at: string }} client */
+  show({ denied, requests, isExact, at }) {
+    const [first] = denied;
+    if (first === undefined) return;
+
+    const { limit, ...key } = first;
+    const [since] = denied.flatMap((entry) => entry.since ?? []).toSorted();
+    const routes = [...new Set(denied.flatMap((entry) => entry.routes ?? []))];
     this.#key.show(limit, key);
     const ban = denied.some(({ banned }) => banned) ? ', banned' : '';
-    setText(this.#times, `${plural(count, 'request')}${ban}`);
+    setText(this.#times, `${isExact ? '' : 'at least '}${plural(requests, 'request')}${ban}`);
     const time = since && `since ${timeOf(since, at)}`;
-    const where = limit.routes.length > 1 && routes.length > 0 && `on ${listed(routes)}`;
+    const hasManyRoutes = denied.some((by) => by.limit.routes.length > 1);
+    const where = hasManyRoutes && routes.length > 0 && `on ${listed(routes)}`;
     setText(
       this.#where,
       [listed(denied.map((by) => by.limit.name)), time, where].filter(Boolean).join(' '),
@@ -45,12 +49,50 @@ export class Throttled {
       .filter(({ mode }) => mode === 'enforce')
       .flatMap((limit) => (limit.top?.denied ?? []).map((entry) => ({ ...entry, limit })))
       .toSorted((a, b) => b.count - a.count);
-    const clients = [...Map.groupBy(all, ({ key }) => key).values()];
-    this.#rows.show(
-      clients.slice(0, ROWS).map((denied) => ({ denied: /** @type {[Denied]} */ (denied), at })),
-    );
+    const clients = [...Map.groupBy(all, ({ key }) => key).values()]
+      .map(clientOf)
+      .toSorted((a, b) => b.requests - a.requests);
+    this.#rows.show(clients.slice(0, ROWS).map((client) => ({ ...client, at })));
     setText(this.#none, noteOf(snapshot, all.length > 0));
   }
+}
+
+/**
+ * Adds up the throttled requests of a client. Several limits can deny the same request, so only
+ * limits that never see the same request are added. If others remain, the sum is a lower bound.
+ * @param {readonly Denied[]} denied by each limit, the highest count first
+ */
+function clientOf(denied) {
+  /** @type {Denied[]} */
+  const added = [];
+  for (const entry of denied) {
+    if (added.every(({ limit }) => areDisjoint(limit, entry.limit))) added.push(entry);
+  }
+
+  // `count` may be too high by `error`.
+  const requests = added.reduce((sum, { count, error }) => sum + count - error, 0);
+  const isExact = added.length === denied.length && added.every(({ error }) => error === 0);
+  return { denied, requests, isExact };
+}
+
+/**
+ * Whether two limits are known never to see the same request.
+ * @param {Limit} a
+ * @param {Limit} b
+ */
+function areDisjoint(a, b) {
+  if (!hasKnownRoutes(a) || !hasKnownRoutes(b)) return false;
+  return !a.routes.some((route) => b.routes.includes(route));
+}
+
+/**
+ * A limit without routes decides on calls from other proxies, which may name any limits. The
+ * snapshot cuts a long list of routes, and ends it with the number of those left out.
+ * @param {Limit} limit
+ */
+function hasKnownRoutes({ routes }) {
+  const last = routes.at(-1);
+  return last !== undefined && !/^and \d+ more$/.test(last);
 }
 
 /**

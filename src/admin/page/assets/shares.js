@@ -1,0 +1,98 @@
+/** How the decisions of the instances add up for the busiest limit. */
+import { byId, el, rebuild, setText } from './dom.js';
+import { trafficScope } from './fleet.js';
+import { amount, plural } from './format.js';
+import { limitAddress } from './navigation.js';
+
+/** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
+/** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
+/** @typedef {NonNullable<Limit['traffic']>} Traffic */
+/** @typedef {Pick<Traffic, 'allowedPerSecond' | 'deniedPerSecond'>} Rates */
+
+/** Another limit must be busier by this factor, so that similar limits do not take turns. */
+const CLEAR_LEAD = 1.2;
+
+/** The table of the busiest limit, with a row for each instance and their sum. */
+export class Shares {
+  #panel = byId('shares-panel');
+  /** @type {string | undefined} */
+  #shownName;
+
+  /** @param {Snapshot} snapshot */
+  show(snapshot) {
+    const limit = this.#choose(snapshot.limits);
+    this.#shownName = limit?.name;
+    this.#panel.hidden = limit === undefined;
+    if (limit?.traffic === undefined) return;
+
+    const { name, mode, traffic } = limit;
+    rebuild(byId('shares-limit'), name, () => [el('a', { href: limitAddress(name) }, name)]);
+    setText(byId('shares-scope'), `on ${trafficScope(snapshot)}`);
+    setText(byId('shares-summary'), summaryOf(limit, snapshot.traffic.knownInstances));
+    setText(byId('shares-denied'), mode === 'shadow' ? 'Would throttle/s' : 'Throttled/s');
+
+    const parts = partsOf(traffic);
+    rebuild(byId('share-rows'), traffic, () => parts.map((part) => row(part, totalOf(traffic))));
+    rebuild(byId('share-sum'), traffic, () =>
+      parts.length > 1 ? [row({ ...traffic, label: 'Together' }, totalOf(traffic))] : [],
+    );
+  }
+
+  /** @param {readonly Limit[]} limits */
+  #choose(limits) {
+    /** @param {Limit} limit */
+    const weightOf = ({ name, traffic }) =>
+      (traffic ? totalOf(traffic) : 0) * (name === this.#shownName ? CLEAR_LEAD : 1);
+    const known = limits.filter(({ traffic }) => traffic?.byInstance !== undefined);
+    return known.toSorted((a, b) => weightOf(b) - weightOf(a))[0];
+  }
+}
+
+/** @param {Rates} rates */
+function totalOf({ allowedPerSecond, deniedPerSecond }) {
+  return allowedPerSecond + deniedPerSecond;
+}
+
+/**
+ * @param {Limit} limit
+ * @param {number} instances
+ */
+function summaryOf({ rates, max, key, sharing }, instances) {
+  const quota = max === undefined ? rates.join(' and ') : `${max} at a time`;
+  const rule = key.join() === 'global' ? `${quota} in total` : `${quota} per client`;
+  if (instances === 1) return `${rule}.`;
+  if (sharing === 'local') return `${rule}. Each of ${plural(instances, 'instance')} counts alone.`;
+  return `${plural(instances, 'instance')} share this limit through ${sharing}: ${rule}.`;
+}
+
+/**
+ * Returns the rates of each instance. Instances on the same host are numbered.
+ * @param {Traffic} traffic
+ */
+function partsOf({ byInstance = [], others }) {
+  const parts = [...Map.groupBy(byInstance, ({ host }) => host)].flatMap(([host, instances]) =>
+    instances.map((rates, i) => ({
+      ...rates,
+      label: instances.length === 1 ? host : `${host} #${i + 1}`,
+    })),
+  );
+  if (others === undefined) return parts;
+  return [...parts, { ...others, label: plural(others.instances, 'other instance') }];
+}
+
+/**
+ * @param {Rates & { readonly label: string }} part
+ * @param {number} total the decisions per second that fill the whole width
+ */
+function row({ label, allowedPerSecond, deniedPerSecond }, total) {
+  /** @type {(color: string, perSecond: number) => HTMLElement} */
+  const segment = (color, perSecond) => {
+    const element = el('span', { class: color });
+    element.style.width = `${total === 0 ? 0 : (100 * perSecond) / total}%`;
+    return element;
+  };
+  const segments = [segment('successful', allowedPerSecond), segment('throttled', deniedPerSecond)];
+  const bar = el('span', { class: 'segments', 'aria-hidden': 'true' }, ...segments);
+  const cells = [allowedPerSecond, deniedPerSecond].map((rate) => el('td', {}, amount(rate)));
+  return el('tr', {}, el('th', { scope: 'row' }, label, bar), ...cells);
+}

@@ -1,0 +1,74 @@
+/** The first screen of the dashboard in a real browser, with two instances that share Redis. */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Browser, Page } from 'playwright-core';
+import { startApp } from '../../support/app.ts';
+import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { eventually } from '../../support/eventually.ts';
+import { request } from '../../support/http.ts';
+import { startRedis } from '../../support/redis.ts';
+
+const LISTENERS = {
+  listen: '127.0.0.1:0',
+  admin: { listen: '127.0.0.1:0' },
+  log: { level: 'warn', access: 'off' },
+};
+
+async function shows(page: Page, selector: string, pattern: RegExp): Promise<void> {
+  await eventually(`${selector} shows ${pattern}`, async () =>
+    pattern.test(await textOf(page, selector)),
+  );
+}
+
+describe('the overview of the dashboard', { timeout: 240_000 }, () => {
+  let browser: Browser;
+  before(async () => {
+    browser = await startBrowser();
+  });
+  after(() => browser.close());
+
+  it('counts each throttled request of a client once', async () => {
+    const limit = { key: 'ip', rate: '1/1h' };
+    await using gateway = await startApp({
+      ...LISTENERS,
+      routes: [
+        { match: { path: '/a' }, respond: {}, limits: ['a'] },
+        { match: { path: '/b' }, respond: {}, limits: ['b'] },
+        { match: { path: '/both' }, respond: {}, limits: ['c', 'd'] },
+      ],
+      limits: { a: limit, b: limit, c: limit, d: limit },
+    });
+    await using watched = await openPage(browser, gateway.adminUrl);
+
+    for (const path of 'aaaaaabbbb') await request({ port: gateway.port, path: `/${path}` });
+    await shows(watched.page, '#throttled', /^127\.0\.0\.1 8 requests a, b since/);
+
+    for (let i = 0; i < 3; i++) await request({ port: gateway.port, path: '/both' });
+    await shows(watched.page, '#throttled', /^127\.0\.0\.1 at least 10 requests/);
+    assert.deepEqual(watched.errors, []);
+  });
+
+  it('shows the traffic of other instances, and the numbers under the pointer', async (t) => {
+    const redis = await startRedis();
+    t.after(() => redis.stop());
+    const config = {
+      ...LISTENERS,
+      redis: { url: redis.url, timeout: '2s' },
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'ip', rate: '5/1h' } },
+    };
+    await using idle = await startApp(config);
+    await using busy = await startApp(config);
+    await using watched = await openPage(browser, idle.adminUrl);
+    const { page, errors } = watched;
+    for (let i = 0; i < 20; i++) await request({ port: busy.port });
+
+    await shows(page, '#requests-panel', /on all 2 instances .* throttled \S+ 75%/);
+    await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
+    await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
+
+    await page.hover('#requests .u-over');
+    await shows(page, '#requests .pointed', /^\d\d:\d\d:\d\d$/);
+    assert.deepEqual(errors, []);
+  });
+});
