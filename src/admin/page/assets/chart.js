@@ -6,7 +6,7 @@ import uPlot from './uplot.js';
 /**
  * @typedef {object} Series
  * @property {string} label its name in the legend
- * @property {'successful' | 'throttled' | 'failed' | 'accent' | 'median' | 'p99'} color what the
+ * @property {'successful' | 'throttled' | 'failed' | 'clients' | 'median' | 'p99'} color what the
  *   series means; a color of theme.css
  * @property {boolean} [showsShare] whether its share of all series stands next to its number
  */

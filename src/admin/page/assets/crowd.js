@@ -9,7 +9,7 @@ import { SCRAPERS_RECIPE } from './recipes.js';
 
 class GroupRow {
   #name = el('span', { class: 'name' });
-  #bar = el('span', { class: 'bar', 'aria-hidden': 'true' });
+  #bar = el('span', { class: 'bar clients', 'aria-hidden': 'true' });
   #share = el('td');
   element = el('tr', {}, el('th', { scope: 'row' }, this.#name, this.#bar), this.#share);
 
@@ -29,7 +29,7 @@ export class Crowd {
   #chart = new TimeChart({
     title: 'Distinct client addresses over the last 15 minutes',
     shape: 'lines',
-    series: [{ label: 'in one minute', color: 'accent' }],
+    series: [{ label: 'in one minute', color: 'clients' }],
     format: (value) => (value < 1_000 ? count(value) : amount(value)),
     minTop: 10,
   });

@@ -13,7 +13,7 @@ const WHOLE_SECONDS_FROM_MS = 1_000_000;
 
 class TimeRow {
   #key = new KeyButton();
-  #bar = el('span', { class: 'bar', 'aria-hidden': 'true' });
+  #bar = el('span', { class: 'bar clients', 'aria-hidden': 'true' });
   #time = el('td');
   element = el('tr', {}, el('th', { scope: 'row' }, this.#key.element, this.#bar), this.#time);
 
