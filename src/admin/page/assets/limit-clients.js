@@ -82,8 +82,7 @@ class ClientRow {
   element = el(
     'tr',
     {},
-    el('th', { scope: 'row' }, this.#key.element),
-    el('td', { class: 'text' }, this.#limit),
+    el('th', { scope: 'row' }, this.#key.element, this.#limit),
     this.#checked,
     this.#denied,
   );
