@@ -7,6 +7,7 @@ import { RESULTS } from '../telemetry/metrics/metrics.ts';
 import { eachOf } from '../telemetry/metrics/series.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { FleetState } from './fleet-view.ts';
+import { countServing } from './fleet-view.ts';
 import { STEP_SECONDS } from './history.ts';
 import { definedFields } from './json-values.ts';
 import { quantiles, rounded, sum } from './rates.ts';
@@ -121,11 +122,9 @@ function knownInstances(deps: AdminDeps, fleet: FleetState | undefined): number 
   const ofStore = deps.store()?.instances ?? 1;
   if (fleet?.overview === undefined) return ofStore;
 
-  const { instances, missing, sampledFrom, trafficByInstance = [] } = fleet.overview;
-  // In Redis, the workers of a supervisor report in its place.
-  const hasOwnTraffic = trafficByInstance.some(({ id }) => id === deps.instance);
-  const serving = instances.filter(({ id }) => id !== deps.instance || hasOwnTraffic);
-  return sampledFrom ?? Math.max(ofStore, serving.length + missing.length);
+  const { overview } = fleet;
+  const asked = countServing(overview, overview, deps.instance) + overview.missing.length;
+  return overview.sampledFrom ?? Math.max(ofStore, asked);
 }
 
 /**

@@ -100,7 +100,8 @@ export class FleetView {
     const [overview, tops] = await Promise.all([pendingOverview, this.#topsOf(pendingOverview)]);
 
     const results = [overview, ...tops.values()];
-    const instances = Math.min(...results.map((result) => result.instances.length));
+    const responded = (result: FleetTop) => countServing(result, overview, this.#deps.instance);
+    const instances = Math.max(1, Math.min(...results.map(responded)));
     const denyingLimits = overview.denied.keys.map(({ key }) => key);
     const { crowd } = overview;
 
@@ -110,7 +111,7 @@ export class FleetView {
       return { tops, crowd, overview, denyingLimits, instances, missing, sampledFrom };
     }
 
-    const asked = results.map((result) => result.instances.length + result.missing.length);
+    const asked = results.map((result) => responded(result) + result.missing.length);
     // After a restart, Redis does not list the instances that have not sent a heartbeat yet.
     const known = Math.max(this.#instancesOfStore(), ...asked);
     return { tops, crowd, overview, denyingLimits, instances, missing: known - instances };
@@ -145,6 +146,15 @@ export class FleetView {
   #instancesOfStore(): number {
     return this.#deps.store()?.instances ?? 1;
   }
+}
+
+/**
+ * Counts the instances in `result`. The instance `self` is left out if it has no traffic in
+ * `overview`: it is then a supervisor, whose workers report to Redis in its place.
+ */
+export function countServing(result: FleetTop, overview: FleetTop, self: string): number {
+  const isServing = overview.trafficByInstance?.some(({ id }) => id === self) === true;
+  return result.instances.filter(({ id }) => id !== self || isServing).length;
 }
 
 /** Returns a function that looks up the count of a key. Keys that are not listed count as 0. */

@@ -38,6 +38,7 @@ async function snapshotOf(
     return [`instance-${i}`, received] as const;
   });
   await using running = await startAdmin({
+    instance: 'instance-0',
     top: () => NO_KEYS,
     fleetTop: { collect: async () => ({ ...addUpTops(new Map(found), []), sampledFrom }) },
   });
@@ -85,6 +86,11 @@ describe('the traffic of a fleet', () => {
     const invalid = summary({ perSecond: { successful: -1, throttled: 0, failed: 0 } });
     const { traffic } = await snapshotOf([summary(), summary(), undefined, invalid]);
     assert.deepEqual([traffic.scope, traffic.instances, traffic.knownInstances], ['some', 2, 4]);
+  });
+
+  it('does not count a supervisor besides its workers', async () => {
+    const { traffic, fleet } = await snapshotOf([undefined, summary(), summary()]);
+    assert.deepEqual([traffic.scope, traffic.instances, fleet?.instances], ['all', 2, 2]);
   });
 
   it('does not extrapolate a sample', async () => {

@@ -149,7 +149,7 @@ function readinessPart({ ready, reasons, untrustedProxies }) {
 function upstreamsPart(snapshot) {
   const { upstreams, upstreamsLeftOut, at } = snapshot;
   return {
-    name: plural(upstreams.length + upstreamsLeftOut, 'upstream'),
+    ...(upstreams.length > 0 && { name: plural(upstreams.length + upstreamsLeftOut, 'upstream') }),
     problems: [
       ...upstreams.flatMap((upstream) => slownessProblems(upstream, snapshot)),
       ...upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
