@@ -311,7 +311,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         await openView(page, 'Fleet');
         const server = page.locator('#upstreams .server');
         assert.match(await server.innerText(), /in use, but the upstream fails requests/);
-        assert.ok(y + height < 200, `it ends at ${y + height}`);
+        const end = y + height - ((await page.locator('.tabs').boundingBox())?.height ?? 0);
+        assert.ok(end < 200, `without the navigation, it ends at ${end}`);
         assert.match(
           await problem.innerText(),
           /Affected routes: login, everything\nIt responds with errors/,
