@@ -16,7 +16,7 @@ import { readOptions } from './options.ts';
 import { checkPanels } from './panels.ts';
 import { brokenPanels } from './rendered-panels.ts';
 import { SERVERS, startStack } from './stack.ts';
-import { Traffic, waveAgainst } from './traffic.ts';
+import { Traffic } from './traffic.ts';
 
 const SCREENSHOTS = fileURLToPath(new URL('../../build/grafana', import.meta.url));
 /** Grafana loads only the panels in view, so the window is as high as the longest dashboard. */
@@ -36,9 +36,9 @@ async function main(): Promise<boolean> {
   await using stack = await startStack(defaults.ports);
   assert.ok(stack.prometheus !== undefined);
 
-  await using traffic = new Traffic(stack, new AbortController().signal);
-  const attack = traffic.playForever(waveAgainst(stack.limits, defaults.perSecond));
-  return await Promise.race([checkBoards(stack.prometheus), attack]);
+  const attack = { limits: stack.limits, perSecond: defaults.perSecond };
+  await using traffic = new Traffic(stack, attack, new AbortController().signal);
+  return await Promise.race([checkBoards(stack.prometheus), traffic.attackForever()]);
 }
 
 async function checkBoards(prometheus: Prometheus): Promise<boolean> {

@@ -2,6 +2,7 @@
 export interface Latency {
   readonly median: number;
   readonly p99: number;
+  readonly max: number;
 }
 
 /** The fields of a log line that matter here. Only lines of the access log have them. */
@@ -33,7 +34,9 @@ export class DecisionTimes {
     const sorted = this.#millisecondsByRoute.get(route)?.toSorted((a, b) => a - b) ?? [];
     const median = sorted[Math.ceil(sorted.length * 0.5) - 1];
     const p99 = sorted[Math.ceil(sorted.length * 0.99) - 1];
-    return median === undefined || p99 === undefined ? undefined : { median, p99 };
+    const max = sorted.at(-1);
+    if (median === undefined || p99 === undefined || max === undefined) return undefined;
+    return { median, p99, max };
   }
 
   clear(): void {

@@ -1,8 +1,9 @@
 /** The flags of the demo. */
 import { parseArgs } from 'node:util';
+import { GREEDY_CLIENT } from './clients.ts';
 import type { Ports } from './ports.ts';
 import { listPorts } from './ports.ts';
-import { GREEDY_CLIENT, INSTANCE_COUNT } from './shop.ts';
+import { INSTANCE_COUNT } from './shop.ts';
 
 /** What the command line of the demo has asked for. */
 export interface DemoOptions {

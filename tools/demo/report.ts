@@ -1,6 +1,8 @@
 /** Formats what the demo prints, apart from the story. Lines fit into 80 columns. */
+
+import { GREEDY_CLIENT, LOGIN_BOT } from './clients.ts';
 import type { Grafana } from './grafana.ts';
-import { GREEDY_CLIENT, QUOTA } from './shop.ts';
+import { QUOTA } from './shop.ts';
 import type { Stack } from './stack.ts';
 import type { LimitResult, Reply, Round } from './traffic.ts';
 
@@ -27,9 +29,10 @@ export function addressLines(stack: Stack, grafana: Grafana | undefined): string
 }
 
 /** Returns what the instances have allowed in a round, and how the clients have fared. */
-export function roundLines({ limits, greedyReplies, customerReplies }: Round): string[] {
-  const served = `Customers: ${share(customerReplies, 'allowed')} requests served.`;
-  const failures = failureLines([...customerReplies, ...greedyReplies]);
+export function roundLines(round: Round): string[] {
+  const { limits, greedyReplies, loginReplies, shopperReplies } = round;
+  const served = `Shoppers: ${share(shopperReplies, 'allowed')} requests served.`;
+  const failures = failureLines([...shopperReplies, ...greedyReplies, ...loginReplies]);
   if (limits.length === 0) return [served, ...failures];
 
   const isBlocked = greedyReplies.some(({ outcome }) => outcome === 'blocked');
@@ -38,24 +41,30 @@ export function roundLines({ limits, greedyReplies, customerReplies }: Round): s
     tableRow(['limit', 'sharing', `allowed for ${GREEDY_CLIENT}`, 'decision: median (p99)']),
     ...limits.map(limitRow),
     `${served} ${GREEDY_CLIENT}: ${share(greedyReplies, fate)} ${fate}.`,
-    ...lateLines(limits),
+    loginLine(loginReplies),
     ...failures,
   ];
 }
 
 function limitRow({ limit, allowed, latency }: LimitResult): string {
-  const total = allowed.reduce((sum, count) => sum + count, 0);
   return tableRow([
     limit.name,
     limit.sharing,
-    `${allowed.join(' + ')} = ${total} of ${QUOTA}`,
+    allowed === undefined ? 'machine too busy to measure' : sumOf(allowed),
     latency === undefined ? '-' : `${duration(latency.median)} (${duration(latency.p99)})`,
   ]);
 }
 
-function lateLines(limits: readonly LimitResult[]): string[] {
-  const late = limits.reduce((sum, { lateCount }) => sum + lateCount, 0);
-  return late === 0 ? [] : [`The machine is busy: ${late} responses came too late for these sums.`];
+function sumOf(allowed: readonly number[]): string {
+  const total = allowed.reduce((sum, count) => sum + count, 0);
+  return `${allowed.join(' + ')} = ${total} of ${QUOTA}`;
+}
+
+function loginLine(replies: readonly Reply[]): string {
+  const fates = (['allowed', 'throttled', 'banned', 'blocked'] as const)
+    .filter((outcome) => countOf(replies, outcome) > 0)
+    .map((outcome) => `${countOf(replies, outcome)} ${outcome}`);
+  return `Logins of ${LOGIN_BOT.address}: ${fates.join(', ') || 'all failed'}.`;
 }
 
 function failureLines(replies: readonly Reply[]): string[] {
@@ -69,7 +78,11 @@ function tableRow(cells: readonly string[]): string {
 }
 
 function share(replies: readonly Reply[], wanted: Reply['outcome']): string {
-  return `${replies.filter(({ outcome }) => outcome === wanted).length} of ${replies.length}`;
+  return `${countOf(replies, wanted)} of ${replies.length}`;
+}
+
+function countOf(replies: readonly Reply[], wanted: Reply['outcome']): number {
+  return replies.filter(({ outcome }) => outcome === wanted).length;
 }
 
 function duration(ms: number): string {

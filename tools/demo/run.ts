@@ -14,7 +14,7 @@ import { Screen } from './screen.ts';
 import type { Stack } from './stack.ts';
 import { SERVERS, startStack } from './stack.ts';
 import { Story } from './story.ts';
-import { Traffic, waveAgainst } from './traffic.ts';
+import { Traffic } from './traffic.ts';
 
 const EXIT = { success: 0, failure: 1, usage: 2 } as const;
 const WATCH_NPM_EVERY_MS = 500;
@@ -88,15 +88,15 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
   stop.throwIfAborted();
   screen.print(...addressLines(stack, grafana));
 
-  await using traffic = new Traffic(stack, stop);
-  const wave = waveAgainst(stack.limits, options.perSecond);
+  const attack = { limits: stack.limits, perSecond: options.perSecond };
+  await using traffic = new Traffic(stack, attack, stop);
   if (options.check && stack.prometheus !== undefined) {
     const checked = checkPanels(stack.prometheus, (line) => screen.print(line));
-    const hasPassed = await Promise.race([checked, traffic.playForever(wave)]);
+    const hasPassed = await Promise.race([checked, traffic.attackForever()]);
     return hasPassed ? EXIT.success : EXIT.failure;
   }
 
-  return await new Story(stack, traffic, screen, wave).tell();
+  return await new Story(stack, traffic, screen).tell();
 }
 
 /** Without Grafana, the rest of the demo is still useful. */

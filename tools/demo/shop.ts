@@ -1,16 +1,12 @@
-/** The shop of the demo: its clients, its limits, and the configuration of its instances. */
+/** The shop of the demo: its limits, and the configuration of its instances. */
 import type { SharingName } from '../../src/core/types.ts';
+import { API_KEY_HEADER } from './clients.ts';
 
 export const INSTANCE_COUNT = 3;
 
 /** Every limit allows each client `QUOTA` requests in any `WINDOW_SECONDS`. */
 export const QUOTA = 100;
 export const WINDOW_SECONDS = 3;
-
-/** The name of a client is also its API key. */
-export const CUSTOMERS = ['alice', 'bob', 'carol'] as const;
-export const GREEDY_CLIENT = 'price-bot';
-export const CLIENT_HEADER = 'x-api-key';
 
 /** A limit and its route have the same name, which is also the path of the route. */
 export interface ShopLimit {
@@ -34,7 +30,8 @@ export interface InstanceAddresses {
 }
 
 /** Ten times the default, so that a busy laptop does not look like an outage. */
-const DECISION_TIMEOUT = '500ms';
+export const DECISION_TIMEOUT_MS = 500;
+const DECISION_TIMEOUT = `${DECISION_TIMEOUT_MS}ms`;
 
 /** Returns one limit for each way to share counts. `random-leaders` replaces a missing store. */
 export function shopLimits({ redisUrl, etcdUrl }: Stores): readonly ShopLimit[] {
@@ -51,11 +48,13 @@ export function shopLimits({ redisUrl, etcdUrl }: Stores): readonly ShopLimit[] 
 export function instanceConfig(addresses: InstanceAddresses, stores: Stores): object {
   const { redisUrl, etcdUrl } = stores;
   const limits = shopLimits(stores);
-  const perClient = { key: `header:${CLIENT_HEADER}|ip`, rate: `${QUOTA}/${WINDOW_SECONDS}s` };
+  const perClient = { key: `header:${API_KEY_HEADER}|ip`, rate: `${QUOTA}/${WINDOW_SECONDS}s` };
 
   return {
     listen: addresses.listen,
     admin: { listen: addresses.admin },
+    // The demo is the load balancer, and names the addresses of its clients.
+    trustedProxies: ['127.0.0.1/32'],
     redis: redisUrl && { url: redisUrl, timeout: DECISION_TIMEOUT, instances: INSTANCE_COUNT },
     etcd: etcdUrl && { endpoints: [etcdUrl] },
     peers: {
@@ -63,7 +62,7 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
       timeout: DECISION_TIMEOUT,
       discovery: { hosts: addresses.allPeers },
     },
-    customers: `header:${CLIENT_HEADER}`,
+    customers: `header:${API_KEY_HEADER}`,
     upstreams: { shop: { servers: [addresses.application] } },
     routes: [
       ...limits.map(({ name }) => {
@@ -76,8 +75,7 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
       ...Object.fromEntries(limits.map(({ name, sharing }) => [name, { ...perClient, sharing }])),
       // All visitors share this key, which gives the Grafana panels about leases their data.
       'home-page': { key: 'global', rate: '10000/1m', lease: 'auto' },
-      // This limit gives the Grafana panel about bans its data.
-      login: { key: 'ip', rate: '5/1m', sharing: 'random-leaders', ban: '1m' },
+      login: { key: 'ip', rate: '5/1m', sharing: 'random-leaders', ban: { for: '10m', after: 5 } },
     },
   };
 }

@@ -13,11 +13,12 @@ import type { Redis } from '../../test/support/redis.ts';
 import { startRedis } from '../../test/support/redis.ts';
 import type { ServerName } from '../../test/support/servers.ts';
 import { missingServers } from '../../test/support/servers.ts';
+import { CUSTOMERS, GREEDY_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';
 import type { Ports } from './ports.ts';
 import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
 import type { ShopLimit, Stores } from './shop.ts';
-import { CUSTOMERS, GREEDY_CLIENT, INSTANCE_COUNT, instanceConfig, shopLimits } from './shop.ts';
+import { INSTANCE_COUNT, instanceConfig, shopLimits } from './shop.ts';
 
 /** The programs that the demo uses if they are installed. */
 export const SERVERS: readonly ServerName[] = ['redis-server', 'etcd', 'etcdctl', 'prometheus'];

@@ -1,12 +1,12 @@
 /** The chapters of the demo. Each one says what happens and what to watch, and then shows it. */
 import type { Redis } from '../../test/support/redis.ts';
+import { GREEDY_CLIENT, LOGIN_BOT, SHOPPERS } from './clients.ts';
 import { roundLines } from './report.ts';
 import type { Screen } from './screen.ts';
-import { CUSTOMERS, GREEDY_CLIENT, QUOTA, WINDOW_SECONDS } from './shop.ts';
+import { QUOTA, WINDOW_SECONDS } from './shop.ts';
 import type { Stack } from './stack.ts';
 import { isRedisUsed } from './stack.ts';
-import type { Traffic, Wave } from './traffic.ts';
-import { NO_WAVE, ROUND_SECONDS } from './traffic.ts';
+import type { Traffic } from './traffic.ts';
 
 const ATTACK_ROUNDS = 3;
 const OUTAGE_ROUNDS = 2;
@@ -16,13 +16,11 @@ export class Story {
   readonly #stack: Stack;
   readonly #traffic: Traffic;
   readonly #screen: Screen;
-  readonly #wave: Wave;
 
-  constructor(stack: Stack, traffic: Traffic, screen: Screen, wave: Wave) {
+  constructor(stack: Stack, traffic: Traffic, screen: Screen) {
     this.#stack = stack;
     this.#traffic = traffic;
     this.#screen = screen;
-    this.#wave = wave;
   }
 
   /** Tells all chapters and continues the attack. Rejects when the traffic is stopped. */
@@ -37,27 +35,27 @@ export class Story {
     }
 
     this.#yourTurn();
-    for (;;) await this.#play(1, this.#wave);
+    for (;;) await this.#play(1);
   }
 
   async #normalDay(): Promise<void> {
     this.#screen.printChapter(
       'A normal day',
-      `${new Intl.ListFormat('en').format(CUSTOMERS)} browse the shop through all three instances.`,
+      `${SHOPPERS.length} shoppers from several networks browse through all three instances.`,
       `Each limit allows a client ${QUOTA} requests in any ${WINDOW_SECONDS} seconds.`,
     );
-    await this.#play(1, NO_WAVE);
+    this.#screen.showTable(roundLines(await this.#traffic.playCalm()));
   }
 
   async #attack(): Promise<void> {
-    const requests = this.#wave.requestsPerLimit;
     this.#screen.printChapter(
       `${GREEDY_CLIENT} attacks`,
-      `Every ${ROUND_SECONDS} seconds, it sends ${requests} requests for each limit.`,
+      'It sends one wave of requests after another against each limit.',
       'Watch the sums: the three instances add up to one limit. mesh and gossip decide',
       'without a round trip, so they are faster, but can exceed the limit briefly.',
+      `Another bot, ${LOGIN_BOT.address}, guesses passwords. It is throttled, and then banned.`,
     );
-    await this.#play(ATTACK_ROUNDS, this.#wave);
+    await this.#play(ATTACK_ROUNDS);
   }
 
   async #outage(redis: Redis): Promise<void> {
@@ -68,7 +66,7 @@ export class Story {
       `The sum stays near ${QUOTA}, and no request fails. The dashboard and the alerts of`,
       'Prometheus may turn red: they report this planned outage.',
     );
-    await this.#play(OUTAGE_ROUNDS, this.#wave);
+    await this.#play(OUTAGE_ROUNDS);
   }
 
   async #recovery(redis: Redis): Promise<void> {
@@ -80,9 +78,9 @@ export class Story {
     );
     // Requests keep arriving while the instances reconnect.
     do {
-      await this.#traffic.playRound(NO_WAVE);
+      await this.#traffic.playCalm();
     } while (!(await isRedisUsed(this.#stack.instances)));
-    await this.#play(1, this.#wave);
+    await this.#play(1);
   }
 
   #yourTurn(): void {
@@ -95,9 +93,18 @@ export class Story {
     );
   }
 
-  async #play(rounds: number, wave: Wave): Promise<void> {
-    for (let played = 0; played < rounds; played++) {
-      this.#screen.showTable(roundLines(await this.#traffic.playRound(wave)));
+  /** Shows this many rounds of the attack, and more as long as they lower the traffic. */
+  async #play(rounds: number): Promise<void> {
+    for (let played = 1; ; played++) {
+      const round = await this.#traffic.playAttack();
+      this.#screen.showTable(roundLines(round));
+
+      if (round.loweredTo !== undefined) {
+        const rate = `${round.loweredTo} requests per second`;
+        this.#screen.print('', `The machine is busy: ${GREEDY_CLIENT} slows down to ${rate}.`);
+      } else if (played >= rounds) {
+        return;
+      }
     }
   }
 }

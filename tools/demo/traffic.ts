@@ -1,43 +1,50 @@
 /**
  * Sends the requests of the shop's clients in rounds, to each instance in turn, and counts the
- * responses. Customers browse all the time. The greedy client sends one wave per round.
+ * responses. Shoppers browse all the time. In an attack, the greedy client sends one wave per round
+ * against each limit, and another bot guesses passwords.
  *
  * A wave starts with an unused quota and lasts for one window. Its allowed requests therefore add
  * up to the limit, if the instances share their counts correctly.
  */
+import assert from 'node:assert/strict';
+import { randomInt } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { reasonOf } from '../../src/core/errors.ts';
+import type { Client } from './clients.ts';
+import { headersOf, LOGIN_BOT, PRICE_BOT, SHOPPERS } from './clients.ts';
 import type { Latency } from './decision-times.ts';
+import type { Pace } from './pace.ts';
+import { fullPace, slowerPace, WAVE_MS, waveSpacingMs } from './pace.ts';
 import type { ShopLimit } from './shop.ts';
-import { CLIENT_HEADER, CUSTOMERS, GREEDY_CLIENT, WINDOW_SECONDS } from './shop.ts';
+import { DECISION_TIMEOUT_MS, WINDOW_SECONDS } from './shop.ts';
 import type { Stack } from './stack.ts';
 
-export const ROUND_SECONDS = 5;
-
 const WINDOW_MS = WINDOW_SECONDS * 1_000;
-/** The rest of the window is left for the last responses. */
-const WAVE_MS = 0.8 * WINDOW_MS;
 /** A request counts for one bucket longer than the window: up to 9%, with `mesh` and `gossip`. */
 const QUOTA_RETURNS_AFTER_MS = 1.1 * WINDOW_MS;
-/** Each customer uses about a tenth of every limit. */
-const CUSTOMER_REQUESTS_PER_PATH = 15;
+/** The bot is throttled in its first round, and banned in its second. */
+const PASSWORD_GUESSES = 15;
 const RESPONSE_TIMEOUT_MS = 10_000;
 
-/** What the greedy client sends in one round. */
-export interface Wave {
+/** What the greedy client does in an attack. */
+interface Attack {
   readonly limits: readonly ShopLimit[];
-  readonly requestsPerLimit: number;
+  /** Requests per second against all these limits, on average over a round. */
+  readonly perSecond: number;
 }
 
-export const NO_WAVE: Wave = { limits: [], requestsPerLimit: 0 };
+interface Visit {
+  readonly client: Client;
+  readonly path: string;
+}
 
 /** The outcome of one request of the demo. */
 export interface Reply {
   /** Index of the instance that got the request. */
   readonly instance: number;
-  readonly outcome: 'allowed' | 'throttled' | 'blocked' | 'failed';
+  readonly outcome: 'allowed' | 'throttled' | 'banned' | 'blocked' | 'failed';
   /** Why the request failed. */
   readonly cause?: string;
   /** In milliseconds of `performance.now()`. */
@@ -47,10 +54,11 @@ export interface Reply {
 /** What one limit has allowed the greedy client in one round. */
 export interface LimitResult {
   readonly limit: ShopLimit;
-  /** For each instance, the requests of the greedy client that it allowed within one window. */
-  readonly allowed: readonly number[];
-  /** Allowed requests whose responses arrived after that window. */
-  readonly lateCount: number;
+  /**
+   * For each instance, the requests of the greedy client that it allowed within one window.
+   * Undefined if the machine was too slow to measure them.
+   */
+  readonly allowed: readonly number[] | undefined;
   readonly latency: Latency | undefined;
 }
 
@@ -58,51 +66,71 @@ export interface LimitResult {
 export interface Round {
   readonly limits: readonly LimitResult[];
   readonly greedyReplies: readonly Reply[];
-  readonly customerReplies: readonly Reply[];
+  readonly loginReplies: readonly Reply[];
+  readonly shopperReplies: readonly Reply[];
+  /** The greedy client's requests per second from now on, if this round has lowered them. */
+  readonly loweredTo: number | undefined;
 }
 
-/** Returns the wave that sends `perSecond` requests per second, on average over a round. */
-export function waveAgainst(limits: readonly ShopLimit[], perSecond: number): Wave {
-  return { limits, requestsPerLimit: Math.ceil((perSecond * ROUND_SECONDS) / limits.length) };
-}
-
-/** Sends the requests of the demo's clients to the instances. */
+/** Sends the requests of the demo's clients to the instances, fewer on a slow machine. */
 export class Traffic implements AsyncDisposable {
   readonly #stack: Stack;
   readonly #stop: AbortSignal;
   readonly #agent = new Agent({ connections: 64, headersTimeout: RESPONSE_TIMEOUT_MS });
+  readonly #targets: readonly ShopLimit[];
+  #pace: Pace;
 
-  constructor(stack: Stack, stop: AbortSignal) {
+  constructor(stack: Stack, { limits, perSecond }: Attack, stop: AbortSignal) {
     this.#stack = stack;
+    this.#targets = limits;
+    this.#pace = fullPace(perSecond, limits.length);
     this.#stop = stop;
-    // Every client and path waits on this signal.
+    // Every wave waits on this signal.
     setMaxListeners(Number.POSITIVE_INFINITY, stop);
   }
 
-  /** Plays one round after another. Rejects when the traffic is stopped. */
-  async playForever(wave: Wave): Promise<never> {
-    for (;;) await this.playRound(wave);
+  /** Plays one attack after another. Rejects when the traffic is stopped. */
+  async attackForever(): Promise<never> {
+    for (;;) await this.playAttack();
   }
 
-  /** Plays one round of at least `ROUND_SECONDS`. Rejects when the traffic is stopped. */
-  async playRound(wave: Wave): Promise<Round> {
-    const { decisionTimes } = this.#stack;
-    decisionTimes.clear();
+  /** Plays one round without bots. Rejects when the traffic is stopped. */
+  async playCalm(): Promise<Round> {
+    const shopperReplies = await this.#browse();
+    this.#stop.throwIfAborted();
+    return {
+      limits: [],
+      greedyReplies: [],
+      loginReplies: [],
+      shopperReplies,
+      loweredTo: undefined,
+    };
+  }
 
-    const attacking = wave.limits.map(async (limit, index) => {
-      // Requests that leave at the same moment would wait for each other.
-      await this.#sleep((index / wave.limits.length) * (WAVE_MS / wave.requestsPerLimit));
-      return this.#attack(limit, wave.requestsPerLimit);
+  /** Plays one round with shoppers and bots. Rejects when the traffic is stopped. */
+  async playAttack(): Promise<Round> {
+    this.#stack.decisionTimes.clear();
+
+    const spacingMs = waveSpacingMs(this.#pace, this.#targets.length);
+    const sending = this.#targets.map(async (limit, index) => {
+      await this.#sleep(index * spacingMs);
+      return this.#sendWave(limit);
     });
-    const [customerReplies, attacks] = await Promise.all([this.#browse(), Promise.all(attacking)]);
+    const [waves, shopperReplies, loginReplies] = await Promise.all([
+      Promise.all(sending),
+      this.#browse(),
+      this.#guessPasswords(),
+    ]);
     this.#stop.throwIfAborted();
 
+    const limits = waves.map(({ result }) => result);
+    const isMeasured = limits.every(({ allowed }) => allowed !== undefined);
     return {
-      limits: attacks.map(({ limit, allowed, lateCount }) => {
-        return { limit, allowed, lateCount, latency: decisionTimes.latencyOf(limit.name) };
-      }),
-      greedyReplies: attacks.flatMap(({ replies }) => replies),
-      customerReplies,
+      limits,
+      greedyReplies: waves.flatMap(({ replies }) => replies),
+      loginReplies,
+      shopperReplies,
+      loweredTo: isMeasured ? undefined : this.#slowDown(),
     };
   }
 
@@ -110,60 +138,68 @@ export class Traffic implements AsyncDisposable {
     await this.#agent.destroy();
   }
 
-  async #browse(): Promise<Reply[]> {
-    const paths = ['/', ...this.#stack.limits.map(({ name }) => `/${name}`)];
-    const visits = CUSTOMERS.flatMap((customer) => paths.map((path) => ({ customer, path })));
-    const roundMs = ROUND_SECONDS * 1_000;
-    const intervalMs = roundMs / CUSTOMER_REQUESTS_PER_PATH;
+  /** Returns the new requests per second of the greedy client, or undefined at the slowest pace. */
+  #slowDown(): number | undefined {
+    const pace = slowerPace(this.#pace);
+    if (pace === undefined) return undefined;
 
-    const replies = visits.map(async ({ customer, path }, index) => {
-      // Customers do not click at the same moment.
-      await this.#sleep((index / visits.length) * intervalMs);
-      return this.#sendEvenly(customer, path, CUSTOMER_REQUESTS_PER_PATH, roundMs);
-    });
-    return (await Promise.all(replies)).flat();
+    this.#pace = pace;
+    return Math.ceil((pace.requestsPerWave * this.#targets.length * 1_000) / pace.roundMs);
+  }
+
+  #browse(): Promise<Reply[]> {
+    const paths = ['/', ...this.#stack.limits.map(({ name }) => `/${name}`)];
+    const nextVisit = (): Visit => ({ client: anyOf(SHOPPERS), path: anyOf(paths) });
+    return this.#sendEvenly(nextVisit, this.#pace.shopperRequests, this.#pace.roundMs);
+  }
+
+  #guessPasswords(): Promise<Reply[]> {
+    const visit = { client: LOGIN_BOT, path: '/login' };
+    return this.#sendEvenly(() => visit, PASSWORD_GUESSES, this.#pace.roundMs);
   }
 
   /** Sends a wave against one limit, and waits until the greedy client has its quota again. */
-  async #attack(limit: ShopLimit, count: number) {
+  async #sendWave(limit: ShopLimit): Promise<{ result: LimitResult; replies: Reply[] }> {
     const windowEnd = performance.now() + WINDOW_MS;
-    const replies = await this.#sendEvenly(GREEDY_CLIENT, `/${limit.name}`, count, WAVE_MS);
+    const visit = { client: PRICE_BOT, path: `/${limit.name}` };
+    const replies = await this.#sendEvenly(() => visit, this.#pace.requestsPerWave, WAVE_MS);
+
     const allowedReplies = replies.filter(({ outcome }) => outcome === 'allowed');
-
-    // A late response may belong to the next window.
-    const inWindow = allowedReplies.filter(({ receivedAt }) => receivedAt < windowEnd);
-    const allowed = this.#stack.instances.map((_, index) => {
-      return inWindow.filter(({ instance }) => instance === index).length;
-    });
-
     const lastAllowedAt = Math.max(0, ...allowedReplies.map(({ receivedAt }) => receivedAt));
     await this.#sleep(lastAllowedAt + QUOTA_RETURNS_AFTER_MS - performance.now());
-    return { limit, allowed, lateCount: allowedReplies.length - inWindow.length, replies };
+
+    // A late response may belong to the next window. After a timeout, an instance decides alone.
+    const latency = this.#stack.decisionTimes.latencyOf(limit.name);
+    const isInTime = lastAllowedAt < windowEnd && (latency?.max ?? 0) < DECISION_TIMEOUT_MS;
+    const allowed = this.#stack.instances.map((_, index) => {
+      return allowedReplies.filter(({ instance }) => instance === index).length;
+    });
+    return { result: { limit, allowed: isInTime ? allowed : undefined, latency }, replies };
   }
 
-  async #sendEvenly(client: string, path: string, count: number, durationMs: number) {
+  async #sendEvenly(nextVisit: () => Visit, count: number, durationMs: number): Promise<Reply[]> {
     const start = performance.now();
     const replies: Promise<Reply>[] = [];
     for (let sent = 0; sent < count; sent++) {
       await this.#sleep(start + (sent / count) * durationMs - performance.now());
-      replies.push(this.#send(client, path, sent % this.#stack.instances.length));
+      replies.push(this.#send(nextVisit(), sent % this.#stack.instances.length));
     }
     return Promise.all(replies);
   }
 
-  async #send(client: string, path: string, instance: number): Promise<Reply> {
+  async #send({ client, path }: Visit, instance: number): Promise<Reply> {
     const url = `${this.#stack.instances[instance]?.url}${path}`;
     const reply = (outcome: Reply['outcome']): Reply => {
       return { instance, outcome, receivedAt: performance.now() };
     };
 
     try {
-      const headers = { [CLIENT_HEADER]: client };
+      const headers = headersOf(client);
       const { statusCode, body } = await request(url, { dispatcher: this.#agent, headers });
-      await body.dump();
+      const text = await body.text();
 
       if (statusCode === 200) return reply('allowed');
-      if (statusCode === 429) return reply('throttled');
+      if (statusCode === 429) return reply(text.includes('banned') ? 'banned' : 'throttled');
       if (statusCode === 403) return reply('blocked');
       return { ...reply('failed'), cause: `status ${statusCode} from ${url}` };
     } catch (error) {
@@ -174,4 +210,10 @@ export class Traffic implements AsyncDisposable {
   async #sleep(ms: number): Promise<void> {
     if (ms > 0) await sleep(ms, undefined, { signal: this.#stop });
   }
+}
+
+function anyOf<T>(choices: readonly T[]): T {
+  const choice = choices[randomInt(choices.length)];
+  assert.ok(choice !== undefined);
+  return choice;
 }

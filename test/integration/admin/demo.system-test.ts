@@ -11,6 +11,7 @@ import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { readOptions } from '../../../tools/demo/options.ts';
+import { fullPace, slowerPace } from '../../../tools/demo/pace.ts';
 import { usualOrFreePort } from '../../../tools/demo/ports.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
@@ -153,10 +154,11 @@ describe('npm run demo', () => {
     sumsOf(attack, 'reviews', 'gossip');
     // Each instance rounds its third up or down.
     assert.ok(Math.max(...sumsOf(outage, 'search', 'redis')) <= 102, outage);
-    for (const [line, served, sent] of demo.output().matchAll(/Customers: (\d+) of (\d+)/g)) {
+    for (const [line, served, sent] of demo.output().matchAll(/Shoppers: (\d+) of (\d+)/g)) {
       assert.equal(served, sent, line);
     }
     assert.doesNotMatch(demo.output(), /requests failed/);
+    assert.match(demo.output(), /Logins of 203\.0\.113\.66: .*throttled[\s\S]*: 15 banned\./);
     assert.equal(demo.output(), stripVTControlCharacters(demo.output()));
 
     // The names of the clients have survived the outage.
@@ -195,6 +197,19 @@ describe('npm run demo', () => {
     assert.equal(await demo.ended, 0, demo.errors());
     assert.deepEqual(readdirSync(demo.folder), []);
     await untilAllStopped(demo);
+  });
+
+  it('slows down in a few steps, with waves that still exceed the quota', () => {
+    const steps: [roundMs: number, requestsPerWave: number][] = [];
+    for (let pace = slowerPace(fullPace(200, 5)); pace !== undefined; pace = slowerPace(pace)) {
+      steps.push([pace.roundMs, pace.requestsPerWave]);
+    }
+
+    assert.deepEqual(steps, [
+      [6_000, 120],
+      [12_000, 120],
+      [15_000, 120],
+    ]);
   });
 
   it('ends all servers when npm is killed', async () => {

@@ -1,0 +1,54 @@
+/**
+ * How much traffic a round has. A sum reaches the limit only if a wave exceeds the quota within one
+ * window. A slow machine therefore first gets smaller waves, and then one wave after another.
+ */
+import { QUOTA, WINDOW_SECONDS } from './shop.ts';
+
+/** The length of a round, unless the machine is slow. */
+const ROUND_SECONDS = 5;
+/** The rest of the window is left for the last responses. */
+export const WAVE_MS = 0.8 * WINDOW_SECONDS * 1_000;
+
+const ROUND_MS = ROUND_SECONDS * 1_000;
+/** In a round of this length, five waves do not overlap. */
+const LONGEST_ROUND_MS = 3 * ROUND_MS;
+const SMALLEST_WAVE = 1.2 * QUOTA;
+const SHOPPER_REQUESTS = 270;
+const FEWEST_SHOPPER_REQUESTS = 90;
+
+/** The amounts of one round. */
+export interface Pace {
+  readonly roundMs: number;
+  /** What the greedy client sends against each limit that it attacks. */
+  readonly requestsPerWave: number;
+  readonly shopperRequests: number;
+}
+
+/** Returns the pace at which the greedy client averages `perSecond` against all its limits. */
+export function fullPace(perSecond: number, limitCount: number): Pace {
+  return {
+    roundMs: ROUND_MS,
+    requestsPerWave: Math.ceil((perSecond * ROUND_SECONDS) / limitCount),
+    shopperRequests: SHOPPER_REQUESTS,
+  };
+}
+
+/** Returns a pace with about half the requests per second, or undefined for the slowest pace. */
+export function slowerPace({ roundMs, requestsPerWave, shopperRequests }: Pace): Pace | undefined {
+  if (roundMs >= LONGEST_ROUND_MS) return undefined;
+
+  const half = Math.ceil(requestsPerWave / 2);
+  const smallerWave = Math.max(half, Math.min(requestsPerWave, SMALLEST_WAVE));
+  return {
+    roundMs: Math.min(LONGEST_ROUND_MS, (roundMs * smallerWave) / half),
+    requestsPerWave: smallerWave,
+    shopperRequests: Math.max(FEWEST_SHOPPER_REQUESTS, Math.ceil(shopperRequests / 2)),
+  };
+}
+
+/** Returns the milliseconds from the start of one wave to the start of the next in a round. */
+export function waveSpacingMs({ roundMs, requestsPerWave }: Pace, limitCount: number): number {
+  // Requests that leave at the same moment would wait for each other.
+  const interleavedMs = WAVE_MS / requestsPerWave / limitCount;
+  return interleavedMs + (roundMs - ROUND_MS) / Math.max(1, limitCount - 1);
+}
