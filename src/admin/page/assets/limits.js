@@ -135,7 +135,7 @@ function noteOf(shown, total) {
   const notes = [];
   if (shown.length < total) notes.push(`${count(shown.length)} of ${plural(total, 'limit')}.`);
   if (shown.some(({ traffic }) => traffic === undefined)) {
-    notes.push('A dash means that only busier limits are measured here. Open a limit to see its clients.');
+    notes.push('A dash means unknown: only the busiest limits are counted here.');
   }
   return notes.join(' ');
 }
