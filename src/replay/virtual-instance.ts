@@ -14,6 +14,7 @@ import type { Route } from '../proxy/router.ts';
 import { Router } from '../proxy/router.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import { fieldsOf, normalizeDescribed } from '../request/normalized-request.ts';
+import type { LocalStrategyOptions } from '../sharing/local/local-strategy.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../sharing/strategy.ts';
 import type { DelayReport } from './delays.ts';
@@ -30,7 +31,11 @@ export interface VirtualInstanceOptions {
   readonly time: ReplayTime;
   /** Host of requests that are logged without one. */
   readonly host: string | undefined;
+  /** Is called with the checks of each evaluation, and their result. */
+  readonly onReserve?: ReserveListener;
 }
+
+type ReserveListener = (checks: readonly Check[], reservation: Reservation) => void;
 
 /** The decision on one logged request. */
 export interface ReplayDecision {
@@ -93,7 +98,7 @@ export class VirtualInstance {
   readonly #bans = new Map<string, number>();
   #evicted = 0;
 
-  constructor({ config, time, host }: VirtualInstanceOptions) {
+  constructor({ config, time, host, onReserve }: VirtualInstanceOptions) {
     const { clock } = time;
     this.#time = time;
     this.#host = host;
@@ -107,7 +112,10 @@ export class VirtualInstance {
       banned: (limit) => void this.#bans.set(limit, this.bansOf(limit) + 1),
       waited: (limit, outcome, seconds) => this.#delays.get(limit)?.add(outcome, seconds),
     };
-    this.#strategy = new RecordingStrategy({ clock, maxKeys: config.memory.maxKeys, telemetry });
+    this.#strategy = new RecordingStrategy(
+      { clock, maxKeys: config.memory.maxKeys, telemetry },
+      onReserve,
+    );
     void this.#strategy.start();
     const limiter = createOfflineLimiter(this.#strategy, clock, telemetry);
     const limits = Array.from(
@@ -230,7 +238,13 @@ export class VirtualInstance {
 
 /** A {@link LocalStrategy} that records the checked keys. */
 class RecordingStrategy extends LocalStrategy {
+  readonly #onReserve: ReserveListener | undefined;
   #checked: CheckedKey[] = [];
+
+  constructor(options: LocalStrategyOptions, onReserve: ReserveListener | undefined) {
+    super(options);
+    this.#onReserve = onReserve;
+  }
 
   /** The keys checked since {@link forgetChecked}, one for each limit. */
   get checked(): readonly CheckedKey[] {
@@ -247,7 +261,9 @@ class RecordingStrategy extends LocalStrategy {
       const isRecorded = this.#checked.some((checked) => checked.limit === limit);
       if (!isRecorded) this.#checked.push({ limit, key: keyOf(counter) });
     }
-    return super.reserve(checks);
+    const reservation = super.reserve(checks);
+    this.#onReserve?.(checks, reservation);
+    return reservation;
   }
 }
 

@@ -64,6 +64,18 @@ describe('the conclusion of the lab', () => {
     assert.match(conclusion, /With 64 instances, choose gossip: .*\n {2}Not mesh \(sends 40k msg/);
   });
 
+  it('calls close results a tie', () => {
+    const rows = [row('redis', {}), row('random-leaders', { messagesPerSecond: 2_050 })];
+    assert.match(formatConclusion(rows), /choose redis: .*\n {2}A tie with random-leaders\./);
+  });
+
+  it('does not rank errors whose ranges overlap', () => {
+    const samples = [0.01, 0.03].map((excess) => ({ ...FLAWLESS, excess }));
+    const mesh = { ...row('mesh', { excess: 0.02 }), samples };
+    const gossip = row('gossip', { excess: 0.025, messagesPerSecond: 500 });
+    assert.match(formatConclusion([mesh, gossip]), /choose gossip: .*\n {2}Not mesh \(more mess/);
+  });
+
   it('is empty without a choice', () => {
     assert.equal(formatConclusion([row('local', {}), row('redis', {})]), '');
   });

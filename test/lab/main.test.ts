@@ -81,7 +81,18 @@ describe('the lab', () => {
   }, async () => {
     const json = join(folder, 'results.json');
     const svg = join(folder, 'messages.svg');
-    const args = ['--instances', '4', '--seed', '7', '--duration', '1s', '--json', json];
+    const args = [
+      '--instances',
+      '4',
+      '--seed',
+      '7',
+      '--runs',
+      '1',
+      '--duration',
+      '1s',
+      '--json',
+      json,
+    ];
     const read = (): (Run & Measures)[] => JSON.parse(readFileSync(json, 'utf8'));
     const { code, stdout, stderr } = await runLab([...args, '--svg', svg]);
     assert.equal(code, 0, stderr);
@@ -131,6 +142,8 @@ describe('the lab', () => {
     [['--sharing', 'mesh,gosip'], /--sharing: unknown name "gosip" \(did you mean "gossip"\?\)/],
     [['--instances', '1'], /--instances: "1" is not a whole number from 2 to 500/],
     [['--sharing', 'local', '--svg'], /--svg: local is not drawn/],
+    [['--log', 'access.log'], /--log needs your limits \(add --config\)/],
+    [['--config', 'sluice.yaml'], /need a log \(add --log\)/],
     [['--interval', '5'], /--interval: "5" is not a duration of at least 10ms/],
     [['--interval', '600ms'], /--interval: mesh needs at most 500ms, half the window of 1000\/1s/],
     [['--interval', '11s'], /--interval: "11s" is longer than 10s/],

@@ -10,6 +10,8 @@ const MAX_P99_MS = 5;
 const MAX_MESSAGES_PER_SECOND = 10_000;
 /** Errors within 0.1 percentage points count as equal, because another seed changes as much. */
 const SAME_ERROR = 0.001;
+/** Numbers of messages within this factor count as equal. */
+const SAME_MESSAGES = 1.05;
 
 /** A restriction that rules out some strategies. */
 interface Situation {
@@ -67,11 +69,21 @@ function choose(rows: readonly Result[]): Result | undefined {
   const candidates = affordable.length > 0 ? affordable : rows;
 
   const smallestError = Math.min(...candidates.map(errorOf));
-  const mostAccurate = candidates.filter((row) => errorOf(row) <= smallestError + SAME_ERROR);
+  const best = candidates.find((row) => errorOf(row) === smallestError);
+  if (best === undefined) return undefined;
+
+  const mostAccurate = candidates.filter((row) => isAsAccurate(row, best));
   mostAccurate.sort((a, b) => {
     return needsOf(a).length - needsOf(b).length || messagesOf(a) - messagesOf(b);
   });
   return mostAccurate[0];
+}
+
+/** Whether a row errs no more than another, or by less than the seeds of the two differ. */
+function isAsAccurate(row: Result, other: Result): boolean {
+  const errorsOf = ({ measures, samples = [measures] }: Result): number[] =>
+    samples.map(({ excess, falseDenials }) => excess + falseDenials);
+  return Math.min(...errorsOf(row)) <= Math.max(...errorsOf(other)) + SAME_ERROR;
 }
 
 function needsOf({ run }: Result): readonly string[] {
@@ -100,30 +112,33 @@ function drawbackOf({ measures: { p99Ms, messagesPerSecond } }: Result): string 
   return undefined;
 }
 
-/** Returns the recommendation, and a second line with the reasons against the other strategies. */
+/** Returns the recommendation, and lines with its ties and the reasons against the others. */
 function recommend(condition: string, choice: Result, rows: readonly Result[]): string[] {
-  const recommendation = `${condition}, choose ${choice.run.sharing}: ${describe(choice)}.`;
   const rivals = rows.filter((row) => row !== choice);
-  if (rivals.length === 0) return [recommendation];
-
   const byObjection = Map.groupBy(rivals, (rival) => objectionTo(rival, choice));
-  const reasons = [...byObjection].map(([objection, group]) => {
-    return `${group.map(({ run }) => run.sharing).join(' or ')} (${objection})`;
-  });
-  return [recommendation, `  Not ${reasons.join(', ')}.`];
+  const namesOf = (group: readonly Result[]): string[] => group.map(({ run }) => run.sharing);
+
+  const lines = [`${condition}, choose ${choice.run.sharing}: ${describe(choice)}.`];
+  const tied = byObjection.get(undefined);
+  if (tied !== undefined) lines.push(`  A tie with ${namesOf(tied).join(' and ')}.`);
+  const reasons = [...byObjection].flatMap(([objection, group]) =>
+    objection === undefined ? [] : `${namesOf(group).join(' or ')} (${objection})`,
+  );
+  if (reasons.length > 0) lines.push(`  Not ${reasons.join(', ')}.`);
+  return lines;
 }
 
-/** Names the rule of {@link choose} by which the rival has lost. */
-function objectionTo(rival: Result, choice: Result): string {
+/** Names the rule of {@link choose} by which the rival has lost. Returns undefined for a tie. */
+function objectionTo(rival: Result, choice: Result): string | undefined {
   const drawback = drawbackOf(rival);
   if (drawback !== undefined && drawbackOf(choice) === undefined) return drawback;
 
-  const isAsAccurate = errorOf(rival) <= errorOf(choice) + SAME_ERROR;
-  if (isAsAccurate && needsOf(rival).length > needsOf(choice).length) {
+  if (!isAsAccurate(rival, choice)) return 'less accurate';
+  if (needsOf(rival).length > needsOf(choice).length) {
     return `needs ${needsOf(rival).filter(isStore).join(' and ')}`;
   }
-  if (isAsAccurate && messagesOf(rival) > messagesOf(choice)) return 'more messages';
-  return errorOf(rival) > errorOf(choice) ? 'less accurate' : 'no better';
+  if (messagesOf(rival) > messagesOf(choice) * SAME_MESSAGES) return 'more messages';
+  return undefined;
 }
 
 function describe(row: Result): string {

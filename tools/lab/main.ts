@@ -2,15 +2,19 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { Option } from 'commander';
 import { createProgram, print, runProgram, usageError } from '../../src/cli/program.ts';
+import { systemClock } from '../../src/core/clock.ts';
 import { reasonOf, SluiceError } from '../../src/core/errors.ts';
 import { isReplicated, SHARING_NAMES } from '../../src/core/sharings.ts';
 import { didYouMean } from '../../src/core/text/suggest.ts';
 import { formatDuration, parseDuration, parseRate } from '../../src/core/units.ts';
+import { progressLines } from '../../src/replay/progress.ts';
+import { normalizeHost } from '../../src/request/host.ts';
 import { formatConclusion } from './conclusion.ts';
 import { describeScenario, SCENARIOS } from './scenarios.ts';
 import type { Run } from './simulate.ts';
-import { formatHead, formatRow, meanOf } from './table.ts';
+import { formatHead, formatRow, LEGEND, meanOf } from './table.ts';
 import type { Result } from './threads.ts';
 import { simulateAll } from './threads.ts';
 
@@ -23,10 +27,19 @@ interface Flags {
   readonly duration?: string;
   readonly seed: string;
   readonly runs: string;
+  readonly log?: readonly string[];
+  readonly config?: string;
+  readonly pattern?: string;
+  readonly host?: string;
+  readonly roundTrip?: string;
+  readonly legend: boolean;
   readonly json?: string;
   /** true: the flag has no file name. */
   readonly svg?: string | true;
 }
+
+/** The part of a run that does not depend on its traffic. */
+type Variant = Omit<Run, 'scenario'>;
 
 const MAX_INSTANCES = 500;
 /** The largest `peers.interval` that the configuration accepts. */
@@ -36,6 +49,11 @@ const DEFAULT_INSTANCES = '16';
 /** A line in a chart needs several numbers of instances. */
 const DEFAULT_PLOT_INSTANCES = '4,8,16,32,64';
 const DEFAULT_PLOT_FILE = 'lab.svg';
+/** Minutes of a log take long to simulate, and most fleets are small. */
+const DEFAULT_LOG_INSTANCES = '4';
+const DEFAULT_LOG_DURATION = '2m';
+/** A typical round trip within a data center. */
+const DEFAULT_ROUND_TRIP = '1ms';
 
 const lab = createProgram('npm run -s lab --')
   .usage('[options]')
@@ -48,12 +66,34 @@ const lab = createProgram('npm run -s lab --')
   .option(
     '--instances <numbers>',
     `numbers of instances, 2 to ${MAX_INSTANCES} ` +
-      `(default: ${DEFAULT_INSTANCES}; with --svg: ${DEFAULT_PLOT_INSTANCES})`,
+      `(default: ${DEFAULT_INSTANCES}; with --svg: ${DEFAULT_PLOT_INSTANCES}; ` +
+      `with --log: ${DEFAULT_LOG_INSTANCES})`,
   )
   .option('--interval <duration>', 'broadcast interval', '100ms')
-  .option('--duration <duration>', 'duration of the requests (default: that of the scenario)')
+  .option(
+    '--duration <duration>',
+    `duration of the requests (default: that of the scenario; with --log: ${DEFAULT_LOG_DURATION})`,
+  )
   .option('--seed <number>', 'seed of the first run', '1')
-  .option('--runs <number>', 'runs of each, with consecutive seeds; the table shows the means', '1')
+  .option(
+    '--runs <number>',
+    'runs of each, with consecutive seeds; the table shows means and ranges',
+    '3',
+  )
+  .addOption(
+    new Option(
+      '--log <files...>',
+      'simulate the busiest minutes of access logs, oldest first',
+    ).conflicts(['scenario', 'svg', 'json']),
+  )
+  .option('--config <file>', 'with --log: the configuration with your limits')
+  .option(
+    '--round-trip <duration>',
+    `with --log: assumed round trip (default: ${DEFAULT_ROUND_TRIP})`,
+  )
+  .option('--pattern <regex>', 'with --log: format of the lines, as for sluice replay')
+  .option('--host <name>', 'with --log: host of requests that are logged without one')
+  .option('--no-legend', 'do not explain the columns')
   .option('--json <file>', 'write all results as JSON')
   .option('--svg [file]', `draw latency, messages and accuracy (default: ${DEFAULT_PLOT_FILE})`)
   .action(run);
@@ -70,7 +110,19 @@ async function run(flags: Flags): Promise<void> {
     return;
   }
 
-  const runs = runsOf(flags);
+  if (flags.log === undefined) await runScenario(flags);
+  else await runLog(flags.log, flags);
+}
+
+async function runScenario(flags: Flags): Promise<void> {
+  const { config, roundTrip, pattern, host } = flags;
+  if ((config ?? roundTrip ?? pattern ?? host) !== undefined) {
+    throw usageError('--config, --round-trip, --pattern and --host need a log (add --log)');
+  }
+  const scenario = oneOf(Object.keys(SCENARIOS), flags.scenario, '--scenario');
+  const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
+  const runs = variantsOf(flags, defaultSizes).map((variant) => ({ ...variant, scenario }));
+  checkWindow(runs, SCENARIOS[scenario]?.limit.rate);
   const jsonFile = flags.json;
   const svgFile = flags.svg === true ? DEFAULT_PLOT_FILE : flags.svg;
   if (svgFile !== undefined && runs.every(({ sharing }) => sharing === 'local')) {
@@ -82,10 +134,13 @@ async function run(flags: Flags): Promise<void> {
   // Appending nothing reveals a file that cannot be written, before minutes of simulation.
   for (const file of [jsonFile, svgFile]) if (file !== undefined) write(file, '', 'a');
 
-  const notes = describeScenario(flags.scenario.trim());
+  const notes = [...describeScenario(scenario), ...describeSeeds(runs)];
   await print(`${notes.join('\n')}\n\n`);
   const { results, rows } = await printTable(runs);
   await print(formatConclusion(rows));
+  if (flags.legend) {
+    await print(`${LEGEND}\n--svg draws a chart. --log and --config simulate your own traffic.\n`);
+  }
 
   if (jsonFile !== undefined) {
     const runsAndMeasures = results.map((result) => ({ ...result.run, ...result.measures }));
@@ -98,16 +153,68 @@ async function run(flags: Flags): Promise<void> {
   }
 }
 
+/** Compares the strategies for each rate that the busiest minutes of the logs have used. */
+async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
+  if (flags.config === undefined) throw usageError('--log needs your limits (add --config)');
+  if (logs.filter((file) => file === '-').length > 1) throw usageError('- may be given only once');
+  const variants = variantsOf(flags, DEFAULT_LOG_INSTANCES);
+  const durationMs = durationFrom(flags.duration ?? DEFAULT_LOG_DURATION, '--duration', 100);
+  const roundTripMs = durationFrom(flags.roundTrip ?? DEFAULT_ROUND_TRIP, '--round-trip', 1);
+  const host = flags.host === undefined ? undefined : normalizeHost(flags.host);
+  if (flags.host !== undefined && !host) {
+    throw usageError(`--host: ${JSON.stringify(flags.host)} is not a valid host`);
+  }
+
+  // Scenarios start sooner without these modules.
+  const { configFromFile } = await import('../../src/cli/configs.ts');
+  const { readBusiestPeriod } = await import('./busiest-period.ts');
+  const config = configFromFile(flags.config)?.config;
+  if (config === undefined) process.exit(1);
+
+  const { notes, rates } = await readBusiestPeriod({
+    config,
+    logs,
+    pattern: flags.pattern,
+    host,
+    durationMs,
+    roundTripMs,
+    progress: progressLines('reading', systemClock, process.stderr),
+  });
+  await print(`${[...notes, ...describeSeeds(variants)].join('\n')}\n`);
+
+  for (const { title, rate, isReached, traffic } of rates) {
+    const runs = variants.map((variant) => ({ ...variant, scenario: traffic }));
+    checkWindow(runs, rate);
+    await print(`\n${title}\n\n`);
+    const { rows } = await printTable(runs);
+    await print(formatConclusion(rows));
+    if (!isReached) await print('No client reaches this rate, so excess cannot show.\n');
+  }
+  if (flags.legend) await print(LEGEND);
+}
+
+function describeSeeds(runs: readonly Variant[]): string[] {
+  const seeds = new Set(runs.map(({ seed }) => seed)).size;
+  return seeds > 1
+    ? [`Rows are means of ${seeds} seeds, with ranges where the errors differ.`]
+    : [];
+}
+
 /** Simulates the runs, and prints each row as soon as the run with its last seed has ended. */
 async function printTable(runs: readonly Run[]): Promise<{ results: Result[]; rows: Result[] }> {
   const runsPerRow = new Set(runs.map(({ seed }) => seed)).size;
   const results: Result[] = [];
   const rows: Result[] = [];
+  const progress = progressLines('simulating', systemClock, process.stderr);
 
   await print(formatHead());
   for await (const result of simulateAll(runs)) {
     results.push(result);
-    if (results.length % runsPerRow !== 0) continue;
+    if (results.length % runsPerRow !== 0) {
+      const isOfLog = typeof result.run.scenario !== 'string';
+      if (isOfLog) progress(results.length / runs.length, result.run.sharing);
+      continue;
+    }
 
     const row = meanOf(results.slice(-runsPerRow));
     rows.push(row);
@@ -117,14 +224,15 @@ async function printTable(runs: readonly Run[]): Promise<{ results: Result[]; ro
 }
 
 /** @throws SluiceError SLUICE_USAGE */
-function runsOf(flags: Flags): Run[] {
-  const scenario = oneOf(Object.keys(SCENARIOS), flags.scenario, '--scenario');
+function variantsOf(flags: Flags, defaultSizes: string): Variant[] {
   const sharings = flags.sharing.split(',').map((name) => oneOf(SHARING_NAMES, name, '--sharing'));
-  const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
   const sizes = (flags.instances ?? defaultSizes).split(',');
   const instances = sizes.map((text) => numberFrom(text, '--instances', 2, MAX_INSTANCES));
   const interval = flags.interval.trim();
-  checkInterval(interval, scenario, sharings.find(isReplicated));
+  if (durationFrom(interval, '--interval', 10) > MAX_INTERVAL_SECONDS * 1_000) {
+    const text = JSON.stringify(interval);
+    throw usageError(`--interval: ${text} is longer than ${MAX_INTERVAL_SECONDS}s`);
+  }
   const durationMs =
     flags.duration === undefined ? undefined : durationFrom(flags.duration, '--duration', 100);
   const first = numberFrom(flags.seed, '--seed', 0, 2 ** 31);
@@ -135,7 +243,7 @@ function runsOf(flags: Flags): Run[] {
 
   return [...new Set(instances)].flatMap((count) =>
     [...new Set(sharings)].flatMap((sharing) =>
-      seeds.map((seed) => ({ scenario, sharing, instances: count, interval, seed, durationMs })),
+      seeds.map((seed) => ({ sharing, instances: count, interval, seed, durationMs })),
     ),
   );
 }
@@ -161,23 +269,17 @@ function durationFrom(text: string, flag: string, min: number): number {
 /**
  * Rejects an interval that the configuration of the simulated instances would not accept.
  *
- * @param replicated the name of a simulated strategy that broadcasts its counts, if there is any
  * @throws SluiceError SLUICE_USAGE
  */
-function checkInterval(text: string, scenario: string, replicated: string | undefined): void {
-  const ms = durationFrom(text, '--interval', 10);
-  if (ms > MAX_INTERVAL_SECONDS * 1_000) {
-    throw usageError(`--interval: ${JSON.stringify(text)} is longer than ${MAX_INTERVAL_SECONDS}s`);
-  }
-
-  const rateText = SCENARIOS[scenario]?.limit.rate;
+function checkWindow(runs: readonly Run[], rateText: string | undefined): void {
   const rate = rateText === undefined ? undefined : parseRate(rateText);
-  assert(rate !== undefined, `the scenario ${scenario} has no valid rate`);
+  assert(rate !== undefined, `${rateText} is not a valid rate`);
 
   const maxMs = Math.floor(rate.windowMs / 2);
-  if (replicated !== undefined && ms > maxMs) {
+  const replicated = runs.find(({ sharing }) => isReplicated(sharing));
+  if (replicated !== undefined && durationFrom(replicated.interval, '--interval', 10) > maxMs) {
     const bound = `${formatDuration(maxMs)}, half the window of ${rateText}`;
-    throw usageError(`--interval: ${replicated} needs at most ${bound}`);
+    throw usageError(`--interval: ${replicated.sharing} needs at most ${bound}`);
   }
 }
 

@@ -1,10 +1,13 @@
 /** What the lab compares the sharing strategies by. Add your own here. */
 import assert from 'node:assert/strict';
 import type { Random } from '../../src/core/random.ts';
-import type { Disturbance, History } from './simulation/history.ts';
+import { seededRandom } from '../../src/core/random.ts';
+import { parseRate } from '../../src/core/units.ts';
+import type { Disturbance, History, HistoryEvent } from './simulation/history.ts';
+import type { Workload, WorkloadOptions } from './workload.ts';
 
 /** Times are in milliseconds since the first request. */
-export interface Scenario {
+interface Scenario {
   readonly description: string;
   /** As in the configuration file. */
   readonly limit: { readonly rate: string; readonly onFailure?: 'allow' | 'deny' };
@@ -81,6 +84,30 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     disturbances: () => [{ at: 3_000, do: 'etcd hangs', ms: 10_000 }],
   }),
 };
+
+/** Draws the requests of a scenario, which arrive independently of each other. */
+export function scenarioWorkload(name: string, options: WorkloadOptions): Workload {
+  const found = SCENARIOS[name];
+  assert(found !== undefined, `no scenario ${name}`);
+  const { limit, clients, perSecond, instanceOf, delays, loss, disturbances } = found;
+  const rate = parseRate(limit.rate);
+  assert(rate !== undefined, `the scenario ${name} has no valid rate`);
+
+  const { instances, seed } = options;
+  const durationMs = options.durationMs ?? found.durationMs ?? (instances > 100 ? 2_000 : 5_000);
+  const random = seededRandom(seed);
+  const events: HistoryEvent[] = [...disturbances(instances)];
+  for (let at = 0; ; ) {
+    at -= (1_000 / perSecond(at)) * Math.log(1 - random.next());
+    if (at >= durationMs) break;
+    const client = random.below(clients);
+    events.push({ at, do: 'request', on: instanceOf(at, instances, random), client });
+  }
+
+  const { count, windowMs } = rate;
+  const policy = { algorithm: 'sliding-window', limit: count, windowMs, buckets: 36 } as const;
+  return { policy, settings: limit, events, durationMs, delays, loss };
+}
 
 /** Returns two lines that tell the reader of the results what was simulated. */
 export function describeScenario(name: string): string[] {

@@ -1,20 +1,18 @@
-/** Plays a scenario with one sharing strategy and measures its cost and accuracy. */
-import type { WindowedState } from '../../src/algorithms/policy.ts';
-import { algorithmOf } from '../../src/algorithms/registry.ts';
-import { seededRandom } from '../../src/core/random.ts';
+/** Plays a workload with one sharing strategy and measures its cost and accuracy. */
 import { isReplicated, usesPeers } from '../../src/core/sharings.ts';
 import type { SharingName } from '../../src/core/types.ts';
-import { parseRate } from '../../src/core/units.ts';
-import type { Scenario } from './scenarios.ts';
-import { SCENARIOS } from './scenarios.ts';
+import { accuracyOf, isAllowed } from './accuracy.ts';
+import { scenarioWorkload } from './scenarios.ts';
 import type { History, HistoryEvent } from './simulation/history.ts';
-import type { PlayedHistory, PlayedRequest } from './simulation/play-history.ts';
+import type { PlayedHistory } from './simulation/play-history.ts';
 import { playHistory } from './simulation/play-history.ts';
+import type { LoggedTraffic, Workload } from './workload.ts';
+import { loggedWorkload, settingsOf } from './workload.ts';
 
 /** Plain data, because it is sent to another thread. */
 export interface Run {
-  /** Its name. */
-  readonly scenario: string;
+  /** The name of a scenario, or traffic from a log. */
+  readonly scenario: string | LoggedTraffic;
   readonly sharing: SharingName;
   readonly instances: number;
   /** `peers.interval` */
@@ -56,36 +54,20 @@ const MAX_AGREEMENT_MS = 3_000;
 
 /** The same run always has the same result. */
 export async function simulate(run: Run): Promise<Measures> {
-  const scenario = SCENARIOS[run.scenario];
-  if (scenario === undefined) throw new RangeError(`no scenario ${run.scenario}`);
-  const durationMs = run.durationMs ?? scenario.durationMs ?? (run.instances > 100 ? 2_000 : 5_000);
-  const played = await playHistory(historyOf(run, scenario, durationMs));
+  const { scenario } = run;
+  const workload =
+    typeof scenario === 'string' ? scenarioWorkload(scenario, run) : loggedWorkload(scenario, run);
+  const played = await playHistory(historyOf(run, workload));
   if (played.problems.size > 0) throw new Error([...played.problems].join('\n'));
-  return measure(played, run, scenario, durationMs);
+  return measure(played, run, workload);
 }
 
-function historyOf(
-  { sharing, instances, interval, seed }: Run,
-  scenario: Scenario,
-  durationMs: number,
-): History {
-  const { limit, clients, perSecond, instanceOf, delays, loss, disturbances } = scenario;
-  const random = seededRandom(seed);
-  const events: HistoryEvent[] = disturbances(instances).map((event) => ({
+function historyOf({ sharing, instances, interval, seed }: Run, workload: Workload): History {
+  const { durationMs, startsAt, delays, loss } = workload;
+  const events: HistoryEvent[] = workload.events.map((event) => ({
     ...event,
     at: START_MS + event.at,
   }));
-  for (let at = 0; ; ) {
-    at -= (1_000 / perSecond(at)) * Math.log(1 - random.next());
-    if (at >= durationMs) break;
-    const client = random.below(clients);
-    events.push({
-      at: START_MS + at,
-      do: 'request',
-      on: instanceOf(at, instances, random),
-      client,
-    });
-  }
   for (let ms = 0; isReplicated(sharing) && ms <= MAX_AGREEMENT_MS; ms += AGREEMENT_STEP_MS) {
     const at = START_MS + durationMs + ms;
     for (let on = 0; on < instances; on++)
@@ -96,22 +78,22 @@ function historyOf(
     instances,
     nodes: sharing === 'redis' ? 1 : 0,
     delays,
+    ...(startsAt !== undefined && { epoch: startsAt - START_MS }),
     events: events.sort((a, b) => a.at - b.at),
     ...(usesPeers(sharing) && {
       peers: { settings: { interval }, loss, counted: [START_MS, START_MS + durationMs] },
     }),
     restMs: 100,
-    limits: { limit: { ...limit, sharing } },
+    limits: { limit: { ...settingsOf(workload.policy), ...workload.settings, sharing } },
   };
 }
 
-function measure(
-  played: PlayedHistory,
-  { sharing }: Run,
-  scenario: Scenario,
-  durationMs: number,
-): Measures {
-  const { requests, network } = played;
+function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): Measures {
+  const { network } = played;
+  const { policy, durationMs, startsAt } = workload;
+  // Earlier requests only fill the counters.
+  const requests = played.requests.filter(({ sentAt }) => sentAt >= START_MS);
+  const epoch = startsAt === undefined ? 0 : startsAt - START_MS;
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
   const latencies = requests
@@ -120,8 +102,8 @@ function measure(
   const quantile = (q: number): number => latencies[Math.ceil(q * latencies.length) - 1] ?? 0;
   let excess = 0;
   let missing = 0;
-  for (const ofClient of Map.groupBy(requests, ({ client }) => client).values()) {
-    const accuracy = accuracyOf(ofClient, scenario.limit.rate);
+  for (const ofClient of Map.groupBy(played.requests, ({ client }) => client).values()) {
+    const accuracy = accuracyOf(ofClient, { policy, epoch, fromMs: START_MS });
     excess = Math.max(excess, accuracy.excess);
     missing += accuracy.missing;
   }
@@ -139,47 +121,6 @@ function measure(
     p50Ms: quantile(0.5),
     p99Ms: quantile(0.99),
     agreementMs: agreementOf(played),
-  };
-}
-
-function isAllowed({ decision }: PlayedRequest): boolean {
-  return decision !== undefined && decision.response === undefined;
-}
-
-/**
- * The largest excess over the rate, and the units that a single limiter would have allowed in
- * addition.
- */
-function accuracyOf(
-  requests: readonly PlayedRequest[],
-  rate: string,
-): { excess: number; missing: number } {
-  const { count: limit, windowMs } = parseRate(rate) ?? { count: 0, windowMs: 0 };
-  const allowed = requests.filter(isAllowed);
-  const sent = allowed.map(({ sentAt }) => sentAt).sort((a, b) => a - b);
-  let most = 0;
-  let expired = 0;
-  for (const [i, at] of allowed
-    .map(({ decidedAt }) => decidedAt)
-    .sort((a, b) => a - b)
-    .entries()) {
-    // Redis charges a request after it was sent. Only what was certainly charged within the window
-    // counts.
-    while ((sent[expired] ?? at) <= at - windowMs) expired += 1;
-    most = Math.max(most, i + 1 - expired);
-  }
-  const policy = { algorithm: 'sliding-window', limit, windowMs, buckets: 36 } as const;
-  let state: WindowedState | undefined;
-  let ideal = 0;
-  for (const { sentAt } of requests) {
-    const decision = algorithmOf(policy).decide(policy, state, 1, Math.floor(sentAt));
-    if (!decision.allowed) continue;
-    state = decision.next;
-    ideal += 1;
-  }
-  return {
-    excess: Math.max(0, most - limit) / limit,
-    missing: Math.max(0, ideal - allowed.length),
   };
 }
 

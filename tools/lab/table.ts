@@ -10,6 +10,8 @@ interface Column {
   /** In characters. */
   readonly width: number;
   readonly cell: (measures: Measures) => string;
+  /** The fraction whose range over the seeds is shown below the cell. */
+  readonly ranged?: 'excess' | 'falseDenials';
 }
 
 const NOT_APPLICABLE = '–';
@@ -18,8 +20,13 @@ const INSTANCES_HEAD = 'instances';
 
 const COLUMNS: readonly Column[] = [
   { head: 'allowed/s', width: 9, cell: (it) => showCount(it.allowedPerSecond) },
-  { head: 'excess', width: 7, cell: (it) => showPart(it.excess) },
-  { head: 'false denials', width: 13, cell: (it) => showPart(it.falseDenials) },
+  { head: 'excess', width: 11, cell: (it) => showPart(it.excess), ranged: 'excess' },
+  {
+    head: 'false denials',
+    width: 13,
+    cell: (it) => showPart(it.falseDenials),
+    ranged: 'falseDenials',
+  },
   { head: 'msg/s', width: 5, cell: (it) => showCount(it.messagesPerSecond) },
   { head: 'kB/s', width: 5, cell: (it) => showKilobytes(it.bytesPerSecond) },
   { head: 'busiest', width: 7, cell: (it) => showCount(it.busiestMessagesPerSecond) },
@@ -27,6 +34,17 @@ const COLUMNS: readonly Column[] = [
   { head: 'p99', width: 7, cell: (it) => showMs(it.p99Ms) },
   { head: 'agreement', width: 9, cell: (it) => showMs(it.agreementMs) },
 ];
+
+/** Explains the columns. */
+export const LEGEND = `
+allowed/s      requests per second that all instances allow together
+excess         the most that one client got above its limit, relative to the limit
+false denials  share of the requests that a single, exact limiter would have allowed in addition
+msg/s, kB/s    messages between all instances; for redis, calls and replies
+busiest        messages per second of the busiest instance, or of Redis
+p50, p99       latency that the limit adds to a request: median and 99th percentile
+agreement      time from the last request until all instances have the same count
+`;
 
 /** Formats milliseconds with a suitable unit. */
 export function showMs(ms: number | null): string {
@@ -42,9 +60,23 @@ export function formatHead(): string {
   return formatLine('sharing', INSTANCES_HEAD, ({ head }) => head);
 }
 
-/** Returns the line of one sharing strategy with one number of instances. */
-export function formatRow({ run, measures }: Result): string {
-  return formatLine(run.sharing, String(run.instances), ({ cell }) => cell(measures));
+/**
+ * Returns the line of one sharing strategy with one number of instances. If its errors depend on
+ * the seed, a second line has their ranges.
+ */
+export function formatRow({ run, measures, samples = [measures] }: Result): string {
+  const means = formatLine(run.sharing, String(run.instances), ({ cell }) => cell(measures));
+  const rangeOf = ({ ranged }: Column): string =>
+    ranged === undefined ? '' : showRange(samples.map((sample) => sample[ranged]));
+  const hasRange = COLUMNS.some((column) => rangeOf(column) !== '');
+  return hasRange ? means + formatLine('  range', '', rangeOf) : means;
+}
+
+/** Formats the smallest and the largest fraction, or nothing if they look the same. */
+function showRange(parts: readonly number[]): string {
+  const lowest = showCount(100 * Math.min(...parts));
+  const highest = showCount(100 * Math.max(...parts));
+  return lowest === highest ? '' : `${lowest}–${highest} %`;
 }
 
 function formatLine(sharing: string, instances: string, textOf: (it: Column) => string): string {
@@ -53,7 +85,7 @@ function formatLine(sharing: string, instances: string, textOf: (it: Column) => 
     instances.padStart(INSTANCES_HEAD.length),
     ...COLUMNS.map((column) => textOf(column).padStart(column.width)),
   ];
-  return `${cells.join('  ')}\n`;
+  return `${cells.join('  ').trimEnd()}\n`;
 }
 
 /** Averages runs that differ only in their seed. A measure that one run lacks has no mean. */
@@ -68,5 +100,6 @@ export function meanOf(results: readonly Result[]): Result {
   };
   const names = Object.keys(first.measures) as (keyof Measures)[];
   const means = Object.fromEntries(names.map((name) => [name, mean(name)]));
-  return { run: first.run, measures: { ...first.measures, ...means } };
+  const samples = results.map(({ measures }) => measures);
+  return { run: first.run, measures: { ...first.measures, ...means }, samples };
 }

@@ -8,6 +8,8 @@ import type { Measures, Run } from './simulate.ts';
 export interface Result {
   readonly run: Run;
   readonly measures: Measures;
+  /** If the measures are means, these are the measures of each seed. */
+  readonly samples?: readonly Measures[];
 }
 
 /** Yields the results in the order of the runs, each as soon as it is known. */

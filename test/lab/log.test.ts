@@ -1,0 +1,70 @@
+/** `npm run -s lab -- --log` compares the strategies on the traffic of an access log. */
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { runLab } from '../support/gateway-process.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-log-'));
+after(() => rmSync(folder, { recursive: true, force: true }));
+
+function lines(count: number, time: string): string {
+  return `203.0.113.7 - - [05/Mar/2026:${time} +0000] "GET / HTTP/1.1" 200 5 "-" "curl"\n`.repeat(
+    count,
+  );
+}
+
+/** Runs the lab on 30 requests in the morning, and 100 within two seconds at noon. */
+function runWith(limits: Record<string, object>) {
+  const log = join(folder, 'access.log');
+  const config = join(folder, 'sluice.yaml');
+  const noon = lines(50, '12:00:00') + lines(50, '12:00:01');
+  writeFileSync(log, `${lines(30, '08:00:00')}a secret\n${noon}`);
+  writeFileSync(
+    config,
+    JSON.stringify({
+      redis: { url: 'redis://production.invalid' },
+      upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
+      routes: [{ upstream: 'api', limits: Object.keys(limits) }],
+      limits,
+    }),
+  );
+  return runLab(['--log', log, '--config', config, '--runs', '1', '--round-trip', '2ms']);
+}
+
+describe('the lab with a log', () => {
+  for (const [name, limit] of Object.entries({
+    'a sliding window': { rate: '40/1d', ban: '1h' },
+    'a fixed window': { rate: '40/1d', algorithm: 'fixed-window' },
+    'a monthly quota': { rate: '40/1mo' },
+    'a token bucket': { rate: '1/1d', algorithm: 'token-bucket', burst: 40 },
+  })) {
+    it(`plays the busiest period with ${name} that earlier lines have filled`, async () => {
+      const { code, stdout, stderr } = await runWith({ api: { key: 'ip', ...limit } });
+
+      assert.equal(code, 0, stderr);
+      assert.match(stdout, /Invalid lines: 1\.\n.* from 2026-03-05T12:00:00/);
+      assert.match(stdout, /^Limit api, .*: requests 100, clients 1, over the limit 90$/m);
+      // Ten requests are left for the two seconds.
+      for (const sharing of ['redis', 'leader', 'random-leaders']) {
+        assert.match(stdout, new RegExp(`^${sharing} +4 +5\\.05 +0 % +0 % .* 2(\\.\\d+)? ms`, 'm'));
+      }
+      assert.match(stdout, /^local +4 +\S+ +[1-9]\d+ %/m);
+      assert.match(stdout, /^With 4 instances, choose /m);
+      assert.doesNotMatch(stdout + stderr, /203\.0\.113|secret/);
+    });
+  }
+
+  it('says which limits it cannot judge', async () => {
+    const { stdout } = await runWith({
+      generous: { key: 'ip', rate: '1000/1m' },
+      keyed: { key: 'header:x-api-key', rate: '5/1m' },
+      parallel: { key: 'ip', algorithm: 'concurrency', max: 5 },
+    });
+
+    assert.match(stdout, /^No client reaches this rate/m);
+    assert.match(stdout, /^Limit keyed: the log lacks header x-api-key/m);
+    assert.match(stdout, /^Limit parallel is left out/m);
+  });
+});

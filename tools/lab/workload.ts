@@ -1,0 +1,92 @@
+/** What a run of the lab plays: one rate, its requests, and the network. */
+import type { CalendarWindowPolicy } from '../../src/algorithms/calendar-window.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
+import { seededRandom } from '../../src/core/random.ts';
+import { formatDuration } from '../../src/core/units.ts';
+import type { History, HistoryEvent } from './simulation/history.ts';
+
+/** A rate that the lab can simulate. A period of the calendar is played as a fixed window. */
+export type LabPolicy = Exclude<WindowedPolicy, CalendarWindowPolicy>;
+
+/** Times are in milliseconds since the measurement began. */
+export interface Workload {
+  readonly policy: LabPolicy;
+  /** Further settings of the limit, as in the configuration file. */
+  readonly settings: object;
+  /** Requests at negative times fill the counters, and are not measured. */
+  readonly events: readonly HistoryEvent[];
+  readonly durationMs: number;
+  /** The Unix time at which the measurement begins, if windows have to be aligned with a log. */
+  readonly startsAt?: number;
+  readonly delays: History['delays'];
+  /** The part of the packets between instances that are lost. */
+  readonly loss: number;
+}
+
+/** What a workload depends on besides its traffic. */
+export interface WorkloadOptions {
+  readonly instances: number;
+  readonly seed: number;
+  /** Replaces the duration of a scenario. */
+  readonly durationMs?: number | undefined;
+}
+
+/** The requests of an access log that one rate has checked. Clients are numbers, not keys. */
+export interface LoggedTraffic {
+  readonly policy: LabPolicy;
+  /** Unix milliseconds. */
+  readonly startsAt: number;
+  readonly durationMs: number;
+  readonly roundTripMs: number;
+  /** The units that each client has used before `startsAt`. */
+  readonly usedBefore: readonly number[];
+  /** `at` is in milliseconds since `startsAt`. */
+  readonly requests: readonly {
+    readonly at: number;
+    readonly client: number;
+    readonly cost: number;
+  }[];
+}
+
+/** Counters are filled this long before the measurement, so that all peers learn of them. */
+const FILL_MS = 1_000;
+/** A packet takes this part more or less than half of the round trip. */
+const JITTER = 0.1;
+
+/** Spreads logged requests over the instances at random, after requests that fill the counters. */
+export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions): Workload {
+  const { policy, startsAt, durationMs, roundTripMs, usedBefore, requests } = traffic;
+  const random = seededRandom(options.seed);
+  const arrival = () => ({ do: 'request', on: random.below(options.instances) }) as const;
+
+  // A peer may deny a large cost, but it never denies the correction at the end of a request.
+  const fills = usedBefore.flatMap((units, client) =>
+    units > 0 ? { ...arrival(), at: -FILL_MS, client, cost: 1, units } : [],
+  );
+  const oneWayMs = roundTripMs / 2;
+  return {
+    policy,
+    settings: { cost: 'header:x-cost' },
+    events: [...fills, ...requests.map((request) => ({ ...arrival(), ...request }))],
+    durationMs,
+    startsAt,
+    delays: {
+      minMs: oneWayMs * (1 - JITTER),
+      maxMs: oneWayMs * (1 + JITTER),
+      slowShare: 0,
+      slowMs: 0,
+    },
+    loss: 0,
+  };
+}
+
+/** Returns the settings of a limit with this policy, as in the configuration file. */
+export function settingsOf(policy: LabPolicy) {
+  const { algorithm, limit, windowMs } = policy;
+  return {
+    rate: `${limit}/${formatDuration(windowMs)}`,
+    algorithm,
+    ...('buckets' in policy && { buckets: policy.buckets }),
+    ...('burst' in policy && { burst: policy.burst }),
+  };
+}
