@@ -99,10 +99,11 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await eventually('a throttled share', async () =>
       /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),
     );
-    assert.match(
-      (await page.locator('#requests .plot').getAttribute('aria-label')) ?? '',
-      /Now .* successful, .* throttled, 0 failed/,
-    );
+    // The chart has no values until the first step of the history has ended.
+    await eventually('the chart has values', async () => {
+      const label = await page.locator('#requests .plot').getAttribute('aria-label');
+      return /Now [\d.]+ successful, [\d.]+ throttled, 0 failed/.test(label ?? '');
+    });
     assert.match(
       await textOf(page, '#throttled li'),
       /^Alice & Co. [\d,]+ requests per-client since \d/,
