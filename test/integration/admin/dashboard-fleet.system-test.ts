@@ -49,7 +49,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     await exceedLimit(busy);
     await shows(page, '#throttled', /3 requests shared/);
     await shows(page, '#limits-scope', /on all \d instances/);
-    await shows(page, '#latency-rows', /^redis 0 – –$/);
+    await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
 
     await redis.kill9();
     await shows(page, '#fleet-warning', /^Only this instance is shown. The others cannot be asked/);
