@@ -59,7 +59,8 @@ function summaryOf(strategies) {
   if (leaders.length === measured.length) return 'All strategies add about the same latency.';
 
   const names = new Intl.ListFormat('en').format(leaders.map(({ sharing }) => sharing));
-  return `By median, ${names} ${leaders.length === 1 ? 'adds' : 'add'} the most latency.`;
+  const subject = leaders.length === 1 ? `strategy ${names} adds` : `strategies ${names} add`;
+  return `By median, the ${subject} the most latency.`;
 }
 
 /** @param {Strategy} strategy */

@@ -27,16 +27,11 @@ export class Peers {
     const discovery = peers.discovery === undefined ? '' : `discovery: ${peers.discovery}`;
     setText(this.#note, more + discovery);
     const rows = [
-      [
-        self.address,
-        'this instance',
-        unbroken(ago(self.incarnation, at)),
-        leadsOf(snapshot, self.address),
-      ],
+      [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
       ...shown.map((peer) => [
         peer.address,
         stateOf(peer),
-        unbroken(ago(peer.since, at)),
+        ago(peer.since, at),
         leadsOf(snapshot, peer.address),
       ]),
     ];
@@ -55,14 +50,6 @@ export class Peers {
       ];
     });
   }
-}
-
-/**
- * Keeps a short text on one line, also in a narrow column.
- * @param {string} text
- */
-function unbroken(text) {
-  return text.replaceAll(' ', '\u00a0');
 }
 
 /** @param {string} address */
@@ -90,5 +77,5 @@ function leadsOf({ peers }, address) {
   const texts = led.map(
     ({ sharing, partitions }) => `${partitions} partitions of the keys (${sharing})`,
   );
-  return texts.join(', ') || '–';
+  return texts.join('\n') || '–';
 }

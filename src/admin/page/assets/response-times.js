@@ -33,7 +33,8 @@ export class ResponseTimes {
 
     const unanswered = upstreams.reduce((sum, { slow }) => sum + (slow?.unanswered ?? 0), 0);
     const missing = unanswered > 0 ? ` Not yet included: ${unansweredText(unanswered)}.` : '';
-    setText(this.#facts, `Time until the response header.${missing}`);
+    const meaning = `Time until the response header. Each value covers ${stepSeconds} seconds.`;
+    setText(this.#facts, meaning + missing);
   }
 }
 

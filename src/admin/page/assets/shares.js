@@ -62,7 +62,7 @@ function summaryOf({ rates, max, key, sharing }, instances) {
   const rule = key.join() === 'global' ? `${quota} in total` : `${quota} per client`;
   if (instances === 1) return `${rule}.`;
   if (sharing === 'local') return `${rule}. Each of ${plural(instances, 'instance')} counts alone.`;
-  return `${plural(instances, 'instance')} share this limit through ${sharing}: ${rule}.`;
+  return `${plural(instances, 'instance')} share this limit of ${rule}. Strategy: ${sharing}.`;
 }
 
 /**
