@@ -82,7 +82,7 @@ async function update() {
   setText(byId('link'), isLost ? 'no connection, retrying' : 'live');
   status.show(last, isLost);
   if (last === undefined || isLost || isHidden) return;
-  setText(byId('instance'), `${last.version} · instance ${last.instance}`);
+  setText(byId('instance'), `${last.version} · ${last.instance}`);
   document.body.dataset['may'] = last.may.join(' ');
   draw();
 }
