@@ -1,6 +1,6 @@
 /**
  * Declares every setting of the configuration file. `sluice schema` prints it, and
- * `npm run reference` writes the tables of docs/reference/configuration.md from it, so descriptions
+ * `npm run reference` writes the entries of docs/reference/configuration.md from it, so descriptions
  * mark code as Markdown does.
  *
  * Each call of `section`, `value`, `duration` and the other functions of `setting.ts` declares one
@@ -60,7 +60,7 @@ const adminSettings = section(
         may: list(
           word(ADMIN_SCOPES, {}, 'One scope of an admin token.'),
           { unset: 'all', examples: [['read']] },
-          'Scopes that say what the token may do.',
+          'Scopes that say what the token may do. If unset: `all`.',
         ),
       }),
       { default: {}, secret: true, reload: 'immediate' },
@@ -688,21 +688,26 @@ const jwtSettings = section(
 
 const maxOutputSetting = integer(
   { min: 1, default: 4096 },
-  'Maximum output tokens of requests that set none. reserve: max adds it, auto assumes it.',
+  'Maximum output tokens of requests that set none. `reserve: max` adds this maximum to the ' +
+    'request, and `reserve: auto` only assumes it.',
 );
 
 const tokenPriceSettings = {
   input: value('dollars', { examples: ['$2.50'] }, 'US dollars per million input tokens.'),
-  cachedInput: value('dollars', { unset: 'as input' }, 'Price of input from the cache.'),
+  cachedInput: value(
+    'dollars',
+    { unset: 'as input' },
+    'Price of input from the cache. If unset: `input`.',
+  ),
   cacheWrite: value(
     'dollars',
     { unset: 'as input' },
-    'Price of input that is written to the cache.',
+    'Price of input that is written to the cache. If unset: `input`.',
   ),
   cacheWrite1h: value(
     'dollars',
     { unset: 'as cacheWrite' },
-    'Price of input that is cached for an hour.',
+    'Price of input that is cached for an hour. If unset: `cacheWrite`.',
   ),
   output: value('dollars', { examples: ['$10'] }, 'US dollars per million output tokens.'),
 };
@@ -758,16 +763,20 @@ const costSettings = <U extends string = never>(options: Options<U>, description
     request: value(
       'amount',
       { unset: '1' },
-      'A number, bytes, header:<name> or body:<field> of the request.',
+      'Cost of the request: a number, `bytes`, `header:<name>` or `body:<field>`.',
     ),
-    response: value('amount', { unset: 'none' }, 'The same of the response, in addition.'),
+    response: value(
+      'amount',
+      { unset: 'none' },
+      'Cost of the response, written like `request` and added to it.',
+    ),
     'llm-tokens': readAs(
       'llmTokens',
       section({ unset: 'none' }, 'Tokens that an LLM API reports, with the price of each.', {
         input: decimal({ min: 0, max: 1000, default: 1 }, 'Units per input token.'),
         cachedInput: decimal(
           { min: 0, max: 1000, unset: 'as input' },
-          'The same, if the token is from the cache.',
+          'Units per input token from the cache. If unset: `input`.',
         ),
         output: decimal({ min: 0, max: 1000, default: 1 }, 'Units per output token.'),
         maxOutput: maxOutputSetting,
@@ -833,7 +842,7 @@ const rewriteSettings = {
 
 const routeLimitSettings = {
   limit: readAs('name', value('reference', {}, 'Name of a limit.')),
-  cost: costSettings({ unset: 'of the limit' }, 'Replaces the cost of the limit.'),
+  cost: costSettings({ unset: 'of the limit' }, 'Replaces the `cost` of the limit on this route.'),
 };
 
 const otherwiseSettings = section(

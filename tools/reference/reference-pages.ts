@@ -1,5 +1,5 @@
 /**
- * The pages of the reference whose tables come from the code. The invisible link definitions
+ * The pages of the reference with parts that come from the code. The invisible link definitions
  * `[name-start]: #` and `[name-end]: #` enclose each generated part. The rest is written by hand.
  */
 import { readFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { commandSections } from './command-sections.ts';
 import { httpErrorTable, programErrorTable } from './error-tables.ts';
 import { inspectInstance } from './inspect-instance.ts';
 import { metricTable } from './metric-table.ts';
-import { settingTables } from './setting-tables.ts';
+import { settingSections } from './setting-sections.ts';
 
 export const ROOT = join(import.meta.dirname, '../..');
 
@@ -30,7 +30,7 @@ export async function referencePages(): Promise<ReferencePage[]> {
   const rules = readFileSync(join(ROOT, 'helm/sluice/rules/sluice.rules.yaml'), 'utf8');
 
   return [
-    pageWith('docs/reference/configuration.md', settingTables()),
+    pageWith('docs/reference/configuration.md', settingSections()),
     pageWith('docs/reference/command-line.md', { commands: commandSections() }),
     pageWith('docs/reference/admin-api.md', { routes: adminRouteTable(openApi) }),
     pageWith('docs/reference/metrics.md', {

@@ -4,7 +4,7 @@ import type { ValueType } from '../../src/config/value-types.ts';
 import { formatValue, nounOf } from '../../src/config/value-types.ts';
 import { code } from './markdown.ts';
 
-/** The types whose noun in error messages would be too long or too vague in a table. */
+/** The types whose noun in error messages would be too long or too vague here. */
 const TYPE_NAMES: Partial<Record<ValueType, string>> = {
   integer: 'integer',
   boolean: 'boolean',
@@ -12,6 +12,7 @@ const TYPE_NAMES: Partial<Record<ValueType, string>> = {
   listener: 'host:port',
   node: 'host:port',
   file: 'path',
+  glob: 'key or pattern',
   keyPart: 'key part',
   keyPartOrNone: 'key part',
   headerName: 'header name',
@@ -36,10 +37,10 @@ export function settingType(setting: Setting): string {
       return settingType(setting.entry);
     case 'list': {
       const entry = settingType(setting.entry);
-      return setting.orOne ? `${entry}, or a list` : `list: ${entry}`;
+      return setting.orOne ? `${entry}, or a list` : `list (${entry})`;
     }
     case 'section':
-      return 'value or block';
+      return setting.short === undefined ? 'block' : 'value or block';
   }
 }
 

@@ -1,0 +1,88 @@
+/** Describes the settings of the configuration file, from their declarations. */
+import assert from 'node:assert/strict';
+import { posix } from 'node:path';
+import { fileSettings } from '../../src/config/schema.ts';
+import type { Setting } from '../../src/config/setting.ts';
+import { isRequired } from '../../src/config/setting.ts';
+import { code } from './markdown.ts';
+import { SETTING_LINKS } from './setting-links.ts';
+import { settingType } from './setting-type.ts';
+
+/** The top-level keys with a section of their own. All other settings are in `global`. */
+const BLOCKS = [
+  'limits',
+  'routes',
+  'upstreams',
+  'tls',
+  'server',
+  'redis',
+  'peers',
+  'etcd',
+  'jwt',
+  'tracing',
+  'rateLimitService',
+];
+
+/** The groups whose settings are not listed, because they repeat those of a limit or a route. */
+const REPEATED_GROUPS = ['routes[].limits[].cost', 'routes[].limits[].otherwise'];
+
+/** A setting that has a heading, with its path such as `upstreams.<name>.timeout`. */
+interface Entry {
+  readonly path: string;
+  readonly setting: Setting;
+}
+
+/** Returns the sections that describe all settings, by the names of their markers. */
+export function settingSections(): Record<string, string> {
+  const entries = Object.entries(fileSettings.settings).flatMap(([key, setting]) =>
+    entriesOf(key, setting),
+  );
+  for (const linked of Object.keys(SETTING_LINKS)) {
+    const exists = entries.some(({ path }) => path === linked);
+    assert(exists, `SETTING_LINKS has the unknown setting ${linked}`);
+  }
+
+  const sections = [...Map.groupBy(entries, sectionNameOf)].map(([name, members]) => [
+    name,
+    members.map(describe).join('\n\n'),
+  ]);
+  return Object.fromEntries(sections);
+}
+
+/** Returns the entries of a setting and of all settings in it. */
+function entriesOf(path: string, setting: Setting): Entry[] {
+  if (REPEATED_GROUPS.includes(path)) return [{ path, setting }];
+
+  const ownPath = setting.kind === 'map' ? `${path}.<name>` : path;
+  const own = { path: ownPath, setting };
+  const group = setting.kind === 'map' || setting.kind === 'list' ? setting.entry : setting;
+  if (group.kind !== 'section') return [own];
+
+  const prefix = setting.kind === 'list' ? `${path}[]` : ownPath;
+  const inner = Object.entries(group.settings).flatMap(([key, child]) =>
+    entriesOf(`${prefix}.${key}`, child),
+  );
+  // A group with a short form can be written as a value, so it is a setting itself.
+  return group.short === undefined ? inner : [own, ...inner];
+}
+
+function sectionNameOf({ path }: Entry): string {
+  const [topLevelKey] = path.split(/[.[]/);
+  return BLOCKS.find((block) => block === topLevelKey) ?? 'global';
+}
+
+/** Returns a heading, which gives the setting an anchor, with its type, default and meaning. */
+function describe({ path, setting }: Entry): string {
+  const page = SETTING_LINKS[path];
+  const link = page === undefined ? '' : ` [Details](${posix.relative('docs/reference', page)})`;
+  const facts = `*${settingType(setting)}*${defaultOf(setting)}`;
+  return [`### ${code(path)}`, facts, setting.description + link].join('\n\n');
+}
+
+function defaultOf(setting: Setting): string {
+  if (isRequired(setting)) return ', **required**';
+
+  const written = setting.default;
+  if (written === undefined || setting.kind === 'map') return '';
+  return `, default ${code(typeof written === 'string' ? written : JSON.stringify(written))}`;
+}
