@@ -1,4 +1,4 @@
-# Several services behind one address, with a limit for all of them. docs/guides/put-sluice-in-front-of-an-application.md explains each part.
+# Several services behind one address, with a limit for all of them. docs/guides/route-requests.md explains each part.
 
 listen: 0.0.0.0:8080
 

@@ -1,7 +1,4 @@
-/**
- * Follows docs/guides/replace-envoys-rate-limit-service.md to compare Sluice with the service that
- * it replaces.
- */
+/** Follows the guide that runs Sluice in shadow mode next to `envoyproxy/ratelimit`. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
@@ -12,13 +9,11 @@ import { startRedis } from '../support/redis.ts';
 import { requireServer } from '../support/servers.ts';
 import { readPage } from './markdown.ts';
 
+const GUIDE = readPage('docs/guides/compare-with-envoys-rate-limit-service.md');
+
 /** The block that contains `text`. */
 function readBlock(text: string): unknown {
-  return parse(
-    readPage('docs/guides/replace-envoys-rate-limit-service.md').blocks.find((block) =>
-      block.text.includes(text),
-    )?.text ?? '',
-  );
+  return parse(GUIDE.blocks.find((block) => block.text.includes(text))?.text ?? '');
 }
 
 it('the copy counts what it would deny, and changes nothing', async () => {

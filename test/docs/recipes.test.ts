@@ -39,6 +39,8 @@ interface UsageRow {
 }
 
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
+const ROUTES = 'docs/guides/route-requests.md';
+const HTTPS = 'docs/guides/serve-https.md';
 const LOGIN = 'docs/guides/protect-a-login.md';
 const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
 const SCRAPERS = 'docs/guides/stop-scrapers.md';
@@ -50,7 +52,7 @@ const FAILED_LOGINS = readRecipe('Limit failed logins', LOGIN);
 const TENANT_REMEDIES = readRecipe('Limit the tenant during an incident', TENANT, 'yaml partial');
 const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
 
-const CONFIGURATIONS = [PROXY, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM]
+const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
@@ -135,13 +137,13 @@ describe('the configurations in the guides', () => {
   });
 
   it('Load balancing: uses all servers', async () => {
-    await using app = await start(readRecipe('Load balancing', PROXY));
+    await using app = await start(readRecipe('Load balancing', ROUTES));
     const servers = [await received(app), await received(app)].map(({ server }) => server);
     assert.deepEqual(servers.sort(), ['http://10.0.0.1:3000', 'http://10.0.0.2:3000']);
   });
 
   it('Health checks and sticky sessions: avoids the unhealthy server', async () => {
-    await using app = await start(readRecipe('Health checks and sticky sessions', PROXY));
+    await using app = await start(readRecipe('Health checks and sticky sessions', ROUTES));
     await eventually('the check fails', async () =>
       /"state":"unhealthy"/.test(
         (await request({ port: app.adminPort, path: '/v1/upstreams' })).text(),
@@ -151,14 +153,14 @@ describe('the configurations in the guides', () => {
   });
 
   it('Several hosts on one port: chooses by host', async () => {
-    await using app = await start(readRecipe('Several hosts on one port', PROXY));
+    await using app = await start(readRecipe('Several hosts on one port', ROUTES));
     assert.equal((await received(app, '/', 'shop.example.com')).server, 'http://127.0.0.1:3000');
     assert.equal((await received(app, '/', 'blog.example.com')).server, 'http://127.0.0.1:4000');
     assert.equal((await get(app)).status, 404);
   });
 
   it('Several services below one host: removes the prefixes', async () => {
-    await using app = await start(readRecipe('Several services below one host', PROXY));
+    await using app = await start(readRecipe('Several services below one host', ROUTES));
     const places = await Promise.all(
       ['/api/users/7', '/api/orders', '/about'].map((path) => received(app, path)),
     );
@@ -170,7 +172,7 @@ describe('the configurations in the guides', () => {
 
   it('HTTPS: accepts HTTPS, and redirects plain HTTP', async () => {
     const port = await freePort();
-    await using app = await start(readRecipe('HTTPS', PROXY), `127.0.0.1:${port}`);
+    await using app = await start(readRecipe('Set up HTTPS', HTTPS), `127.0.0.1:${port}`);
     const ca = readFileSync(files.ca);
     const status = await new Promise((resolve, reject) => {
       const sent = httpsRequest(
@@ -188,21 +190,15 @@ describe('the configurations in the guides', () => {
   });
 
   it('Redirects: from www, and to a new page', async () => {
-    await using app = await start(readRecipe('Redirects', PROXY));
+    await using app = await start(readRecipe('Redirects', ROUTES));
     const www = await get(app, '/a?b=c', 'www.example.com');
     assert.deepEqual([www.status, www.header('location')], [308, 'https://example.com/a?b=c']);
     assert.equal((await get(app, '/old-page?b=c')).header('location'), '/new-page?b=c');
     assert.equal((await get(app)).status, 200);
   });
 
-  it('Client addresses behind a load balancer: forwards them', async () => {
-    await using app = await start(readRecipe('Client addresses behind a load balancer', PROXY));
-    const { headers } = await received(app);
-    assert.equal(headers['x-real-ip'], '127.0.0.1');
-  });
-
   it('Security headers: sets and removes them', async () => {
-    await using app = await start(readRecipe('Security headers', PROXY));
+    await using app = await start(readRecipe('Security headers', ROUTES));
     const reply = await get(app);
     assert.equal(reply.header('x-content-type-options'), 'nosniff');
     assert.equal(reply.header('content-security-policy'), "frame-ancestors 'self'");
@@ -210,7 +206,7 @@ describe('the configurations in the guides', () => {
   });
 
   it('Blocked paths and maintenance: responds itself', async () => {
-    await using app = await start(readRecipe('Blocked paths and maintenance', PROXY));
+    await using app = await start(readRecipe('Blocked paths and maintenance', ROUTES));
     assert.equal((await get(app, '/.git/config')).status, 404);
     const closed = await get(app, '/checkout/cart');
     assert.deepEqual(

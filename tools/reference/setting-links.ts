@@ -17,9 +17,9 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'log.keys': 'docs/reference/keys.md#key-notation',
   'memory.maxKeys': 'docs/guides/run-in-production.md#memory',
   data: 'docs/concepts/sharing.md#restarts',
-  'tls.clientCa': 'docs/guides/put-sluice-in-front-of-an-application.md#client-certificates',
+  'tls.clientCa': 'docs/guides/serve-https.md#client-certificates',
   'tls.redirect':
-    'docs/guides/put-sluice-in-front-of-an-application.md#redirect-from-http-to-https',
+    'docs/guides/serve-https.md#redirect-from-http-to-https',
   'server.maxConnections': 'docs/reference/http.md#timeouts-and-size-limits',
   'server.maxStreams': 'docs/reference/http.md#websockets',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
