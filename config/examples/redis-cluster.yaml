@@ -9,7 +9,7 @@ redis:
     - rediss://10.0.0.1:6379
     - rediss://10.0.0.2:6379
     - rediss://10.0.0.3:6379
-  # docs/guides/set-up-redis.md has the ACL rule for this user.
+  # docs/guides/make-redis-highly-available.md has the ACL rule for this user.
   username: team-orders
   password: "${SLUICE_REDIS_PASSWORD}"
   # The name in the certificates of the nodes. For a private certificate authority, add ca: /etc/sluice/redis-ca.pem

@@ -1,16 +1,18 @@
-/** Reads the Redis users that docs/guides/set-up-redis.md tells operators to create. */
+/** Reads the Redis users that the guides tell operators to create. */
 import assert from 'node:assert/strict';
 import { readPage } from './markdown.ts';
 
 type ServerKind = 'single' | 'sentinel' | 'cluster';
 
+const GUIDES = ['docs/guides/set-up-redis.md', 'docs/guides/make-redis-highly-available.md'];
+
 /**
- * Returns the `ACL SETUSER` command for this kind of server. Throws unless the page has exactly one
- * such command.
+ * Returns the `ACL SETUSER` command for this kind of server. Throws unless the guides have exactly
+ * one such command.
  */
 export function readAclRule(kind: ServerKind): string {
-  const [rule, ...others] = readPage('docs/guides/set-up-redis.md')
-    .blocks.map(({ text }) => text.trim())
+  const [rule, ...others] = GUIDES.flatMap((path) => readPage(path).blocks)
+    .map(({ text }) => text.trim())
     .filter((text) => text.startsWith('ACL SETUSER') && serverKindOf(text) === kind);
 
   assert.ok(rule !== undefined && others.length === 0, `expected one ACL rule for: ${kind}`);

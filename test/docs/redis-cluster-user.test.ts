@@ -1,5 +1,5 @@
 /**
- * Checks the permissions of the cluster user in docs/guides/set-up-redis.md, including resharding
+ * Checks the permissions of the cluster user in the guide to Redis, including resharding
  * and a failover.
  */
 import assert from 'node:assert/strict';
@@ -20,7 +20,7 @@ const rule = readAclRule('cluster');
 
 const COUNTERS = Array.from({ length: 30 }, (_, i) => `k${i}`);
 
-describe('the cluster user in docs/guides/set-up-redis.md', { timeout: 60_000 }, () => {
+describe('the cluster user in the guide to Redis', { timeout: 60_000 }, () => {
   it('may do checks, resharding and a failover, but may not use other keys', async () => {
     await using cluster = await startRedisCluster({ empty: 1 });
     // The test gateways use a different prefix.

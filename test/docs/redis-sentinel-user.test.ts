@@ -1,5 +1,5 @@
 /**
- * Checks the permissions of the sentinel user in docs/guides/set-up-redis.md: it can find the
+ * Checks the permissions of the sentinel user in the guide to Redis: it can find the
  * primary and follow failovers, but nothing else.
  */
 import assert from 'node:assert/strict';
@@ -13,7 +13,7 @@ import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('sentinel');
 
-describe('the sentinel user in docs/guides/set-up-redis.md', { timeout: 60_000 }, () => {
+describe('the sentinel user in the guide to Redis', { timeout: 60_000 }, () => {
   it('has all permissions that an instance needs, including a failover', async () => {
     await using sentinel = await startRedisSentinel();
     const words = rule.split(' ');

@@ -1,4 +1,4 @@
-/** Real instances replace their secret under load, as docs/guides/run-without-redis.md says. */
+/** Real instances replace their secret under load, as docs/guides/rotate-secrets.md says. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';

@@ -1,5 +1,5 @@
 /**
- * Two teams on one Redis Cluster, each with the user of docs/guides/set-up-redis.md: their counters
+ * Two teams on one Redis Cluster, each with the user of the guide to Redis: their counters
  * are separate, and neither can access the other's.
  */
 import assert from 'node:assert/strict';
