@@ -1,7 +1,7 @@
 /** The pages that explain settings in detail, by the path of the setting. */
 export const SETTING_LINKS: Readonly<Record<string, string>> = {
   listen: 'docs/reference/keys.md#unix-sockets',
-  workers: 'docs/guides/run-in-production.md#workers',
+  workers: 'docs/reference/processes.md#workers',
   'admin.listen': 'docs/reference/admin-api.md',
   'admin.tokens.<name>': 'docs/reference/admin-api.md#scopes',
   'forwardAuth.listen': 'docs/guides/keep-your-proxy.md',
@@ -13,9 +13,9 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   customers: 'docs/guides/sell-plans.md',
   headers: 'docs/reference/http.md#response-headers',
   shutdownDelay: 'docs/guides/run-in-production.md#rolling-restarts-with-zero-downtime',
-  'log.denials': 'docs/guides/monitor-sluice.md#floods-of-denials',
+  'log.denials': 'docs/reference/logs.md#floods-of-denials',
   'log.keys': 'docs/reference/keys.md#key-notation',
-  'memory.maxKeys': 'docs/guides/run-in-production.md#memory',
+  'memory.maxKeys': 'docs/reference/processes.md#memory',
   data: 'docs/concepts/sharing.md#restarts',
   'tls.clientCa': 'docs/guides/serve-https.md#client-certificates',
   'tls.redirect':
@@ -24,7 +24,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'server.maxStreams': 'docs/reference/http.md#websockets',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
   'redis.username': 'docs/guides/set-up-redis.md#permissions',
-  'redis.passwordFile': 'docs/guides/set-up-redis.md#password-rotation',
+  'redis.passwordFile': 'docs/guides/rotate-secrets.md#redis-password',
   'redis.instances': 'docs/concepts/guarantees.md#onfailure-policies',
   'peers.advertise': 'docs/guides/run-without-redis.md#addresses',
   'peers.secret': 'docs/guides/run-without-redis.md#security',
