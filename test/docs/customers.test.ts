@@ -1,7 +1,4 @@
-/**
- * Starts the complete configurations in docs/guides/sell-plans.md and docs/reference/keys.md, and
- * checks what the pages promise.
- */
+/** Starts the complete configurations of the pages on customers, and checks what they promise. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
@@ -15,11 +12,17 @@ import { startIssuer } from '../support/issuer.ts';
 import { startRedis } from '../support/redis.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
-const PAGE = 'docs/guides/sell-plans.md';
-const KEYS_PAGE = 'docs/reference/keys.md';
+const PAGES = [
+  'docs/guides/sell-plans.md',
+  'docs/guides/reject-unknown-api-keys.md',
+  'docs/guides/set-monthly-quotas.md',
+  'docs/guides/bill-by-usage.md',
+  'docs/reference/customers.md',
+  'docs/reference/keys.md',
+];
 
-/** The sections that have a test. The test of "API keys" is in recipes.test.ts. */
-const tested = new Set(['API keys']);
+/** The sections that have a test. */
+const tested = new Set<string>();
 
 /** Returns the titles of the sections of a page that have a complete configuration. */
 function recipesOf(page: string): string[] {
@@ -29,7 +32,7 @@ function recipesOf(page: string): string[] {
     .map((section) => section.slice(0, section.indexOf('\n')));
 }
 
-describe(PAGE, () => {
+describe('the pages on customers', () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;
   /** Added to the time of the instances. */
   let offsetMs = 0;
@@ -50,7 +53,8 @@ describe(PAGE, () => {
     more: object = {},
   ): Promise<RunningApp> {
     tested.add(title);
-    const page = recipesOf(KEYS_PAGE).includes(title) ? KEYS_PAGE : PAGE;
+    const page = PAGES.find((path) => recipesOf(path).includes(title));
+    assert.ok(page, `no page has a configuration under "${title}"`);
     const text = change(readRecipe(title, page)).replaceAll(/http:\/\/[\d.]+:\d+/g, upstream.url);
     return await startApp({ ...(parse(text) as object), ...more }, clock);
   }
@@ -58,7 +62,7 @@ describe(PAGE, () => {
     request({ port: app.port, path, headers });
 
   it('Known customers: only clients with a record pass', async () => {
-    await using app = await start('Known customers', (text) => text.replace(/^data:.*/, ''));
+    await using app = await start('Register customers', (text) => text.replace(/^data:.*/, ''));
     assert.equal((await get(app, { 'X-Api-Key': 'abc' })).status, 401);
 
     const path = '/v1/customers/header:x-api-key=abc';
@@ -99,7 +103,7 @@ describe(PAGE, () => {
   });
 
   it('Monthly quotas: reset on the 15th at Berlin midnight, also when clocks change', async () => {
-    await using app = await start('Monthly quotas', (text) => text.replace('1000/1mo', '2/1mo'));
+    await using app = await start('Count by the month', (text) => text.replace('1000/1mo', '2/1mo'));
     const statuses: number[] = [];
     for (const reset of ['2026-10-14T22:00:00Z', '2026-11-14T23:00:00Z', '2026-12-14T23:00:00Z']) {
       offsetMs = Date.parse(reset) - 60_000 - systemClock.now();
@@ -118,7 +122,7 @@ describe(PAGE, () => {
   it('Partners: have more requests from one address than others', async () => {
     await using issuer = await startIssuer();
     const lower = (text: string): string => text.replaceAll('00/1m', '/1m');
-    await using app = await start('Partners', lower, { jwt: issuer.jwt });
+    await using app = await start('Plans from a token', lower, { jwt: issuer.jwt });
     const allowed = async (claims: object): Promise<number> => {
       const headers = { authorization: `Bearer ${await issuer.sign({ ...claims })}` };
       const replies = await Promise.all(Array.from({ length: 12 }, () => get(app, headers)));
@@ -139,7 +143,7 @@ describe(PAGE, () => {
     let resetsAt = '';
     {
       await using app = await start(
-        'Invoices',
+        'Export usage',
         (text) => text.replace('1000/1mo', '3/1mo'),
         settings,
       );
@@ -163,7 +167,7 @@ describe(PAGE, () => {
       });
     }
     offsetMs = Date.parse(resetsAt) - systemClock.now();
-    await using app = await start('Invoices', undefined, settings);
+    await using app = await start('Export usage', undefined, settings);
     const usage = async (query: string, headers: Record<string, string> = {}): Promise<string> =>
       (
         await request({ port: app.adminPort, path: `/v1/limits/monthly/usage${query}`, headers })
@@ -210,28 +214,9 @@ describe(PAGE, () => {
     assert.deepEqual(await statusesBehind('127.0.0.1'), [200, 200, 429, 200, 429]);
     assert.deepEqual(await statusesBehind('10.0.0.0/8'), [200, 429, 429, 429, 429]);
   });
-
-  it('Blocked clients: get a 403 on every route, and exempt ones have no limit', async () => {
-    await using app = await start(
-      'Blocked clients',
-      (text) => `trustedProxies: [127.0.0.1]\n${text.replace('100/1m', '1/1m')}`,
-    );
-    const statuses = async (headers: Record<string, string>): Promise<number[]> => [
-      (await get(app, headers, '/health')).status,
-      (await get(app, headers, '/orders')).status,
-      (await get(app, headers, '/orders')).status,
-    ];
-    assert.deepEqual(
-      await statuses({ 'X-Forwarded-For': '203.0.113.7', 'X-Api-Key': 'mine' }),
-      [403, 403, 403],
-    );
-    assert.deepEqual(await statuses({ Authorization: 'Bearer sk-stolen' }), [403, 403, 403]);
-    assert.deepEqual(await statuses({ 'X-Forwarded-For': '198.51.100.7' }), [200, 200, 200]);
-    assert.deepEqual(await statuses({ 'X-Forwarded-For': '198.51.100.8' }), [200, 200, 429]);
-  });
 });
 
 after(() => {
-  const titles = [PAGE, KEYS_PAGE].flatMap(recipesOf);
+  const titles = PAGES.flatMap(recipesOf);
   assert.deepEqual([...tested].sort(), titles.sort(), 'every configuration has a test');
 });

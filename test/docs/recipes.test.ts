@@ -46,13 +46,15 @@ const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
 const SCRAPERS = 'docs/guides/stop-scrapers.md';
 const PROVIDER = 'docs/guides/stay-within-a-providers-limit.md';
 const LLM = 'docs/guides/limit-llm-tokens.md';
+const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
+const SELLING = 'docs/guides/sell-llm-tokens.md';
 
-const API_KEYS = readRecipe('API keys', 'docs/guides/sell-plans.md');
+const PLANS = readRecipe('Plans', 'docs/guides/sell-plans.md');
 const FAILED_LOGINS = readRecipe('Limit failed logins', LOGIN);
 const TENANT_REMEDIES = readRecipe('Limit the tenant during an incident', TENANT, 'yaml partial');
 const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
 
-const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM]
+const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM, BUDGETS, SELLING]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
@@ -116,7 +118,7 @@ describe('the configurations in the guides', () => {
     (await get(...args)).json() as Received;
 
   it('API keys: limits the key and the address', async () => {
-    await using app = await start(API_KEYS);
+    await using app = await start(PLANS.replace(/^data:.*/, ''));
     const reply = await request({ port: app.port, headers: { 'X-API-Key': 'k' } });
     assert.equal(
       reply.header('ratelimit-policy'),
@@ -491,7 +493,7 @@ describe('the configurations in the guides', () => {
       response.end(JSON.stringify({ ...completion, model: 'gpt-4o' }));
     });
     await using redis = await startRedis();
-    const recipe = readRecipe('Give each person a budget at an LLM provider', LLM);
+    const recipe = readRecipe('Give each person a budget at an LLM provider', BUDGETS);
     await using app = await start(recipe, undefined, (text) =>
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
@@ -568,7 +570,7 @@ describe('the configurations in the guides', () => {
       response.end(JSON.stringify(LLM_FORMATS.chat.response('Hello', tokens)));
     });
     await using redis = await startRedis();
-    await using app = await start(readRecipe('Sell LLM tokens', LLM), undefined, (text) =>
+    await using app = await start(readRecipe('Count the tokens of each customer', SELLING), undefined, (text) =>
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('http://127.0.0.1:8000', server.url),
@@ -605,7 +607,7 @@ describe('the configurations in the guides', () => {
       response.end(format.stream?.finish(model === 'without-usage' ? undefined : tokens));
     });
     await using redis = await startRedis();
-    await using app = await start(readRecipe('Sell LLM tokens', LLM), undefined, (text) =>
+    await using app = await start(readRecipe('Count the tokens of each customer', SELLING), undefined, (text) =>
       text
         .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
         .replace('http://127.0.0.1:8000', server.url),
@@ -649,7 +651,7 @@ describe('the configurations in the guides', () => {
     const csv = await request({ port: app.adminPort, path: '/v1/limits/tokens/usage', headers });
     const [columns] = csv.text().split('\r\n');
     const [acme] = /^"[^"]+","ACME",/m.exec(csv.text()) ?? [];
-    const isShown = readPage(LLM).blocks.some(({ text }) => text.includes(`\n${columns}\n${acme}`));
+    const isShown = readPage(SELLING).blocks.some(({ text }) => text.includes(`\n${columns}\n${acme}`));
     assert.ok(isShown, csv.text());
   });
 });

@@ -223,7 +223,7 @@ export class UsageLosses {
 
   #report(fields: LossFields): void {
     const { telemetry, logger } = this.#options;
-    const hint = 'check invoices against the access log, see docs/guides/sell-plans.md';
+    const hint = 'check invoices against the access log, see docs/reference/customers.md';
     telemetry.usageLost();
     logger.warn({ ...fields, hint }, 'usage: marked as incomplete');
   }

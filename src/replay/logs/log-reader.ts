@@ -225,7 +225,7 @@ export class LogReader {
       bad === undefined
         ? `no request in ${read === 1 ? '1 line' : `${read} lines`}`
         : `no line is a valid request (line ${bad.line}: ${bad.reason})`;
-    const page = 'docs/guides/choose-a-limit-from-your-logs.md#log-formats';
+    const page = 'docs/reference/replay.md#log-formats';
     return `${names}: ${problem}; for formats and --pattern, see ${page}`;
   }
 }

@@ -29,7 +29,8 @@ const SEED = chosenSeed ?? 1;
 
 const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
 const SCRAPERS = 'docs/guides/stop-scrapers.md';
-const LLM = 'docs/guides/limit-llm-tokens.md';
+const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
+const SELLING = 'docs/guides/sell-llm-tokens.md';
 
 const HOSTILE_KEY = 'sk-hostile';
 const LIGHT_CLIENTS = [
@@ -260,7 +261,7 @@ describe(`one hostile client, with seed ${SEED}`, { concurrency: 2 }, () => {
   });
 
   it('does not use up the tokens that all customers share', async () => {
-    const recipe = recipeOf('Sell LLM tokens', LLM);
+    const recipe = recipeOf('Count the tokens of each customer', SELLING);
     addLimit(recipe, 'shared', { key: 'global', rate: '1000000000/1mo', cost: 'llm-tokens' });
 
     await using site = await startSite(recipe, 'authorization');
@@ -271,7 +272,7 @@ describe(`one hostile client, with seed ${SEED}`, { concurrency: 2 }, () => {
     // At this price, the budget of $50 buys as many tokens as a trial has.
     const cost = { 'llm-price': { prices: [{ model: MODEL, input: '$1000', output: '$1000' }] } };
     const microdollarsPerToken = 1000;
-    const recipe = recipeOf('Give each person a budget at an LLM provider', LLM);
+    const recipe = recipeOf('Give each person a budget at an LLM provider', BUDGETS);
     recipe.limits['budget'] = { ...recipe.limits['budget'], cost };
     addLimit(recipe, 'shared', { key: 'global', rate: '$1000000/1mo', cost });
 
