@@ -50,7 +50,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'limits.<name>.algorithm': 'docs/concepts/algorithms.md',
   'limits.<name>.buckets': 'docs/concepts/algorithms.md#sliding-window',
   'limits.<name>.sharing': 'docs/concepts/sharing.md',
-  'limits.<name>.lease': 'docs/concepts/decisions-in-redis.md',
+  'limits.<name>.lease': 'docs/concepts/decisions-in-redis.md#leases',
   'limits.<name>.onFailure': 'docs/concepts/guarantees.md#onfailure-policies',
   'limits.<name>.showKey': 'docs/reference/keys.md#names-instead-of-hashes',
   'limits.<name>.ipv4Prefix': 'docs/reference/keys.md#networks',

@@ -38,6 +38,13 @@ export default withMermaid({
     config: (markdown) => adaptLinks(markdown, repositoryUrl),
   },
 
+  transformPageData({ relativePath, frontmatter }) {
+    // This page has a heading for each of its 200 settings, which would bury its sections.
+    if (relativePath === 'docs/reference/configuration.md') {
+      Object.assign(frontmatter, { outline: 2, pageClass: 'settings' });
+    }
+  },
+
   // VitePress itself fails on a link to a missing page, but not on a link to a missing heading.
   ignoreDeadLinks: [/^http:\/\/127\.0\.0\.1/],
   transformHtml: (html, _file, { page }) => anchors.addPage(page, html),
