@@ -183,9 +183,10 @@ export const serverSettings = section(
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second. A client gets a 408 if its upload ' +
-        'falls 30 seconds behind this speed. A long upload also ends if it falls 5 ' +
-        'minutes behind ten times this speed (5 KB/s by default). `0`: no minimum.',
+      'Minimum upload speed in bytes per second. A slower upload gets a 408 once it ' +
+        'has taken 30 seconds longer than it would at this speed. An upload below ten ' +
+        'times this speed gets a 408 once it has taken 5 minutes longer than it would at ' +
+        'that higher speed. `0`: no minimum.',
     ),
     maxConnections: integer(
       { min: 1, default: 10_000 },
