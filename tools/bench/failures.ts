@@ -1,5 +1,5 @@
 /**
- * Measures how exact limits are during failures, for docs/concepts/guarantees.md: three instances
+ * Measures how exact limits are during failures, for docs/concepts/benchmarks.md: three instances
  * with a real Redis and etcd, and clients that always want more than their limit.
  *
  * usage: npx node tools/bench/failures.ts [--only WORD] [--json FILE]

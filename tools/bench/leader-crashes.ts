@@ -1,5 +1,5 @@
 /**
- * Measures what crashes do to monthly quotas with leaders, for docs/concepts/guarantees.md: three
+ * Measures what crashes do to monthly quotas with leaders: three
  * real instances with `data`, and customers who have used half of their quota before the crash.
  *
  * usage: npx node tools/bench/leader-crashes.ts

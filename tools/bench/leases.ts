@@ -1,6 +1,6 @@
 /**
- * Measures how many Redis checks leases save, for docs/concepts/benchmarks.md. Run: `npx
- * node tools/bench/leases.ts`.
+ * Measures how many Redis checks leases save.
+ * Run: `npx node tools/bench/leases.ts`.
  */
 import type { WindowedPolicy as Windowed } from '../../src/algorithms/policy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';

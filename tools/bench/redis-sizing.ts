@@ -1,6 +1,6 @@
 /**
  * Measures the cost of a check and the memory of a key in Redis, and prints the table of
- * docs/guides/set-up-redis.md. Run: `npx node tools/bench/redis-sizing.ts`.
+ * docs/concepts/benchmarks.md. Run: `npx node tools/bench/redis-sizing.ts`.
  */
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../src/algorithms/policy.ts';

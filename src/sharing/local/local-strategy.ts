@@ -35,7 +35,7 @@ interface LocalCounter extends CounterEntry {
  * unknown.
  */
 const PERMIT_RETRY_MS = 1_000;
-/** Heap size of a counter without its name, as measured. See docs/concepts/benchmarks.md. */
+/** Heap size of a counter without its name, as measured. */
 const COUNTER_BYTES = 250;
 const PERMITS_BYTES = 450;
 /** Names of permits are numbers in this base, which keeps them short. */
