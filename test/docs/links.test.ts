@@ -70,7 +70,8 @@ describe('links in the documentation', () => {
   });
 
   it('from messages, alerts, the dashboard and comments lead to pages and headings', () => {
-    const files = globSync(FILES_THAT_NAME_PAGES, { cwd: ROOT, exclude: ['tools/site'] });
+    const exclude = ['tools/site', '**/node_modules'];
+    const files = globSync(FILES_THAT_NAME_PAGES, { cwd: ROOT, exclude });
     // These links are relative to the root of the repository, like those of the README.
     const readme = readPage('README.md');
     const links = files.flatMap((file) =>
