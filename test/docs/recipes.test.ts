@@ -54,7 +54,18 @@ const FAILED_LOGINS = readRecipe('Limit failed logins', LOGIN);
 const TENANT_REMEDIES = readRecipe('Limit the tenant during an incident', TENANT, 'yaml partial');
 const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
 
-const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, LOGIN, TENANT, SCRAPERS, PROVIDER, LLM, BUDGETS, SELLING]
+const CONFIGURATIONS = [
+  PROXY,
+  ROUTES,
+  HTTPS,
+  LOGIN,
+  TENANT,
+  SCRAPERS,
+  PROVIDER,
+  LLM,
+  BUDGETS,
+  SELLING,
+]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
@@ -570,10 +581,13 @@ describe('the configurations in the guides', () => {
       response.end(JSON.stringify(LLM_FORMATS.chat.response('Hello', tokens)));
     });
     await using redis = await startRedis();
-    await using app = await start(readRecipe('Count the tokens of each customer', SELLING), undefined, (text) =>
-      text
-        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-        .replace('http://127.0.0.1:8000', server.url),
+    await using app = await start(
+      readRecipe('Count the tokens of each customer', SELLING),
+      undefined,
+      (text) =>
+        text
+          .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+          .replace('http://127.0.0.1:8000', server.url),
     );
     await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
     const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey: 'sk-trial', maxRetries: 0 });
@@ -607,10 +621,13 @@ describe('the configurations in the guides', () => {
       response.end(format.stream?.finish(model === 'without-usage' ? undefined : tokens));
     });
     await using redis = await startRedis();
-    await using app = await start(readRecipe('Count the tokens of each customer', SELLING), undefined, (text) =>
-      text
-        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-        .replace('http://127.0.0.1:8000', server.url),
+    await using app = await start(
+      readRecipe('Count the tokens of each customer', SELLING),
+      undefined,
+      (text) =>
+        text
+          .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
+          .replace('http://127.0.0.1:8000', server.url),
     );
     await put(app, '/v1/customers/sk-acme', { label: 'ACME', plan: 'paid' });
     await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
@@ -651,7 +668,9 @@ describe('the configurations in the guides', () => {
     const csv = await request({ port: app.adminPort, path: '/v1/limits/tokens/usage', headers });
     const [columns] = csv.text().split('\r\n');
     const [acme] = /^"[^"]+","ACME",/m.exec(csv.text()) ?? [];
-    const isShown = readPage(SELLING).blocks.some(({ text }) => text.includes(`\n${columns}\n${acme}`));
+    const isShown = readPage(SELLING).blocks.some(({ text }) =>
+      text.includes(`\n${columns}\n${acme}`),
+    );
     assert.ok(isShown, csv.text());
   });
 });

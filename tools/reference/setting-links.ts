@@ -18,8 +18,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'memory.maxKeys': 'docs/reference/processes.md#memory',
   data: 'docs/concepts/sharing.md#restarts',
   'tls.clientCa': 'docs/guides/serve-https.md#client-certificates',
-  'tls.redirect':
-    'docs/guides/serve-https.md#redirect-from-http-to-https',
+  'tls.redirect': 'docs/guides/serve-https.md#redirect-from-http-to-https',
   'server.maxConnections': 'docs/reference/http.md#timeouts-and-size-limits',
   'server.maxStreams': 'docs/reference/http.md#websockets',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
@@ -56,8 +55,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'limits.<name>.ipv4Prefix': 'docs/reference/keys.md#networks',
   'limits.<name>.ipv6Prefix': 'docs/reference/keys.md#networks',
   'limits.<name>.wait': 'docs/concepts/waiting.md',
-  'limits.<name>.follow':
-    'docs/concepts/waiting.md#pauses',
+  'limits.<name>.follow': 'docs/concepts/waiting.md#pauses',
   'limits.<name>.fair': 'docs/concepts/waiting.md#fair-shares',
   'limits.<name>.reserve': 'docs/reference/costs.md#reservations',
   'limits.<name>.allowUnmetered': 'docs/reference/costs.md#what-cannot-be-metered',
