@@ -103,7 +103,9 @@ describe('the pages on customers', () => {
   });
 
   it('Monthly quotas: reset on the 15th at Berlin midnight, also when clocks change', async () => {
-    await using app = await start('Count by the month', (text) => text.replace('1000/1mo', '2/1mo'));
+    await using app = await start('Count by the month', (text) =>
+      text.replace('1000/1mo', '2/1mo'),
+    );
     const statuses: number[] = [];
     for (const reset of ['2026-10-14T22:00:00Z', '2026-11-14T23:00:00Z', '2026-12-14T23:00:00Z']) {
       offsetMs = Date.parse(reset) - 60_000 - systemClock.now();
