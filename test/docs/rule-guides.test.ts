@@ -1,4 +1,4 @@
-/** Runs the guides about conditions, bans and `otherwise`, and checks what they promise. */
+/** Runs the short guides about routes, clients and rules, and checks what they promise. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -19,6 +19,10 @@ import { readPage, readRecipe } from './markdown.ts';
 
 const BOTS = 'docs/guides/limit-bots.md';
 const STATIC_FILES = 'docs/guides/do-not-count-static-files.md';
+const WRITES = 'docs/guides/limit-reads-and-writes.md';
+const HEALTH_CHECK = 'docs/guides/exempt-a-health-check.md';
+const BLOCKS = 'docs/guides/block-and-exempt-clients.md';
+const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
 const BANS = 'docs/guides/ban-repeat-offenders.md';
 const PARTNER = 'docs/guides/raise-the-limit-of-a-partner.md';
 const MODELS = 'docs/guides/fall-back-to-a-cheaper-model.md';
@@ -73,6 +77,80 @@ function assertShown(guide: string, reply: Reply): void {
   const line = `RateLimit-Policy: ${reply.header('ratelimit-policy')}\n`;
   assert.ok(readPage(guide).text.includes(line), line);
 }
+
+describe('the rule in the README', () => {
+  it('bans a bot that keeps sending, but not a browser at its address', async () => {
+    const recipe = readRecipe('Run a fleet', 'README.md')
+      .replace(/^(?:listen|redis): .*\n/gm, '')
+      .replace('upstream: shop', 'upstream: app');
+    await using app = await start(recipe);
+    const bot = { headers: { 'User-Agent': 'GPTBot' } };
+
+    assert.deepEqual(await statusesOf(app, 60, bot), { 200: 10, 429: 50 });
+    assert.ok(Number((await send(app, bot)).header('retry-after')) > 500);
+    assert.equal((await send(app)).status, 200);
+  });
+});
+
+describe('the guide to reads and writes', () => {
+  it('lets a client read after it has used up its writes', async () => {
+    await using app = await start(readRecipe('Give each kind its own route', WRITES));
+
+    assert.deepEqual(await statusesOf(app, 31, { method: 'POST' }), { 200: 30, 429: 1 });
+    assert.equal((await send(app, { method: 'PURGE' })).status, 429);
+    assert.equal((await send(app)).status, 200);
+  });
+});
+
+describe('the guide to health checks', () => {
+  it('counts everything but the health check', async () => {
+    const title = 'Give the health check its own route';
+    await using app = await start(readRecipe(title, HEALTH_CHECK));
+
+    assert.deepEqual(await limitsOf(app, { path: '/health' }), []);
+    assert.deepEqual(await limitsOf(app, { path: '/health/../search' }), ['per-client']);
+    assert.deepEqual(await limitsOf(app, { path: '/health', method: 'POST' }), ['per-client']);
+  });
+});
+
+describe('the guide to blocked and exempt clients', () => {
+  const startGuide = () => start(readRecipe('List clients in the file', BLOCKS));
+
+  it('blocks and exempts the clients in the file', async () => {
+    await using app = await startGuide();
+
+    assert.equal((await send(app, { from: '203.0.113.9' })).status, 403);
+    assert.equal((await send(app, { headers: { 'X-Api-Key': 'sk-stolen' } })).status, 403);
+    assert.equal((await send(app, { headers: { Authorization: 'Bearer sk-stolen' } })).status, 403);
+    assert.deepEqual(await statusesOf(app, 101, { from: '198.51.100.7' }), { 200: 101 });
+  });
+
+  it('exempts a client through the admin API', async () => {
+    await using app = await startGuide();
+    const [, body, path] = /-d '(.+)' http:\/\/[\d.:]+(\S+)/.exec(readPage(BLOCKS).text) ?? [];
+    assert.ok(body && path);
+    const headers = { 'Content-Type': 'application/json' };
+
+    await request({ port: app.adminPort, method: 'PUT', path, headers, body });
+    assert.deepEqual(await limitsOf(app, { from: '192.0.2.20' }), []);
+
+    await request({ port: app.adminPort, method: 'DELETE', path });
+    assert.deepEqual(await limitsOf(app, { from: '192.0.2.20' }), ['per-client']);
+  });
+});
+
+describe('the guide to the client address', () => {
+  it('counts each client, whatever addresses it forges', async () => {
+    const recipe = readRecipe('Trust your load balancer', CLIENT_ADDRESS)
+      .replace(/^listen: .*\n/, '')
+      .replace('10.0.0.0/8', '127.0.0.1/32');
+    await using app = await start(recipe);
+
+    assert.deepEqual(await statusesOf(app, 101), { 200: 100, 429: 1 });
+    assert.equal((await send(app, { from: '198.51.100.1, 192.0.2.1' })).status, 429);
+    assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
+  });
+});
 
 describe('the guide to bots', () => {
   it('limits bots, but neither browsers nor the real Googlebot', async () => {
