@@ -1,6 +1,6 @@
 /**
  * Declares every setting of the configuration file. `sluice schema` prints it, and
- * `npm run reference` writes the entries of docs/reference/configuration.md from it, so descriptions
+ * `npm run reference` writes the lists in docs/reference/configuration.md from it, so descriptions
  * mark code as Markdown does.
  *
  * Each call of `section`, `value`, `duration` and the other functions of `setting.ts` declares one
