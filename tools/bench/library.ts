@@ -25,6 +25,8 @@ const UNREACHED = { limit: 1_000_000_000, windowSeconds: 3_600 };
 const REACHED = { limit: 100, windowSeconds: 2 };
 const PARALLEL = 1_000;
 const STARTS = 3;
+/** V8 has optimized Sluice's code after about this many checks, and smaller libraries earlier. */
+const WARM_UP_CHECKS = 50_000;
 
 interface Sample {
   readonly processMicros: number;
@@ -114,6 +116,13 @@ async function measure(library: Library, atOnce: number): Promise<Sample> {
   };
 }
 
+/** Counts checks instead of time, so that a slow machine measures optimized code too. */
+async function warmUp(library: Library): Promise<void> {
+  const load = { atOnce: Math.max(...AT_ONCE), ms: 250 };
+  let checks = 0;
+  while (checks < WARM_UP_CHECKS) checks += (await library.apply(load)).checks;
+}
+
 function print(head: readonly string[], rows: readonly (readonly string[])[]): void {
   const lines = [head, head.map((_, i) => (i === 0 ? '---' : '---:')), ...rows];
   process.stdout.write(`${lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}\n\n`);
@@ -125,12 +134,13 @@ async function compareCosts(): Promise<void> {
   const libraries: Library[] = [];
   for (const setting of wanted)
     libraries.push(stack.use(await start({ ...setting, ...UNREACHED })));
+  for (const library of libraries) await warmUp(library);
   for (const atOnce of AT_ONCE) {
     const samples = libraries.map((): Sample[] => []);
     for (let round = 0; round <= Number(values.rounds); round++) {
       for (const [i, library] of libraries.entries()) {
         const sample = await measure(library, atOnce);
-        // The first round creates the counters, and compilers optimize.
+        // In the first round, compilers adapt to the number of concurrent checks.
         if (round > 0) samples[i]?.push(sample);
       }
     }
