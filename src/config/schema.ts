@@ -183,10 +183,9 @@ export const serverSettings = section(
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second. A slower upload gets a 408 once it ' +
-        'has taken 30 seconds longer than it would at this speed. An upload below ten ' +
-        'times this speed gets a 408 once it has taken 5 minutes longer than it would at ' +
-        'that higher speed. `0`: no minimum.',
+      'Minimum upload speed in bytes per second. An upload gets a 408 when it falls 30 seconds ' +
+        'behind this speed. It also gets a 408 when it falls 5 minutes behind ten times this ' +
+        'speed. `0`: no minimum.',
     ),
     maxConnections: integer(
       { min: 1, default: 10_000 },
@@ -206,8 +205,8 @@ export const serverSettings = section(
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
       'Maximum number of WebSockets and event streams of one client, also behind trusted ' +
-        'proxies. If unset: a quarter of those that are still free, which is a fifth of ' +
-        '`maxStreams` at most.',
+        'proxies. If unset: a client may have a quarter as many streams as remain free. One ' +
+        'client thus has at most a fifth of `maxStreams`.',
     ),
     proxyProtocol: flag(
       { default: false },
@@ -221,8 +220,8 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
   level: word(
     ['debug', 'info', 'warn', 'error', 'silent'],
     { default: 'info' },
-    'Minimum severity. `silent` also turns off the access log, which ignores the ' +
-      'other levels.',
+    'Minimum severity of log messages. The access log does not depend on it, except that ' +
+      '`silent` turns the access log off too.',
   ),
   access: value(
     'access',
@@ -233,8 +232,8 @@ const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access 
   denials: value(
     'denials',
     { min: 1, max: 10_000, default: 100, examples: [100, 'all'] },
-    'Maximum number of throttled requests in the access log per second and process. ' +
-      'One line per second counts the rest.',
+    'Maximum number of throttled requests that each process writes to the access log per ' +
+      'second. One more line per second says how many were left out.',
   ),
   keys: word(
     ['hashed', 'plain', 'none'],
@@ -554,9 +553,9 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum number of connections to the upstream that one client may use. If unset: ' +
-      'a client may use as many connections as are still free, which is half of all ' +
-      'connections at most.',
+    'Maximum number of connections to the upstream that one client may use. If unset: a client ' +
+      'gets no more connections once it uses as many as remain free. One client thus uses at ' +
+      'most half of all connections.',
   ),
   http2: flag(
     { default: false },
@@ -677,8 +676,8 @@ const jwtSettings = section(
         sameAs: value(
           'sentence',
           { unset: 'none', examples: ['https://id.example.com/'] },
-          'The `issuer` of another issuer that has the same users. A user then has the same ' +
-            'ID with either issuer.',
+          'Declares that this issuer has the same users as another one. The value is the ' +
+            '`issuer` of the other one. A user then has the same ID with either issuer.',
         ),
       }),
       { default: {} },
@@ -689,8 +688,9 @@ const jwtSettings = section(
 
 const maxOutputSetting = integer(
   { min: 1, default: 4096 },
-  'Maximum output tokens of requests that set none. `reserve: max` adds this maximum to the ' +
-    'request, and `reserve: auto` only assumes it.',
+  'Number of output tokens to expect at most from an LLM request that sets no maximum itself. ' +
+    'With `reserve: max`, Sluice writes this maximum into the request. With `reserve: auto`, it ' +
+    'only assumes it.',
 );
 
 const tokenPriceSettings = {
@@ -823,8 +823,9 @@ const rewriteSettings = {
   replacePrefix: value(
     'prefix',
     { unset: 'none', examples: ['/', '/v2'] },
-    'Replaces the part of the path that `match.path` names, without its `/*`. If ' +
-      '`match.path` is unset: added to the path.',
+    'Changes the start of the path before Sluice forwards a request. With `/api/*` in ' +
+      '`match.path`, the value `/v2` turns `/api/users` into `/v2/users`. If `match.path` is ' +
+      'unset, the value is put in front of the path.',
   ),
   requestHeaders: headerChanges(
     value(
@@ -848,7 +849,9 @@ const routeLimitSettings = {
 
 const otherwiseSettings = section(
   { unset: 'none', oneOf: ['upstream', 'redirect', 'respond'] },
-  'A route for the requests that this limit denies. The other limits of the route still apply.',
+  'What to do with a request that this limit denies, instead of responding with 429. For ' +
+    'example, `otherwise: { upstream: fallback }` forwards it to the upstream `fallback`. The ' +
+    'request must still pass the other limits of the route.',
   {
     name: value(
       'name',
@@ -886,13 +889,14 @@ const routeSettings = section(
     ...rewriteSettings,
     requireCustomer: flag(
       { default: false },
-      'Responds with 401 unless the client has the record of a customer.',
+      'Responds with 401 unless the client is a customer that you have registered through the ' +
+        'admin API.',
     ),
     priority: word(
       PRIORITIES,
       { unset: 'default' },
-      'Order among requests that wait for a limit. If unset: the priority of the plan, ' +
-        'or `normal`.',
+      'Priority of this route’s requests while they wait for a limit. If unset: the priority ' +
+        'of the client’s plan, or `normal`.',
     ),
     limits: list(
       section({ short: 'limit' }, 'A limit, with its cost on this route.', {
@@ -966,8 +970,8 @@ const rateLimitServiceSettings = section(
     onFailure: word(
       ['local', 'allow', 'deny'],
       { default: 'local', reload: 'restart' },
-      'Decision while Redis is unreachable. `local`: each instance enforces its share ' +
-        'of the limit.',
+      'What happens to requests while Redis is unreachable. With `local`, each instance counts ' +
+        'in memory and enforces its share of the limit.',
     ),
     mode: word(
       ['enforce', 'shadow', 'quota'],
@@ -1059,8 +1063,8 @@ const planSettings = section(
     priority: word(
       PRIORITIES,
       { unset: 'normal' },
-      'Order among requests that wait for a limit, on routes without a `priority`. If ' +
-        'unset: `normal`.',
+      'Priority of these clients’ requests while they wait for a limit. The `priority` of a ' +
+        'route takes precedence. If unset: `normal`.',
     ),
   },
 );
@@ -1084,13 +1088,16 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     'keyPart',
     conditionPatterns,
     { default: {}, secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
-    'The limit applies only to requests for which all entries hold. Case is ignored.',
+    'Applies the limit only to some requests. For example, `match: { method: POST }` limits ' +
+      'only POST requests. If you list several fields, a request must match all of them. Case is ' +
+      'ignored.',
   ),
   except: recordBy(
     'keyPart',
     conditionPatterns,
     { default: {}, secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
-    'The limit does not apply to requests for which all entries hold. Case matters.',
+    'Exempts some requests from the limit. For example, `except: { ip: 10.0.0.0/8 }` exempts ' +
+      'that network. If you list several fields, a request must match all of them. Case matters.',
   ),
   rate: readAs(
     'rates',
@@ -1138,42 +1145,45 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   lease: word(
     ['none', 'auto'],
     { default: 'none' },
-    '`auto`: instances take units of busy keys in advance, and decide in memory. For ' +
-      '`redis`, `leader` and `random-leaders`, with `sliding-window` or `fixed-window`.',
+    'With `auto`, an instance takes a part of a busy key’s quota in advance, and then decides ' +
+      'on the next requests in memory. Requires the sharing `redis`, `leader` or ' +
+      '`random-leaders`, and the algorithm `sliding-window` or `fixed-window`.',
   ),
   onFailure: word(
     ['local', 'allow', 'deny'],
     { default: 'local' },
-    'Decision while Redis or peers are unreachable. `local`: each instance enforces ' +
-      'its share of the limit.',
+    'What happens to requests while Redis or other instances are unreachable. With `local`, ' +
+      'each instance counts in memory and enforces its share of the limit.',
   ),
   mode: word(
     ['enforce', 'shadow'],
     { default: 'enforce' },
-    '`shadow`: count and report, but never throttle or send headers.',
+    'With `shadow`, the limit counts requests and reports those that it would deny. It never ' +
+      'throttles them, and sends no headers.',
   ),
   whenMissing: word(
     ['skip', 'deny'],
     { default: 'skip' },
-    'For requests without the key: `skip` ignores the limit, `deny` responds with ' + '429.',
+    'What happens to a request that lacks the key, such as one without an API key: `skip` ' +
+      'ignores the limit, and `deny` responds with 429.',
   ),
   showKey: listOrOne(
     value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
     { unset: 'none', examples: ['header:x-tenant'] },
-    'Sources in `key` that are not secret, such as `header:x-tenant`. Lists of ' +
-      'busiest keys show their values instead of hashes.',
+    'Parts of `key` that are not secret, such as `header:x-tenant`. The lists of the busiest ' +
+      'keys show their values instead of hashes.',
   ),
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },
-    'Bits of an IPv4 address by which this limit counts networks. If unset: the whole ' +
-      'address.',
+    'Prefix length by which this limit groups IPv4 addresses. With `24`, all addresses of a ' +
+      '/24 network share one counter. If unset: the whole address.',
   ),
   ipv6Prefix: readAs(
     'ownIpv6Prefix',
     integer(
       { min: 16, max: 128, unset: 'default', examples: [48] },
-      'Bits of an IPv6 address by which this limit counts networks. If unset: the ' +
-        'top-level `ipv6Prefix`.',
+      'Prefix length by which this limit groups IPv6 addresses. With `48`, all addresses of a ' +
+        '/48 network share one counter. If unset: the top-level `ipv6Prefix`.',
     ),
   ),
   wait: duration(
@@ -1194,8 +1204,10 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   follow: flag(
     { default: false },
-    'If the upstream responds with 429, Sluice pauses the key for its `Retry-After` (at most ' +
-      '60 seconds) or else for a second. With `wait`, it then sends more slowly for a while.',
+    'Whether the limit backs off when the upstream responds with 429. Sluice then pauses the ' +
+      'requests with that key for the time in `Retry-After` (at most 60 seconds), or for a ' +
+      'second without that header. With `wait`, it also sends more slowly for a while after the ' +
+      'pause.',
   ),
   fair: listOrOne(
     value(
@@ -1204,8 +1216,9 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       'A part of a key, or none.',
     ),
     { unset: 'none', examples: ['ip', 'none'] },
-    'What identifies a client, written like `key`. Clients that wait get equal shares ' +
-      'of the limit. With `none`, requests pass in order of arrival. Requires `wait`.',
+    'Divides the limit equally among the clients whose requests wait. The value says what ' +
+      'identifies a client, and is written like `key`, such as `ip`. With `none`, requests pass ' +
+      'in order of arrival. Requires `wait`.',
   ),
   cost: costSettings(
     { default: 1 },
@@ -1234,10 +1247,10 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   plan: value(
     'keyPart',
     { unset: 'none', examples: ['jwt:plan', 'header:x-plan'] },
-    'Where a request names its plan: `jwt:<claim>`, or `header:<name>` from a trusted ' +
-      'proxy. If the claim is an array, the first entry of `plans` that it contains ' +
-      'applies. The record of a customer takes precedence. If unset: the `plan` of the ' +
-      'other limits.',
+    'Where Sluice reads the name of a client’s plan: `jwt:<claim>`, or `header:<name>` from a ' +
+      'trusted proxy. If the claim is an array, Sluice takes the first of `plans` that is in the ' +
+      'array. A plan that you set for the customer through the admin API takes precedence. If ' +
+      'unset: the `plan` of the other limits.',
   ),
   plans: named(
     planSettings,
@@ -1299,8 +1312,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   clientIpHeader: value(
     'headerName',
     { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
-    'Header in which `trustedProxies` name the client, such as the header of a CDN, ' +
-      'or `forwarded`.',
+    'Header from which Sluice reads the client address if a request comes from one of ' +
+      '`trustedProxies`. Examples are the header of a CDN, and `forwarded`.',
   ),
   geoip: listOrOne(
     value('file', {}, 'A file in MaxMind DB format.'),
