@@ -127,7 +127,7 @@ describe('the npm package', { concurrency: 3 }, () => {
         (await request({ port: gateway.port })).header('RateLimit') ?? '',
         /^"per-client";a=\d;/,
       );
-      for (const path of ['/', '/metrics', '/openapi.json']) {
+      for (const path of ['/', '/page/uplot.js', '/metrics', '/openapi.json']) {
         assert.equal((await request({ port: gateway.adminPort, path })).status, 200, path);
       }
       assert.equal(gateway.stderrWithoutGreeting(), '');

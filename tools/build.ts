@@ -47,11 +47,12 @@ export async function buildBundles(dist: string): Promise<void> {
     outdir: dist,
     format: 'esm',
     splitting: true,
-    // Some dependencies are CommonJS modules, which call it.
+    // Some dependencies are CommonJS modules, which call `require`. esbuild does not know the names
+    // in a banner, so the import has one that no module declares.
     banner: {
       js:
-        "import { createRequire } from 'node:module';\n" +
-        'const require = createRequire(import.meta.url);',
+        "import { createRequire as createBundleRequire } from 'node:module';\n" +
+        'const require = createBundleRequire(import.meta.url);',
     },
   });
 
