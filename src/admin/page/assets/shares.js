@@ -66,14 +66,15 @@ function summaryOf({ rates, max, key, sharing }, instances) {
 }
 
 /**
- * Returns the rates of each instance. Instances on the same host are numbered.
+ * Returns the rates of each instance. Instances on the same host are numbered. The host is empty if
+ * the snapshot has only this instance.
  * @param {Traffic} traffic
  */
 function partsOf({ byInstance = [], others }) {
   const parts = [...Map.groupBy(byInstance, ({ host }) => host)].flatMap(([host, instances]) =>
     instances.map((rates, i) => ({
       ...rates,
-      label: instances.length === 1 ? host : `${host} #${i + 1}`,
+      label: instances.length === 1 ? host || 'This instance' : `${host} #${i + 1}`,
     })),
   );
   if (others === undefined) return parts;
