@@ -135,7 +135,7 @@ export class Evaluation {
       const applied = applyDemand(demand);
       this.limits.push(applied);
       if (demand.limit.ban !== undefined) this.hasBans = true;
-      // Its rates only carry the end of a ban. If they were asked, an overdrawn one would deny.
+      // On an alternative route, only the ban of the limit that has denied is checked again.
       if (demand.limit.keepsOnlyBan) continue;
 
       for (const rate of applied.rates) {
@@ -209,7 +209,7 @@ export class Evaluation {
     return this;
   }
 
-  /** Exempt and unlimited clients have no rates, and are never banned. */
+  /** Adds a check for each ban, except for exempt and unlimited clients, which have no rates. */
   #addBanChecks(): void {
     for (const applied of this.limits) {
       const { demand } = applied;
@@ -226,7 +226,7 @@ export class Evaluation {
 
   /**
    * Counts the denials of the request towards bans. Call it once, if the decision is final, and
-   * before it is reported: the denial that starts a ban already tells the client its end.
+   * before it is reported: the denial that starts a ban already has the end of the ban.
    */
   countDenials(): void {
     if (this.verdict !== 'denied' && this.verdict !== 'allowed') return;

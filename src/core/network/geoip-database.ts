@@ -6,7 +6,7 @@ import { SluiceError } from '../errors.ts';
 import { IPV4_BITS } from './ip-address.ts';
 import { loadMmdbLibrary } from './mmdb-library.cjs';
 
-/** What a database can tell about an address. */
+/** What a database can contain about an address. */
 export type GeoIpField = 'asn' | 'country';
 
 /** Where the records of MaxMind, DB-IP, IPinfo and ip-location-db have each field. */

@@ -1,6 +1,6 @@
 /**
- * What an instance tells others about its recent traffic, so that one dashboard can show the fleet.
- * A summary travels as JSON with the overview of the top keys, and only while somebody asks for it.
+ * What an instance reports about its recent traffic, so that one dashboard can show the fleet.
+ * A summary travels as JSON with the overview of the top keys, and only on request.
  */
 import { amount, array, boolean, lenient, object, text, where } from '../../core/json-readers.ts';
 

@@ -8,7 +8,7 @@ import type { Limit } from '../limit.ts';
 /** A botnet can start thousands of bans at once, so the log has only a few of each second. */
 const LOG_SAMPLE = { intervalMs: 1_000, maxSubjects: 10 };
 
-/** Counts each ban, and logs a sample. A line tells how many were left out before it. */
+/** Counts each ban, and logs a sample. Each line has the number of bans left out before it. */
 export class BanReporter {
   readonly #telemetry: Telemetry;
   readonly #logger: Logger;

@@ -74,7 +74,7 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
       return value !== undefined && matchesAsSent(tagIn(text) + value);
     }
     if (source?.kind === 'body') {
-      // A parameter of the query frees nobody: the application may read only the body.
+      // A query parameter never fulfills `except`: the application may read only the body.
       const value = request.body?.field(source.name);
       return value !== undefined && (matchesAsSent(tagIn(text) + value) || matchesHash(text));
     }
