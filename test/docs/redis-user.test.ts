@@ -27,7 +27,9 @@ const LIMITS = {
   sliding: { key: 'ip', rate: ['3/1h', '50/1d'] },
   fixed: { key: 'ip', rate: '1000/1h', algorithm: 'fixed-window' },
   bucket: { key: 'ip', rate: '1000/1h', algorithm: 'token-bucket' },
-  flight: { key: 'ip', algorithm: 'concurrency', max: 2, leaseTime: '300ms' },
+  flight: { key: 'ip', algorithm: 'concurrency', max: 2 },
+  // Its permits are renewed soon, but a busy machine can let them expire, so it denies nothing.
+  renewed: { key: 'ip', algorithm: 'concurrency', max: 100, leaseTime: '300ms' },
 };
 
 describe('the Redis user in docs/guides/set-up-redis.md', () => {
@@ -49,7 +51,7 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
       redis: { url, keyPrefix: 'team-orders', timeout: '5s' },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [
-        { match: { path: '/wait' }, upstream: 'app', limits: ['flight'] },
+        { match: { path: '/wait' }, upstream: 'app', limits: ['flight', 'renewed'] },
         { upstream: 'app', limits: ['sliding', 'fixed', 'bucket', 'flight'] },
       ],
       limits: LIMITS,
@@ -67,6 +69,13 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
     return response.status;
   };
 
+  /** The time at which the first permit of the limit `renewed` expires, if there is one. */
+  const firstExpiry = async (): Promise<number | undefined> => {
+    const key = 'team-orders:c:renewed:c:127.0.0.1';
+    const [, score] = (await redis.cli('ZRANGE', key, '0', '0', 'WITHSCORES')).split('\n');
+    return score === undefined ? undefined : Number(score);
+  };
+
   it('can charge, deny, refund, renew, read and reset with every algorithm', async () => {
     assert.deepEqual(
       [await status(), await status(), await status(), await status()],
@@ -78,21 +87,8 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
     );
     const waiting = [status('/wait'), status('/wait')];
     await eventually('both are in flight', () => answer.length === 2);
-    const end = Number(
-      (await redis.cli('ZRANGE', 'team-orders:c:flight:c:127.0.0.1', '0', '0', 'WITHSCORES')).split(
-        '\n',
-      )[1],
-    );
-    await eventually('their permits are renewed', async () => {
-      const now = await redis.cli(
-        'ZRANGE',
-        'team-orders:c:flight:c:127.0.0.1',
-        '0',
-        '0',
-        'WITHSCORES',
-      );
-      return Number(now.split('\n')[1]) > end;
-    });
+    const end = await eventually('they have permits', firstExpiry);
+    await eventually('their permits are renewed', async () => ((await firstExpiry()) ?? 0) > end);
     assert.equal(await status('/wait'), 429, 'no permit is available');
     for (const resume of answer) resume();
     answer = [];

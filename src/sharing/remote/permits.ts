@@ -7,7 +7,7 @@ import type { SettleQueue } from './settle-queue.ts';
 /** The settings and dependencies of {@link Permits}. */
 export interface PermitsOptions {
   readonly clock: Clock;
-  readonly queue: SettleQueue;
+  readonly queue: Pick<SettleQueue, 'renew' | 'release'>;
   /** Unique among all instances that share limits, and different after each start. */
   readonly prefix: string;
   readonly liveInstances: () => number;

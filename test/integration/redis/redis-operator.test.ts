@@ -5,7 +5,6 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -258,7 +257,8 @@ describe('a failure', () => {
       await gate;
       response.end();
     });
-    const limit = { algorithm: 'concurrency', max: 4, leaseTime: '1s' };
+    // The permits must survive the pauses of a busy machine until the crash.
+    const limit = { algorithm: 'concurrency', max: 4, leaseTime: '5s' };
     const options = { redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 };
     await using fleet = await startFleet(options);
     await using doomed = await startGateway({ config: fleetConfig(options) });
@@ -286,36 +286,5 @@ describe('a failure', () => {
         every: 50,
       },
     );
-  });
-});
-
-describe('a permit', () => {
-  it('of a request that outlasts its lease time is kept', async () => {
-    await using redis = await startRedis();
-    const { promise: gate, resolve: open } = Promise.withResolvers<void>();
-    await using upstream = await startUpstream(async (_request, response) => {
-      await gate;
-      response.end();
-    });
-    const limit = { algorithm: 'concurrency', max: 1, leaseTime: '100ms' };
-    // The shortest that the configuration allows.
-    await using fleet = await startFleet({
-      redisUrl: redis.url,
-      upstream: upstream.url,
-      limit,
-      gateways: 1,
-    });
-    const [gateway] = fleet.gateways;
-    assert.ok(gateway);
-    const long = status(gateway, 'k');
-    await eventually('it is in progress', () => upstream.requests === 1);
-    const since = performance.now();
-    while (performance.now() - since < 1_000) {
-      assert.equal(await status(gateway, 'k'), 429);
-      await sleep(10);
-    }
-    open();
-    assert.equal(await long, 200);
-    await eventually('its permit is free', async () => (await status(gateway, 'k')) === 200);
   });
 });

@@ -1,0 +1,46 @@
+/**
+ * The times at which permits are renewed. The clock is virtual, because a busy machine can pause a
+ * process for longer than a short `leaseTime`, and then its permits rightly expire.
+ */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { MIN_PERMIT_TTL_MS } from '../../../src/algorithms/concurrency.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { Permits } from '../../../src/sharing/remote/permits.ts';
+import { check } from '../../conformance/strategy.ts';
+
+/** Holds one permit, and records when it was granted and renewed. */
+function holdPermit(permitTtlMs: number) {
+  const clock = new VirtualClock();
+  const renewedAt = [clock.monotonic()];
+  const queue = { renew: () => void renewedAt.push(clock.monotonic()), release: () => undefined };
+  const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 1 });
+
+  const held = check({ algorithm: 'concurrency', limit: 1, permitTtlMs });
+  permits.keep(held, 'permit');
+  return { clock, renewedAt, release: () => permits.release(held, 'permit') };
+}
+
+for (const permitTtlMs of [MIN_PERMIT_TTL_MS, 30_000]) {
+  describe(`a permit with a lease time of ${permitTtlMs} ms`, () => {
+    it('always has half of that time left while its request runs', () => {
+      const { clock, renewedAt } = holdPermit(permitTtlMs);
+      clock.advance(10 * permitTtlMs);
+
+      for (const [index, at] of renewedAt.entries()) {
+        const gapMs = (renewedAt[index + 1] ?? clock.monotonic()) - at;
+        assert.ok(gapMs <= permitTtlMs / 2, `not renewed for ${gapMs} ms`);
+      }
+    });
+
+    it('is not renewed after its request has ended', () => {
+      const { clock, renewedAt, release } = holdPermit(permitTtlMs);
+      clock.advance(permitTtlMs);
+      const before = [...renewedAt];
+
+      release();
+      clock.advance(10 * permitTtlMs);
+      assert.deepEqual(renewedAt, before);
+    });
+  });
+}
