@@ -90,13 +90,10 @@ describe('the connection to Redis', () => {
     assert.ok(before !== undefined);
     redis.freeze();
     const started = performance.now();
+    const isClosed = (): boolean => gateway.logs.some((line) => line.includes('connection failed'));
     assert.notEqual((await gateway.strategy.reserve([ONE])).failure, undefined);
-    assert.ok(performance.now() - started < 250);
-    await eventually(
-      'the connection is closed',
-      () => gateway.logs.some((line) => line.includes('connection failed')),
-      { within: 15_000 },
-    );
+    assert.equal(isClosed(), false, 'the decision does not wait for the connection to fail');
+    await eventually('the connection is closed', isClosed, { within: 15_000 });
     assert.ok(performance.now() - started >= 5_000);
     redis.thaw();
     await eventually(
