@@ -166,7 +166,7 @@ export const serverSettings = section(
     ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
-      'Maximum pause while a request or a response is transferred, or of a WebSocket. ' +
+      'Longest time without data while a request or response is transferred, or on a WebSocket. ' +
         '`0`: unlimited.',
     ),
     maxHeaderBytes: size(
@@ -183,9 +183,9 @@ export const serverSettings = section(
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second. An upload gets a 408 when it falls 30 seconds ' +
-        'behind this speed. It also gets a 408 when it falls 5 minutes behind ten times this ' +
-        'speed. `0`: no minimum.',
+      'Minimum upload speed in bytes per second. A slower upload gets a 408 once it is 30 ' +
+        'seconds behind. Uploads that take longer than 5 minutes must be faster, up to ten ' +
+        'times this speed. `0`: no minimum.',
     ),
     maxConnections: integer(
       { min: 1, default: 10_000 },
@@ -205,8 +205,8 @@ export const serverSettings = section(
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
       'Maximum number of WebSockets and event streams of one client, also behind trusted ' +
-        'proxies. If unset: a client may have a quarter as many streams as remain free. One ' +
-        'client thus has at most a fifth of `maxStreams`.',
+        'proxies. If unset: a fifth of `maxStreams`, and fewer while other clients have ' +
+        'streams open.',
     ),
     proxyProtocol: flag(
       { default: false },
@@ -535,7 +535,8 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   connectTimeout: duration(
     { min: 1, default: '2s' },
-    'Time to get a free connection (503 if exceeded) and to open one (502 if exceeded).',
+    'Maximum time to wait for a free connection to a server (503 if exceeded), and to open a ' +
+      'new one (502 if exceeded).',
   ),
   bodyTimeout: duration(
     { min: 1, default: '300s' },
@@ -554,8 +555,7 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
     'Maximum number of connections to the upstream that one client may use. If unset: a client ' +
-      'gets no more connections once it uses as many as remain free. One client thus uses at ' +
-      'most half of all connections.',
+      'may use up to half of the connections that other clients are not using.',
   ),
   http2: flag(
     { default: false },
@@ -740,7 +740,8 @@ const llmPriceSettings = section(
     provider: word(
       [...PRICE_PROVIDERS, 'none'],
       { unset: 'by model' },
-      'Provider whose list prices apply, or `none`. If unset: the maker of each model.',
+      'Provider whose list prices apply. With `none`, only your own prices apply. If unset: ' +
+        'the company that makes the model.',
     ),
     prices: list(
       section({}, 'The prices of one model.', {
@@ -959,13 +960,13 @@ const rateLimitServiceSettings = section(
     ),
     mergeDomains: flag(
       { default: false },
-      'Whether several files may have limits of the same domain.',
+      'Whether several limit files may have the same `domain`.',
     ),
     counting: word(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
-      '`compatible`: fixed windows, with the counters of `envoyproxy/ratelimit`. ' +
-        '`exact`: sliding windows up to a day, and denied requests are not charged.',
+      '`compatible` uses fixed windows, and the same Redis keys as `envoyproxy/ratelimit`. ' +
+        '`exact` uses sliding windows for limits of up to a day, and does not count denials.',
     ),
     onFailure: word(
       ['local', 'allow', 'deny'],
@@ -976,7 +977,8 @@ const rateLimitServiceSettings = section(
     mode: word(
       ['enforce', 'shadow', 'quota'],
       { default: 'enforce' },
-      '`shadow`: count, but never deny. `quota`: all limits have `quota_mode`.',
+      '`shadow` counts requests, but never denies them. `quota` denies a request only if all ' +
+        'of its limits are used up, as if each had `quota_mode`.',
     ),
     keyPrefix: value(
       'sentence',
@@ -1120,8 +1122,8 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   burst: integer(
     { min: 1, unset: 'default' },
-    '`token-bucket`: maximum number of units at once. If unset: the count of the ' +
-      'rate. Not allowed with several rates.',
+    '`token-bucket`: maximum number of units at once. If unset: the number in the ' +
+      'rate, such as 100 for `100/1m`. Not allowed with several rates.',
   ),
   max: integer(
     { min: 1, unset: 'none', examples: [10] },
@@ -1241,16 +1243,16 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     status: listOrOne(
       value('statusRange', { examples: [401, '5xx'] }, 'A status, or a class such as 5xx.'),
       { examples: [[401, 403]] },
-      'Charges only responses with this status: `401`, or a class such as `5xx`.',
+      'Counts a request only if its response has this status, such as `401` or `5xx`.',
     ),
   }),
   plan: value(
     'keyPart',
     { unset: 'none', examples: ['jwt:plan', 'header:x-plan'] },
     'Where Sluice reads the name of a client’s plan: `jwt:<claim>`, or `header:<name>` from a ' +
-      'trusted proxy. If the claim is an array, Sluice takes the first of `plans` that is in the ' +
-      'array. A plan that you set for the customer through the admin API takes precedence. If ' +
-      'unset: the `plan` of the other limits.',
+      'trusted proxy. If the claim names several plans, the one that comes first in `plans` ' +
+      'applies. A plan that you set for the customer through the admin API takes precedence. ' +
+      'If unset: the same as in the other limits.',
   ),
   plans: named(
     planSettings,
@@ -1348,7 +1350,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     'file',
     { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
     'Directory for counters that are not in Redis, so that they survive a restart. ' +
-      'Not for `mesh` and `gossip`. Relative to the configuration file.',
+      'Counters of `mesh` and `gossip` are not saved. Relative to the configuration file.',
   ),
   redis: redisSettings,
   peers: peersSettings,
@@ -1359,7 +1361,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
     'keyPart',
     { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
     'What identifies a customer, such as `header:x-api-key`. If unset: the key that ' +
-      'all limits with `plans` have in common, without `ip`.',
+      'all limits with `plans` count by, ignoring `ip`.',
   ),
   block: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),

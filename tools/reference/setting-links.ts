@@ -19,6 +19,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   data: 'docs/concepts/sharing.md#restarts',
   'tls.clientCa': 'docs/guides/serve-https.md#client-certificates',
   'tls.redirect': 'docs/guides/serve-https.md#redirect-from-http-to-https',
+  'server.minBodyRate': 'docs/reference/http.md#slow-uploads',
   'server.maxConnections': 'docs/reference/http.md#timeouts-and-size-limits',
   'server.maxStreams': 'docs/reference/http.md#websockets',
   'server.proxyProtocol': 'docs/reference/keys.md#proxy-protocol',
