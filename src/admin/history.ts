@@ -4,8 +4,6 @@
 import type { Clock, Timer } from '../core/clock.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import { CrowdHistory } from '../diagnosis/crowds/crowd-history.ts';
-import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
-import { distinctCount } from '../diagnosis/crowds/distinct-count.ts';
 import type { TrafficSummary } from '../diagnosis/traffic/traffic-summary.ts';
 import {
   MAX_HISTORY_STEPS,
@@ -30,7 +28,8 @@ const LATENCY_DIGITS = 3;
 interface HistoryDeps {
   readonly clock: Clock;
   readonly metrics: Pick<Metrics, 'totals'>;
-  crowd(): CrowdSummary;
+  /** Estimates the distinct client addresses of the last minute. */
+  addressCount(): number;
 }
 
 interface Sample {
@@ -42,6 +41,9 @@ interface Sample {
 /**
  * Samples the totals of a process, so that the dashboard shows the last 15 minutes as soon as it
  * opens. Rates do not depend on who else looks at it. A supervisor's totals include its workers.
+ *
+ * Samples are taken whether or not a dashboard is open, so they must stay cheap: they only read
+ * counters, and send no message.
  */
 export class History {
   /** Requests per second in each step, the oldest first. */
@@ -114,7 +116,7 @@ export class History {
     this.#samples.push(now);
     if (this.#samples.length > MAX_SAMPLES) this.#samples.shift();
 
-    this.crowd.addStep(distinctCount(this.#deps.crowd().addresses), this.#deps.clock.now());
+    this.crowd.addStep(this.#deps.addressCount(), this.#deps.clock.now());
   }
 
   #addLatency(before: Totals, now: Totals): void {

@@ -18,7 +18,6 @@ import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
 import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
-import { distinctCount } from '../diagnosis/crowds/distinct-count.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';
 import { forwardAuthRules } from '../forward-auth/check-access.ts';
 import { checkService } from '../forward-auth/check-service.ts';
@@ -103,7 +102,7 @@ export class DataPlane {
     await loadPriceCatalog(config);
     const geoIp = GeoIp.read(config.geoip);
     const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
-    const history = new History({ clock, metrics, crowd: () => crowd.ofInstance() });
+    const history = new History({ clock, metrics, addressCount: () => crowd.addressCount() });
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,
@@ -175,7 +174,7 @@ export class DataPlane {
       failedSaves: () => limiter.sharing.dataStatus.failedSaves,
       logLinesDropped: () => logs.dropped(),
       untrustedProxies: () => gateway.untrustedProxies.length,
-      clientAddresses: () => distinctCount(this.crowd.ofInstance().addresses),
+      clientAddresses: () => this.crowd.addressCount(),
       upstreams: () => gateway.upstreams(),
       unanswered: () => gateway.unanswered(),
     });

@@ -4,7 +4,6 @@ import { describe, it } from 'node:test';
 import { History } from '../../src/admin/history.ts';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
 import { addUpTops } from '../../src/diagnosis/top-keys/fleet-top.ts';
 import { ALL_LIMITS, TopKeys } from '../../src/diagnosis/top-keys/top-keys.ts';
 import { readTop, writeTop } from '../../src/diagnosis/top-keys/top-messages.ts';
@@ -108,7 +107,7 @@ describe('the traffic of a fleet', () => {
   it('includes a worker, whose metrics go to its supervisor', () => {
     const clock = new VirtualClock();
     const metrics = new Metrics({ version: '1', clock });
-    const history = new History({ clock, metrics, crowd: () => mergeCrowds([]) });
+    const history = new History({ clock, metrics, addressCount: () => 0 });
     for (let i = 0; i < 10; i++) metrics.requestFinished(requestEvent());
     metrics.takeReport();
     clock.advance(5_000);

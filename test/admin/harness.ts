@@ -18,6 +18,7 @@ import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
+import { distinctCount } from '../../src/diagnosis/crowds/distinct-count.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';
 import { request } from '../support/http.ts';
@@ -139,7 +140,10 @@ export async function startAdmin({
     peers: () => undefined,
     ...changes,
   };
-  const history = new History(parts);
+  const history = new History({
+    ...parts,
+    addressCount: () => distinctCount(parts.crowd().addresses),
+  });
   const admin = await createAdmin({ history, ...parts });
   const { port } = await admin.listen({ host: '127.0.0.1', port: 0 });
   const any = token ?? Object.values(tokens)[0];

@@ -9,7 +9,7 @@ import { SpaceSaving } from '../counting/space-saving.ts';
 import { MAX_CROWD_NAME_LENGTH } from './crowd-messages.ts';
 import type { CrowdSummary } from './crowd-summary.ts';
 import { CROWD_SECONDS, mergeCrowds } from './crowd-summary.ts';
-import { addHash, emptySketch } from './distinct-count.ts';
+import { addHash, distinctCount, emptySketch, unionOf } from './distinct-count.ts';
 
 /** Requests leave the summary in steps of this length. */
 const STEP_SECONDS = 5;
@@ -69,6 +69,12 @@ export class CrowdCounter {
   /** Describes the clients of this process and of its workers. */
   ofInstance(): CrowdSummary {
     return mergeCrowds([...this.#finished, this.#step.summary(), ...this.#ofWorkers()]);
+  }
+
+  /** Estimates the distinct addresses of {@link ofInstance}, without merging its lists. */
+  addressCount(): number {
+    const parts = [...this.#finished, this.#step, ...this.#ofWorkers()];
+    return distinctCount(unionOf(parts.map(({ addresses }) => addresses)));
   }
 
   /** Includes the latest summaries of workers in {@link ofInstance}. */

@@ -90,6 +90,7 @@ describe('CrowdCounter', () => {
     const sent = workers.map((worker) => JSON.stringify(writeCrowd(worker.ofProcess())));
     counter.watchWorkers(() => sent.flatMap((text) => readCrowd(JSON.parse(text)) ?? []));
     assertNear(report().addresses, 100);
+    assert.equal(counter.addressCount(), report().addresses);
     assert.equal(report().requests, 200);
     assert.equal(counter.ofProcess().requests, 0);
   });
