@@ -67,6 +67,12 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
     await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
 
+    const minute = await page.locator('#charts').boundingBox();
+    const longer = await page.locator('#throttled-panel').boundingBox();
+    assert.ok(minute !== null && longer !== null);
+    assert.ok(longer.y >= minute.y + minute.height, 'only figures of one period share a row');
+    assert.ok(longer.y + longer.height <= 900, 'throttled clients are on the first screen');
+
     await page.hover('#requests .u-over');
     await shows(page, '#requests .pointed', /^\d\d:\d\d:\d\d$/);
     assert.deepEqual(errors, []);

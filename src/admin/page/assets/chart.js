@@ -152,6 +152,8 @@ function plotOptions({ shape, series, format, minTop }) {
       {
         ...axis,
         size: 26,
+        // A time at the left edge must not touch the 0 of the other axis.
+        gap: 9,
         space: 70,
         incrs: TICK_SECONDS,
         values: (_plot, ticks) => ticks.map((time) => clockText(time, 'short')),

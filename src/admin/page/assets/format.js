@@ -76,6 +76,14 @@ export function secondsText(seconds) {
 }
 
 /**
+ * @param {{ readonly p50: number, readonly p99: number }} latency in seconds
+ * @returns {string} median 1.2 ms, p99 340 ms, which a line can break only at the comma
+ */
+export function latencyText({ p50, p99 }) {
+  return `median\u00a0${secondsText(p50)}, p99\u00a0${secondsText(p99)}`;
+}
+
+/**
  * @param {number} seconds
  * @returns {string} 1,260 s
  */

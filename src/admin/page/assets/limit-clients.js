@@ -62,7 +62,7 @@ export class LimitClients {
    */
   show(limit, note) {
     const keys = busiest(limit);
-    const idle = limit.top === undefined ? note : 'No requests in the last two minutes.';
+    const idle = limit.top === undefined ? note : 'No requests in this time.';
     setText(byId('limit-totals'), totalsText(limit));
     setText(byId('limit-unit'), unitOf(limit));
     setText(byId('limit-denied'), limit.mode === 'shadow' ? 'Would be throttled' : 'Throttled');

@@ -2,7 +2,7 @@
 import { TimeChart } from './chart.js';
 import { byId, el, setText } from './dom.js';
 import { trafficScope } from './fleet.js';
-import { amount, secondsText } from './format.js';
+import { amount, latencyText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -46,8 +46,8 @@ export class Requests {
  */
 function factsOf({ latency }, isInFleet) {
   if (latency !== undefined) {
-    const times = `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`;
-    return `Response time${isInFleet ? ' on this instance' : ''} in the last minute: ${times}`;
+    const where = isInFleet ? ' on this instance' : '';
+    return `Response time${where} in the last minute: ${latencyText(latency)}`;
   }
   if (isInFleet) return 'This instance got no requests in the last minute.';
   return 'No requests in the last minute. Check that clients use the address of Sluice.';

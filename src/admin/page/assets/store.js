@@ -1,6 +1,6 @@
 /** The state of Redis, as seen by this instance. Hidden if no limit uses it. */
 import { byId, el, rebuild, setText } from './dom.js';
-import { amount, count, plural, secondsText } from './format.js';
+import { amount, count, latencyText, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -42,12 +42,7 @@ export class Store {
     const fallbacks = amount(decisions.fallbackPerSecond);
     const facts = [
       ['State', STATES[circuit]],
-      [
-        'Latency',
-        latency === undefined
-          ? 'no calls in the last minute'
-          : `median ${secondsText(latency.p50)}, p99 ${secondsText(latency.p99)}`,
-      ],
+      ['Latency', latency === undefined ? 'no calls in the last minute' : latencyText(latency)],
       ['Calls', `${amount(callsPerSecond)}/s in the last minute`],
       ...(decisions.fallbackPerSecond > 0
         ? [['Without Redis', `${fallbacks} decisions/s in the last minute`]]
