@@ -260,8 +260,29 @@ export class KeyLimiter implements Omit<Limiter, keyof Adapters> {
     return this.#instance.users.has(this.#settings);
   }
 
+  /**
+   * Rejects the options of a call that a configuration cannot combine with `ban` either, because
+   * they deny keys that are within their limit.
+   *
+   * @throws TypeError if the call waits or reserves units, and one of its limits has a ban
+   */
+  #checkBans(keys: KeyTexts, { isEstimate, units }: KeyCost, { waitMs = 0 }: CallWaiting): void {
+    const reserves = isEstimate && units > 0;
+    if (!reserves && waitMs === 0) return;
+
+    for (const name of keys.keys()) {
+      if (this.#settings.config.limits.get(name)?.ban === undefined) continue;
+      throw new TypeError(
+        reserves
+          ? 'reserve: an estimate could ban a key within its limit (pass cost: 0, or use take)'
+          : 'wait: a call that waits could ban a key within its limit (remove wait or ban)',
+      );
+    }
+  }
+
   /** @throws AbortError as soon as the signal is aborted, even if a store has not answered yet */
   async #evaluate(keys: KeyTexts, cost: KeyCost, waiting: CallWaiting): Promise<Evaluation> {
+    this.#checkBans(keys, cost, waiting);
     const { signal } = waiting;
     if (signal === undefined) return this.#decideCall(keys, cost, waiting);
     if (signal.aborted) throw new AbortError(signal);

@@ -28,3 +28,15 @@ it('does not report the ban as what is left of the limit', async (t) => {
   assert.equal(remaining, 7);
   assert.ok(resetMs < 120_000);
 });
+
+it('rejects the calls that could ban a key within its limit', async (t) => {
+  const limiter = createLimiter({ rate: '10/1m', ban: '1h' });
+  t.after(limiter.close);
+
+  await assert.rejects(limiter.reserve('a', { cost: 10 }), /^TypeError: reserve: .* ban/);
+  await assert.rejects(limiter.take('a', { wait: '1s' }), /^TypeError: wait: .* ban/);
+
+  const call = await limiter.reserve('a', { cost: 0, wait: 0 });
+  call.settle(3);
+  assert.equal((await limiter.take('a')).remaining, 6);
+});

@@ -82,8 +82,8 @@ export interface LimitOptions {
   readonly fair?: string | readonly string[];
   /**
    * Denies all calls and requests of a key for this time, once the limit has denied it `after`
-   * times within its window (default: 1). `reset` ends a ban. It excludes `wait`, `lease` and
-   * `concurrency`.
+   * times within its window (default: 1). `reset` ends a ban. It excludes `wait`, `lease`,
+   * `concurrency`, and `reserve` with a cost above 0.
    */
   readonly ban?: Duration | { readonly for: Duration; readonly after?: number };
   /** `shadow`: count, but never deny. Default: `enforce` */
