@@ -87,3 +87,9 @@ export const REPLICATED_SHARINGS: readonly ReplicatedSharing[] = SHARING_NAMES.f
 
 /** The names for which {@link usesPeers} is true. */
 export const PEER_SHARINGS = SHARING_NAMES.filter(usesPeers);
+
+/**
+ * A bucket of a replica lasts at least one `peers.interval`, and a ban ends up to one bucket late.
+ * A ban of this many intervals is therefore at most 10% too long.
+ */
+export const MIN_INTERVALS_PER_BAN = 10;

@@ -236,7 +236,7 @@ export class Evaluation {
       if (ban === undefined || applied.isBanned) continue;
       if (!this.#context.bans.countDenial(applied, ban)) continue;
 
-      this.#denyBanned(applied, ban.settings.forMs);
+      this.#denyBanned(applied, ban.settings.longestMs);
       if (!demand.limit.shadow) this.#addNumbers(applied);
     }
   }

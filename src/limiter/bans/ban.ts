@@ -2,6 +2,7 @@
 import type { SlidingWindowPolicy } from '../../algorithms/sliding-window.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { CidrSet } from '../../core/network/ip-address.ts';
+import { isReplicated, MIN_INTERVALS_PER_BAN } from '../../core/sharings.ts';
 import type { PlannedRate } from '../plan.ts';
 import { internalRate } from '../plan.ts';
 
@@ -9,6 +10,8 @@ import { internalRate } from '../plan.ts';
 export interface Ban {
   /** The shortest duration of a ban in milliseconds. */
   readonly forMs: number;
+  /** The longest duration. Clients are told this one until the counter of the ban has answered. */
+  readonly longestMs: number;
   /** The number of denials within one window that start a ban. */
   readonly after: number;
   /** Allows one unit in `forMs`. A key is banned while that unit is used. */
@@ -39,11 +42,18 @@ export function compileBan(config: LimitConfig): Ban | undefined {
   const resets = internalRate(config, slidingPolicy(MAX_RESETS, resetsMs), 'banResets');
   return {
     forMs,
+    longestMs: longestMsOf(forMs, config.sharing),
     after,
     rate: internalRate(config, slidingPolicy(1, forMs), name),
     resets: after > 1 ? resets : undefined,
     trustedProxies: new CidrSet(trustedProxies),
   };
+}
+
+/** Returns the longest time until the bucket with the unit of a ban expires. */
+function longestMsOf(forMs: number, sharing: LimitConfig['sharing']): number {
+  const parts = isReplicated(sharing) ? MIN_INTERVALS_PER_BAN : BUCKETS - 1;
+  return (parts + 1) * Math.ceil(forMs / parts);
 }
 
 /** Returns the policy that allows `limit` units in any `windowMs` milliseconds. */

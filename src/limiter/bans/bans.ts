@@ -118,10 +118,10 @@ export class Bans {
   }
 
   /** Charges the counter of the ban. That fails if another process was first. Never rejects. */
-  async #start(demand: Demand, { rate, forMs }: Ban): Promise<void> {
+  async #start(demand: Demand, { rate, forMs, longestMs }: Ban): Promise<void> {
     const { strategy, sharing } = demand.limit;
     const charge = banCheckOf(demand, rate);
-    const endsAt = this.#clock.now() + forMs;
+    const endsAt = this.#clock.now() + longestMs;
     this.#remember(charge, { kind: 'starting', endsAt });
 
     try {

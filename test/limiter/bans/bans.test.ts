@@ -90,6 +90,16 @@ describe('a ban', () => {
     assert.equal(await send(1), 'ok');
   });
 
+  it('is over after the Retry-After of the denial that starts it', async () => {
+    const { clock, send, decide } = fleet(banning(1));
+    await send(1);
+    const seconds = Number(field((await decide()).headers, 'Retry-After'));
+    assert.ok(seconds * 1_000 <= BAN_MS * 1.1, `${seconds} s`);
+
+    await clock.advance(seconds * 1_000);
+    assert.equal(await send(1), 'ok');
+  });
+
   it('tells the client that it is banned, from the denial that starts it', async () => {
     const { clock, decide } = fleet(banning(2));
     const detail = async () => (await decide()).response?.detail ?? '';
