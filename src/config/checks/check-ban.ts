@@ -1,5 +1,6 @@
 /** Checks that only a client's own excess can ban it: neither other clients, nor an estimate. */
-import { isReplicated } from '../../core/sharings.ts';
+import { isReplicated, MIN_INTERVALS_PER_BAN } from '../../core/sharings.ts';
+import { formatDuration } from '../../core/units.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { sharingOf } from '../config.ts';
@@ -17,6 +18,8 @@ const WIDEST_IPV6_SITE = 48;
 const IPV4_ADDRESS_BITS = 32;
 /** People choose these secrets, so several clients can have the same one. */
 const GUESSABLE_SECRET = /pass|pwd|(?:^|[^a-z])(?:pin|t?otp)(?:$|[^a-z])/i;
+/** These names tell who logs in, or with which key, as in `X-Auth-Email`. Others can know that. */
+const PUBLIC_NAME = /(?:key[-_]?id|user|(?:user|key)[-_]?name|e-?mail)$/i;
 
 /** A setting that denies clients who are within their limit. */
 interface Conflict {
@@ -41,6 +44,13 @@ export function checkBan(limit: LimitShape, limitPath: string, context: Validati
     const message = `the approximate counts of ${sharing} can ban a client within its limit`;
     const hint = 'set a higher after, such as ban: { for: 10m, after: 20 }';
     warner(context, 'early-ban').atKey(path, message, hint);
+  }
+
+  const minMs = MIN_INTERVALS_PER_BAN * (context.file.peers?.intervalMs ?? 0);
+  if (isReplicated(sharing) && ban.forMs < minMs) {
+    const message = 'this ban is too short for peers.interval, and would end more than 10% late';
+    const hint = `ban for at least ${formatDuration(minMs)}, or use a shorter peers.interval`;
+    reporter(context, 'slow-interval').atKey(path, message, hint);
   }
 
   const uses = usesOf(limit, context);
@@ -75,7 +85,9 @@ function checkBannedKey(limit: LimitShape, path: string, context: ValidationCont
 
 function belongsToOneClient(source: KeySource, context: ValidationContext): boolean {
   if (source.kind === 'ip' || source.kind === 'jwt' || source.kind === 'certificate') return true;
-  return isSecretSource(source, context) && !GUESSABLE_SECRET.test(formatSource(source));
+
+  const name = formatSource(source);
+  return isSecretSource(source, context) && !GUESSABLE_SECRET.test(name) && !PUBLIC_NAME.test(name);
 }
 
 function conflictsOf(limit: LimitShape, context: ValidationContext): Conflict[] {

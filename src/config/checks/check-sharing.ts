@@ -265,7 +265,8 @@ function checkShares(
   if (small === undefined) return;
 
   const rate = formatRate(small);
-  const message = `${rate} is too small for sharing: ${sharing} on ${instances} instances`;
+  const fleet = instances === 1 ? '1 instance' : `${instances} instances`;
+  const message = `${rate} is too small for sharing: ${sharing} on ${fleet}`;
   const hint =
     'clients within the limit would be denied; ' +
     `use random-leaders, or at least ${MIN_SHARE * instances}`;

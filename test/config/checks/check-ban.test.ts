@@ -13,6 +13,7 @@ function findingsOfBan(settings: string, more = ''): string[] {
 
 it('a key can be banned if each of its alternatives belongs to one client', () => {
   const keys = ['ip', 'jwt:sub', 'header:x-api-key|ip', 'cookie:session', '[body:username, ip]'];
+  keys.push('header:x-session-id', 'header:x-user-token');
   for (const key of keys) assert.deepEqual(findingsOfBan(`key: ${key}`, JWT), [], key);
 });
 
@@ -21,6 +22,9 @@ it('a key that clients can share or send for others cannot be banned', () => {
     'global',
     'body:username',
     'body:password',
+    'header:x-api-key-id',
+    'header:x-auth-email',
+    'query:authUser',
     'header:x-user|ip',
     'header:x-api-key|path',
     '[jwt:sub|host, header:x-user|ip]',
@@ -56,5 +60,15 @@ it('mesh and gossip get the advice of a higher after', () => {
       findingsOf({ a: `key: ip, sharing: ${sharing}, ban: ${ban}` }, PEERS);
     assert.deepEqual(findings('10m'), ['early-ban']);
     assert.deepEqual(findings('{ for: 10m, after: 20 }'), []);
+  }
+});
+
+it('mesh and gossip need a ban of ten intervals, so that it ends at most 10% late', () => {
+  const peers = PEERS.replace('{', '{ interval: 3s,');
+  for (const sharing of ['mesh', 'gossip']) {
+    const findings = (time: string): string[] =>
+      findingsOf({ a: `key: ip, sharing: ${sharing}, ban: { for: ${time}, after: 20 }` }, peers);
+    assert.deepEqual(findings('29s'), ['slow-interval']);
+    assert.deepEqual(findings('30s'), []);
   }
 });

@@ -53,3 +53,11 @@ it('forward auth cannot apply a limit that matches a field of the body', () => {
   const limits = { a: 'key: ip, match: { body:model: "gpt-*" }', all: 'key: ip' };
   assert.deepEqual(findingsOf(limits, 'forwardAuth: { listen: 127.0.0.1:9091 }'), ['idle-check']);
 });
+
+it('an except for a host with capital letters is rejected, because hosts have none', () => {
+  const findings = (condition: string): string[] =>
+    findingsOf({ a: `key: ip, ${condition}`, other: 'key: ip' });
+  assert.deepEqual(findings('except: { host: Shop.example, ip: 10.0.0.1 }'), ['idle-condition']);
+  assert.deepEqual(findings('except: { host: shop.example, ip: 10.0.0.1 }'), []);
+  assert.deepEqual(findings('match: { host: Shop.example }'), []);
+});
