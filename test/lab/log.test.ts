@@ -15,8 +15,16 @@ function lines(count: number, time: string): string {
   );
 }
 
+interface RunOptions {
+  /** The entries of the route, by default all limits. */
+  readonly ofRoute?: readonly unknown[];
+  readonly flags?: readonly string[];
+}
+
+const ONLY_LOCAL = ['--sharing', 'local'];
+
 /** Runs the lab on 30 requests in the morning, and 100 within two seconds at noon. */
-function runWith(limits: Record<string, object>) {
+function runWith(limits: Record<string, object>, { ofRoute, flags = [] }: RunOptions = {}) {
   const log = join(folder, 'access.log');
   const config = join(folder, 'sluice.yaml');
   const noon = lines(50, '12:00:00') + lines(50, '12:00:01');
@@ -26,11 +34,11 @@ function runWith(limits: Record<string, object>) {
     JSON.stringify({
       redis: { url: 'redis://production.invalid' },
       upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
-      routes: [{ upstream: 'api', limits: Object.keys(limits) }],
+      routes: [{ upstream: 'api', limits: ofRoute ?? Object.keys(limits) }],
       limits,
     }),
   );
-  return runLab(['--log', log, '--config', config, '--runs', '1', '--round-trip', '2ms']);
+  return runLab(['--log', log, '--config', config, '--runs', '1', '--round-trip', '2ms', ...flags]);
 }
 
 describe('the lab with a log', () => {
@@ -55,6 +63,25 @@ describe('the lab with a log', () => {
       assert.doesNotMatch(stdout + stderr, /203\.0\.113|secret/);
     });
   }
+
+  it('counts a request once, although it is checked again on an alternative route', async () => {
+    const { stdout } = await runWith(
+      { all: { key: 'ip', rate: '1000/1m' }, calm: { key: 'global', rate: '10/1m' } },
+      { ofRoute: ['all', { limit: 'calm', otherwise: { respond: {} } }], flags: ONLY_LOCAL },
+    );
+
+    assert.match(stdout, /^Limit all, .*: requests 100, /m);
+  });
+
+  it('says that a rate shows excess only because it is simulated alone', async () => {
+    const { stdout } = await runWith(
+      { strict: { key: 'ip', rate: '10/1m' }, loose: { key: 'ip', rate: '20/1m' } },
+      { flags: ONLY_LOCAL },
+    );
+
+    assert.match(stdout, /^Other rates deny these requests first/m);
+    assert.doesNotMatch(stdout, /excess cannot show/);
+  });
 
   it('says which limits it cannot judge', async () => {
     const { stdout } = await runWith({

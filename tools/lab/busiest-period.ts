@@ -148,6 +148,8 @@ async function findBusiest({ config, logs, pattern, host, durationMs, progress }
   const time = new ReplayTime();
   let current = new Period(Number.NEGATIVE_INFINITY);
   let busiest = current;
+  // A request that takes `otherwise` checks the counters of its other limits a second time.
+  const countersOfRequest = new Set<string>();
   const limits = new Map(
     Array.from(config.limits, ([name, limit]) => [name, withoutWaitAndBan(limit)]),
   );
@@ -161,7 +163,11 @@ async function findBusiest({ config, logs, pattern, host, durationMs, progress }
       for (const [i, check] of checks.entries()) {
         const limit = limits.get(check.limit);
         const decision = decisions[i];
-        if (limit && canSimulate(limit) && decision) current.add(now, check, decision);
+        if (!limit || !canSimulate(limit) || !decision) continue;
+        if (countersOfRequest.has(check.counter)) continue;
+
+        countersOfRequest.add(check.counter);
+        current.add(now, check, decision);
       }
       if (current.checks > busiest.checks) busiest = current;
     },
@@ -171,6 +177,7 @@ async function findBusiest({ config, logs, pattern, host, durationMs, progress }
   for await (const requests of log.read(progress)) {
     for (const { entry, at } of requests) {
       await time.moveTo(at);
+      countersOfRequest.clear();
       instance.receive(entry);
     }
   }

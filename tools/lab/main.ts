@@ -188,9 +188,16 @@ async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
     await print(`\n${title}\n\n`);
     const { rows } = await printTable(runs);
     await print(formatConclusion(rows));
-    if (!isReached) await print('No client reaches this rate, so excess cannot show.\n');
+    if (!isReached) await print(describeUnreached(rows));
   }
   if (flags.legend) await print(LEGEND);
+}
+
+/** Explains the table of a rate that has denied no logged request. */
+function describeUnreached(rows: readonly Result[]): string {
+  return rows.some(({ measures }) => measures.excess > 0)
+    ? 'Other rates deny these requests first. This rate shows excess only when it is alone.\n'
+    : 'No client reaches this rate, so excess cannot show.\n';
 }
 
 function describeSeeds(runs: readonly Variant[]): string[] {
