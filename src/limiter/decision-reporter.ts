@@ -45,8 +45,6 @@ export class DecisionReporter {
 
     for (const applied of limits) {
       const { limit } = applied.demand;
-      if (limit.keepsOnlyBan && !applied.isBanned) continue;
-
       this.#rank(applied, route);
 
       const used = usedRatio(applied);

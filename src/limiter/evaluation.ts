@@ -246,6 +246,11 @@ export class Evaluation {
       const bannedMs = applied.ban ? this.#context.bans.observe(applied, applied.ban) : 0;
       if (bannedMs > 0) this.#denyBanned(applied, bannedMs);
     }
+
+    // Unless it bans the key, the limit that has sent a request to an alternative route has no
+    // part in this decision, and so shows in no header or report.
+    const index = this.limits.findIndex(({ demand }) => demand.limit.keepsOnlyBan);
+    if (index >= 0 && !this.limits[index]?.isBanned) this.limits.splice(index, 1);
   }
 
   /** Lets all rates of a limit deny until its ban ends, so that no number promises any quota. */

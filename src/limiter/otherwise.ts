@@ -33,8 +33,14 @@ export function isEnforcedBan({ demand, isBanned }: AppliedLimit): boolean {
 export function remainingLimits(limits: readonly Limit[], denying: string): Limit[] {
   return limits.flatMap((limit) => {
     if (limit.name !== denying) return limit;
-    return limit.ban ? { ...withCost(limit, { request: 0 }), keepsOnlyBan: true } : [];
+    return limit.ban ? reducedToBan(limit) : [];
   });
+}
+
+/** Returns a limit that finds the same keys, but neither costs anything nor pauses them. */
+function reducedToBan(limit: Limit): Limit {
+  const reduced = { ...limit, keepsOnlyBan: true, charge: undefined, follow: false };
+  return withCost(reduced, { request: 0 });
 }
 
 /** Describes for `explain` where a denied request goes. */

@@ -203,6 +203,20 @@ describe('otherwise', () => {
     assert.deepEqual(await destinations(second, 1), [429]);
   });
 
+  for (const ban of [undefined, '10m']) {
+    test(`gets the requests of a paused key ${ban ? 'with' : 'without'} a ban`, async () => {
+      await using busy = await startUpstream((_, response) => {
+        response.writeHead(429, { 'retry-after': '60' }).end();
+      });
+      const calm = { key: 'ip', rate: '100/1h', follow: true, ban };
+      await using app = await startApp({
+        ...configOf({ limits: [TO_SPARE] }, { calm }),
+        upstreams: { main: { servers: [busy.url] }, spare: { servers: [spare.url] } },
+      });
+      assert.deepEqual(await destinations(app, 3), [429, 'spare', 'spare']);
+    });
+  }
+
   test('gets the requests of a key that has overdrawn a token bucket with a ban', async (t) => {
     const calm = { key: 'ip', algorithm: 'token-bucket', rate: '1/1h', ban: '1h' };
     await using app = await startApp(configOf({ limits: [TO_SPARE] }, { calm }));

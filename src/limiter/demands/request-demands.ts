@@ -101,11 +101,6 @@ export class RequestDemands extends Demands {
     { key, plan }: KeyAndPlan,
     rates: readonly PlannedRate[],
   ): Demand | Refusal | undefined {
-    if (limit.keepsOnlyBan) {
-      const keyId = limit.key.idOf(key);
-      return { limit, plan, key, keyId, rates, cost: 0, billedBy: 'nobody' };
-    }
-
     if (this.#stage === 'before-body' && hasCostInBody(limit.cost)) {
       // Only the body tells whether the request needs any units.
       if (limit.pricing?.hasFreeModels) return undefined;

@@ -156,8 +156,7 @@ function fieldsOf({ limits }: Evaluation, style: HeaderStyle): RateLimitFields {
 }
 
 /** Whether clients see the numbers of a limit. A shadow limit must not affect them. */
-function isReported({ demand, rates, isBanned }: AppliedLimit): boolean {
-  if (demand.limit.keepsOnlyBan && !isBanned) return false;
+function isReported({ demand, rates }: AppliedLimit): boolean {
   if (demand.limit.shadow || rates.length === 0) return false;
   return rates.every(({ decision }) => decision === undefined || isCounted(decision));
 }
