@@ -14,6 +14,7 @@ ARGV   the policies (see `read_policies` in include/algorithms.lua), then for ea
          with FLAG_ASKS_FOR_LEASE: wanted units, parts, share.
            A lease takes units ahead of demand. It gets
            at most 1/parts of the remaining units, or the share if that is more.
+       A check with FLAG_ONLY_READS is never charged, and so creates no counter.
 
 Reply  the server's time in Unix ms, then for each check:
          if it is allowed:
@@ -33,7 +34,8 @@ local FLAG_SHADOW = 1
 local FLAG_LAST_OF_GROUP = 2
 local FLAG_HAS_COST = 4
 local FLAG_ASKS_FOR_LEASE = 8
-local POLICY_FACTOR = 16
+local FLAG_ONLY_READS = 16
+local POLICY_FACTOR = 32
 
 local LEASE_ARGUMENTS = 3
 local NEW_COUNTER = 4503599627370496 -- 2^52
@@ -130,6 +132,10 @@ for i = 1, #KEYS do
   local policy = policies[(head - flags) / POLICY_FACTOR]
   local algorithm = policy.algorithm
 
+  local only_reads = flags >= FLAG_ONLY_READS
+  if only_reads then
+    flags = flags - FLAG_ONLY_READS
+  end
   local wants_lease = flags >= FLAG_ASKS_FOR_LEASE
   if wants_lease then
     flags = flags - FLAG_ASKS_FOR_LEASE
@@ -168,13 +174,10 @@ for i = 1, #KEYS do
       lease = { arguments_at = at, reply_at = reply_length }
     end
 
-    -- The check of a ban creates no counter. See `onlyReads` in src/sharing/strategy.ts.
-    local only_reads = cost == 0 and policy.limit == 1 and algorithm == algorithms.s
-    local is_stored = found or lease or not only_reads
-    if is_stored and starts_group and ends_group then
+    if not only_reads and starts_group and ends_group then
       -- The only check of a group need not wait.
       charge(i, policy, next_state, cost, lease)
-    elseif is_stored then
+    elseif not only_reads then
       pending[pending_length + 1] = i
       pending[pending_length + 2] = policy
       pending[pending_length + 3] = next_state

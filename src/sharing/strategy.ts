@@ -26,6 +26,12 @@ export interface Check {
    */
   readonly needs?: number | undefined;
   /**
+   * Whether no charge follows the check, as with the check of a ban. It has no cost, needs or
+   * lease, and creates no counter. Other checks without a cost create theirs: a refund finds its
+   * charge by the age of the counter, and a missing counter is how a loss of data shows.
+   */
+  readonly onlyReads?: boolean | undefined;
+  /**
    * A shadow check never denies its request. It is charged only if it and all enforced checks are
    * allowed.
    */
@@ -39,15 +45,6 @@ export interface Check {
 /** Returns the units or permits that must be left for a check to be allowed. */
 export function needsOf({ cost, needs }: Pick<Check, 'cost' | 'needs'>): number {
   return needs ?? Math.max(1, cost);
-}
-
-/**
- * Whether a check only asks if the single unit of a counter is used, as the check of a ban does.
- * Such a check creates no counter, or each client would take memory for as long as a ban lasts.
- * Other checks without a cost do create their counter, because their charge follows.
- */
-export function onlyReads({ cost, policy }: Pick<Check, 'cost' | 'policy'>): boolean {
-  return cost === 0 && policy.limit === 1 && policy.algorithm === 'sliding-window';
 }
 
 /** The decision on one check: plain data, so that workers can send it to their supervisor. */

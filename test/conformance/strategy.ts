@@ -28,6 +28,8 @@ export const WINDOWED: readonly Policy[] = [
   ).filter((policy) => 'windowMs' in policy),
   { algorithm: 'calendar-window', limit: 5, windowMs: AGE, end: 3 * AGE },
 ];
+/** The policy of a ban, and of a limit such as `1/1h`. */
+const SINGLE_UNIT: Policy = { algorithm: 'sliding-window', limit: 1, windowMs: AGE, buckets: 2 };
 const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 };
 
 let serial = 0;
@@ -286,6 +288,37 @@ export function strategyConformance(
       const [decision] = (await send(guess)).decisions;
       if (decision?.allowed === true) strategy.settle(guess, decision, 0);
       await assertRemaining(c, 5);
+    });
+
+    it('charges and refunds a single unit that a check has not reserved', async () => {
+      const login = check(SINGLE_UNIT, { cost: 0 });
+      const other = check({ ...SINGLE_UNIT, limit: 5 });
+      const [decision] = (await send(login, other)).decisions;
+      assert.ok(decision?.allowed);
+
+      // The charge and the refund find the decision by its time, which must differ from theirs.
+      await sleep(2);
+      strategy.settle(login, decision, 1);
+      await assertRemaining(login, 0);
+      assert.equal((await send(login, other)).allowed, false);
+
+      strategy.settle({ ...login, cost: 1 }, decision, 0);
+      await assertRemaining(login, 1);
+      await eventuallyAllowed(strategy, login);
+    });
+
+    it('a check that only reads sees the charges of others, alone and in a group', async () => {
+      const ban = check(SINGLE_UNIT);
+      const reading = { ...ban, cost: 0, onlyReads: true };
+      const other = check({ ...SINGLE_UNIT, limit: 5 });
+      assert.equal((await send(reading)).decisions[0]?.remaining, 1);
+      assert.equal((await send({ ...other, cost: 0, onlyReads: true })).decisions[0]?.remaining, 5);
+      assert.equal((await send(other, reading)).allowed, true);
+
+      assert.equal((await send(ban)).allowed, true);
+      assert.equal((await send(reading)).allowed, false);
+      assert.equal((await send(other, reading)).allowed, false);
+      await assertRemaining(other, 4);
     });
 
     it('charges all checks of a group or none', async () => {

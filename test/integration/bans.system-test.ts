@@ -6,9 +6,11 @@ import { startApp } from '../support/app.ts';
 import { startEtcd } from '../support/etcd.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
+import { startUpstream } from '../support/http.ts';
 import { startRedis } from '../support/redis.ts';
 
 const INSTANCES = 3;
+const SHARED = ['redis', 'mesh', 'gossip', 'leader', 'random-leaders'];
 /** A ban is longer than the window, so Retry-After tells it from an ordinary denial. */
 const LIMIT = { key: 'header:x-api-key', rate: '2/10m', ban: { for: '10h', after: 3 } };
 /** An instance with this ban can only learn of bans from others. */
@@ -52,20 +54,54 @@ async function peerSettings(): Promise<object[]> {
   }));
 }
 
+/** Starts what a way of sharing needs, and returns the settings of each instance. */
+async function prepareFleet(sharing: string, stack: AsyncDisposableStack): Promise<object[]> {
+  if (sharing === 'local') return [{}];
+  if (sharing === 'redis') {
+    const { url } = stack.use(await startRedis());
+    return Array.from({ length: INSTANCES }, () => ({ redis: { url } }));
+  }
+
+  const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
+  const election = etcd && { etcd: { endpoints: [etcd.endpoint] } };
+  return (await peerSettings()).map((settings) => ({ ...settings, ...election }));
+}
+
+describe('a limit of one unit that reserves nothing', () => {
+  for (const sharing of ['local', ...SHARED]) {
+    it(`is charged and then denies on all instances with ${sharing}`, async () => {
+      await using upstream = await startUpstream((_, response) => {
+        response.writeHead(401).end();
+      });
+      await using stack = new AsyncDisposableStack();
+      const login = { rate: '1/10m', reserve: 0, charge: { status: 401 }, ban: NEVER_STARTS };
+      const upstreams = { app: { servers: [upstream.url] } };
+      const routes = [{ upstream: 'app', limits: ['api'] }];
+      const apps = await Promise.all(
+        (await prepareFleet(sharing, stack)).map(async (more) =>
+          stack.use(
+            await startApp(configOf({ sharing, ...login }, { ...more, upstreams, routes })),
+          ),
+        ),
+      );
+      const [first] = apps;
+      assert(first !== undefined);
+
+      await until(first, 'guess', '401');
+      for (const app of apps) await until(app, 'guess', 'denied');
+    });
+  }
+});
+
 describe('a ban', () => {
-  for (const sharing of ['redis', 'mesh', 'gossip', 'leader', 'random-leaders']) {
+  for (const sharing of SHARED) {
     it(`reaches all instances with ${sharing}, and so does its reset`, async () => {
       await using stack = new AsyncDisposableStack();
-      const redis = sharing === 'redis' ? stack.use(await startRedis()) : undefined;
-      const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
-      const election = etcd && { etcd: { endpoints: [etcd.endpoint] } };
-      const settings = redis
-        ? Array.from({ length: INSTANCES }, () => ({ redis: { url: redis.url } }))
-        : await peerSettings();
+      const settings = await prepareFleet(sharing, stack);
       const apps = await Promise.all(
         settings.map(async (more, i) => {
           const ban = i === 0 ? LIMIT.ban : NEVER_STARTS;
-          return stack.use(await startApp(configOf({ sharing, ban }, { ...more, ...election })));
+          return stack.use(await startApp(configOf({ sharing, ban }, more)));
         }),
       );
       const [first, second] = apps;

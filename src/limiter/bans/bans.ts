@@ -155,6 +155,7 @@ function readingOf(demand: Demand, planned: PlannedRate, shadow: boolean): Appli
     policy,
     cost: 0,
     needs: undefined,
+    onlyReads: true,
     shadow,
     onFailure: demand.limit.onFailure === 'allow' ? 'allow' : onFailure,
     lease,

@@ -24,7 +24,8 @@ type SentCheck = readonly [
   shadow: boolean,
   onFailure: FailurePolicy,
   limit?: string | null,
-  needs?: number,
+  needs?: number | null,
+  onlyReads?: boolean,
 ];
 
 /**
@@ -121,8 +122,10 @@ export class SupervisorStrategy implements Strategy {
     return this.#calls.call('reset', [this.sharing, this.#sent(check)]);
   }
 
-  #sent({ limit, counter, policy, cost, needs, shadow, onFailure, lease }: Check): SentCheck {
+  #sent(check: Check): SentCheck {
+    const { limit, counter, policy, cost, needs, onlyReads, shadow, onFailure, lease } = check;
     const number = this.#numberOf(policy);
+    if (onlyReads) return [counter, number, cost, shadow, onFailure, null, null, onlyReads];
     if (needs !== undefined) {
       return [counter, number, cost, shadow, onFailure, lease ? limit : null, needs];
     }
@@ -223,7 +226,7 @@ export class StrategyServer {
 }
 
 function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
-  const [counter, number, cost, shadow, onFailure, limit, needs] = sent;
+  const [counter, number, cost, shadow, onFailure, limit, needs, onlyReads] = sent;
   const policy = policies[number];
   if (policy === undefined) throw new Error(`policy ${number} is unknown`);
   return {
@@ -231,7 +234,8 @@ function receivedCheck(sent: SentCheck, policies: readonly Policy[]): Check {
     counter,
     policy,
     cost,
-    needs,
+    needs: needs ?? undefined,
+    onlyReads,
     shadow,
     onFailure,
     lease: typeof limit === 'string',

@@ -29,7 +29,6 @@ import type {
 } from '../remote/counter-store.ts';
 import { allowedReply, deniedReply, NO_LEASE_REQUESTED } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
-import { onlyReads } from '../strategy.ts';
 import type { CounterSnapshot, CounterState, LastReset } from './counter-state.ts';
 import {
   decide,
@@ -157,10 +156,9 @@ export class Ledger {
       if (!decision.allowed) return deniedReply(remaining, retryAfterMs, resetMs, now, lease);
 
       let leased = lease === undefined ? NO_LEASE_REQUESTED : 0;
-      if (allowed) {
+      if (allowed && !check.onlyReads) {
         if (permit !== undefined) this.#holdPermit(check, permit, now);
-        else if (!isNew || !onlyReads(check))
-          this.#store(check.counter, check.policy, decision.next, now);
+        else this.#store(check.counter, check.policy, decision.next, now);
         if (lease !== undefined) leased = this.#lease(check, lease, now);
       }
       return allowedReply(remaining, resetMs, now, permit, isNew, leased);

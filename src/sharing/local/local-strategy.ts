@@ -8,7 +8,7 @@ import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { SavedCounter } from '../counters-file.ts';
 import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
-import { decideWithoutCounters, onlyReads } from '../strategy.ts';
+import { decideWithoutCounters } from '../strategy.ts';
 
 /** The dependencies and the memory bounds of a {@link LocalStrategy}. */
 export interface LocalStrategyOptions {
@@ -128,7 +128,7 @@ export class LocalStrategy implements Strategy {
     const first = checks[0];
     if (first !== undefined && checks.length === 1) {
       const decision = this.#decide(first, now);
-      if (decision.allowed) this.#charge(first, decision);
+      if (decision.allowed && !first.onlyReads) this.#charge(first, decision);
       return { allowed: decision.allowed || first.shadow, decisions: [decision] };
     }
 
@@ -138,7 +138,7 @@ export class LocalStrategy implements Strategy {
     );
     for (const [i, check] of checks.entries()) {
       const decision = decisions[i];
-      if (check.cost === 0 && onlyReads(check)) continue;
+      if (check.onlyReads) continue;
       if (allowed && decision?.allowed === true) this.#charge(check, decision);
     }
     return { allowed, decisions };

@@ -21,12 +21,14 @@ const FLAG_SHADOW = 1;
 const FLAG_LAST_OF_GROUP = 2;
 /**
  * The cost follows. Without this flag, the cost is 1. A check with `needs` sends `-1 - cost`, and
- * then its needs. Another flag would make the first argument of other checks longer.
+ * then its needs.
  */
 const FLAG_HAS_COST = 4;
 /** The units, parts and share of a lease follow. */
 const FLAG_ASKS_FOR_LEASE = 8;
-const POLICY_FACTOR = 16;
+/** The check is never charged, and so creates no counter. */
+const FLAG_ONLY_READS = 16;
+const POLICY_FACTOR = 32;
 
 /** The scripts add this to the remaining units of a counter that Redis did not have. */
 const NEW_COUNTER = 2 ** 52;
@@ -147,6 +149,7 @@ function flagsOf(check: StoreCheck, lease: LeaseRequest | undefined, isLast: boo
   if (isLast) flags += FLAG_LAST_OF_GROUP;
   if (hasCost(check)) flags += FLAG_HAS_COST;
   if (lease !== undefined) flags += FLAG_ASKS_FOR_LEASE;
+  if (check.onlyReads) flags += FLAG_ONLY_READS;
   return flags;
 }
 

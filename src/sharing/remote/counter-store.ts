@@ -87,7 +87,10 @@ export interface CounterWithPolicy {
 }
 
 /** The part of a {@link Check} that a store needs to decide it. */
-export type StoreCheck = Pick<Check, 'counter' | 'policy' | 'cost' | 'needs' | 'shadow'>;
+export type StoreCheck = Pick<
+  Check,
+  'counter' | 'policy' | 'cost' | 'needs' | 'onlyReads' | 'shadow'
+>;
 
 /**
  * The checks of one request whose counters are in the same slot. If all enforced checks are

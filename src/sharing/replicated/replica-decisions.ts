@@ -9,7 +9,7 @@ import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token
 import { tokenBucket } from '../../algorithms/token-bucket.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
-import { needsOf, onlyReads } from '../strategy.ts';
+import { needsOf } from '../strategy.ts';
 import type { Propagation, Rank, TokenLevel } from './fair-share.ts';
 import { demandPeriod, FairShare, isSelected, untilNextSelection } from './fair-share.ts';
 import type { Replica } from './replica.ts';
@@ -90,16 +90,18 @@ export class ReplicaDecisions {
   reserve(checks: readonly Check[], visibleShare: number): Reservation {
     const now = this.#options.clock.now();
     const first = checks[0];
-    if (first !== undefined && checks.length === 1) {
+    if (first !== undefined && checks.length === 1 && !first.onlyReads) {
       const outcome = this.#decide(first, now, visibleShare);
       this.#record(outcome, first.cost, outcome.allowed, now);
       return { allowed: outcome.allowed || first.shadow, decisions: [outcome] };
     }
 
     const decisions = checks.map((check): Outcome | Decision => {
-      const isUnused = check.cost === 0 && onlyReads(check) && !this.#replica.find(check.counter);
-      if (isUnused) return { allowed: true, remaining: 1, retryAfterMs: 0, resetMs: 0, at: now };
-      return this.#decide(check, now, visibleShare);
+      const isUnused = check.onlyReads && this.#replica.find(check.counter) === undefined;
+      if (!isUnused) return this.#decide(check, now, visibleShare);
+
+      const { remaining, resetMs } = this.peek(check);
+      return { allowed: true, remaining, retryAfterMs: 0, resetMs, at: now };
     });
     const allowed = decisions.every((outcome, i) => outcome.allowed || checks[i]?.shadow === true);
     for (const [i, { cost }] of checks.entries()) {

@@ -72,6 +72,13 @@ strategyConformance('a strategy of the supervisor', async () => ({
 }));
 
 describe('a strategy of the supervisor', () => {
+  it('creates no counter for a check that only reads', async () => {
+    const counters = local();
+    const { strategy } = share(counters);
+    await strategy.reserve([check(SLIDING, { cost: 0, onlyReads: true })]);
+    assert.equal(counters.size, 0);
+  });
+
   it('returns decisions without the state of the counter', async () => {
     const { decisions } = await share(local()).strategy.reserve([check(SLIDING)]);
     const { resetMs, at } = decisions[0] ?? {};

@@ -270,6 +270,16 @@ describe('Ledger', () => {
     assert.equal(ledger.peek({ counter, policy: large }).remaining, 30);
   });
 
+  it('creates no counter for a check of a peer that only reads', () => {
+    const ledger = new Ledger({ ...OPTIONS, clock: new VirtualClock() });
+    const checks = [{ counter: KEY, policy, cost: 0, onlyReads: true, shadow: false }];
+    const sent = CHECK.writeRequest([{ checks, permits: undefined, leases: undefined }]);
+
+    const [reply] = CHECK.execute(ledger, CHECK.readRequest(new ListReader(sent)));
+
+    assert.deepEqual([reply?.allowed, ledger.size], [true, 0]);
+  });
+
   it('has all counters of a key in one partition', () => {
     assert.equal(partitionOf('a:w36.1m:ip=1::2'), partitionOf('b:t.1h:ip=1::2'));
   });

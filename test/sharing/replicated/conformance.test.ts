@@ -27,6 +27,15 @@ for (const [name, make] of Object.entries({ mesh, gossip })) {
     { concurrency: false },
   );
 
+  it(`${name}: a check that only reads creates no counter`, async () => {
+    const fleet = new Fleet(make);
+    await fleet.start(1);
+    const policy = { algorithm: 'fixed-window', limit: 5, windowMs: 1_000 } as const;
+    assert.equal(fleet.check(0, check(policy, { cost: 0, onlyReads: true })), true);
+    assert.equal(fleet.at(0).strategy.size, 0);
+    await fleet.close();
+  });
+
   it(`${name}: a peer denies while an instance holds the rest, until its refund`, async () => {
     const fleet = new Fleet(make);
     await fleet.start(2);

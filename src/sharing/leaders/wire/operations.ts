@@ -118,14 +118,22 @@ export function operationNamed(name: string): Operation<unknown, unknown> {
   return operation;
 }
 
+/** Replaces the cost of a check that only reads. */
+const ONLY_READS = 'read';
+
 /**
  * A check ends with its permit if it has one, or with its lease. No policy supports both. If it has
  * needs, a list of its cost and its needs replaces the cost.
  */
 function writeGroup({ checks, permits, leases }: CheckGroup): Json {
-  return checks.map(({ counter, policy, cost, needs, shadow }, index) => {
+  return checks.map(({ counter, policy, cost, needs, onlyReads, shadow }, index) => {
     const units = needs === undefined ? cost : [cost, needs];
-    const fields: Json[] = [counter, ...policyFields(policy), units, shadow];
+    const fields: Json[] = [
+      counter,
+      ...policyFields(policy),
+      onlyReads ? ONLY_READS : units,
+      shadow,
+    ];
     const permit = permits?.[index];
     const lease = leases?.[index];
     if (permit !== undefined) fields.push(permit);
@@ -140,18 +148,26 @@ function readGroup(input: ListReader): CheckGroup {
   const checks = input.lists((fields): StoreCheck => {
     const counter = fields.text();
     const policy = readPolicy(fields);
-    const costAndNeeds = fields.isAtList ? fields.list() : undefined;
-    const cost = (costAndNeeds ?? fields).count();
-    const needs = costAndNeeds?.count();
+    const { cost, needs, onlyReads } = readUnits(fields);
     const shadow = fields.flag();
 
     const hasPermit = policy.algorithm === 'concurrency';
     permits.push(hasPermit ? fields.text() : undefined);
     leases.push(!hasPermit && fields.hasMore ? readLease(fields) : undefined);
-    const check = { counter, policy, cost, shadow };
-    return needs === undefined ? check : { ...check, needs };
+    return { counter, policy, cost, needs, onlyReads, shadow };
   });
   return { checks, permits, leases };
+}
+
+function readUnits(fields: ListReader): Pick<StoreCheck, 'cost' | 'needs' | 'onlyReads'> {
+  if (fields.isAtList) {
+    const costAndNeeds = fields.list();
+    return { cost: costAndNeeds.count(), needs: costAndNeeds.count() };
+  }
+  if (!fields.isAtText) return { cost: fields.count() };
+
+  if (fields.text() !== ONLY_READS) throw new WireError('has a cost that is not a number');
+  return { cost: 0, onlyReads: true };
 }
 
 function readLease(fields: ListReader): LeaseRequest {

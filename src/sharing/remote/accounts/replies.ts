@@ -12,7 +12,7 @@ import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { CounterDecision } from '../../../algorithms/roles/counting.ts';
 import type { Clock } from '../../../core/clock.ts';
 import type { Check, Decision, Reservation } from '../../strategy.ts';
-import { needsOf, onlyReads } from '../../strategy.ts';
+import { needsOf } from '../../strategy.ts';
 import type { CheckReply, GroupReply } from '../counter-store.ts';
 import type { SettleQueue } from '../settle-queue.ts';
 import type { Account } from './account.ts';
@@ -102,7 +102,7 @@ export class Replies {
     const needs = needsOf(check);
     const now = this.#clock.monotonic();
     const known = this.#options.table.get(counter);
-    if (known === undefined && reply.allowed && !check.lease && onlyReads(check)) return undefined;
+    if (known === undefined && reply.allowed && check.onlyReads) return undefined;
 
     const wasResetSince =
       known !== undefined && known.reset.heardAt >= sentAt && known.reset.time >= reply.at;
