@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Guide } from './guide.ts';
 import type { Release } from './release.ts';
 import { GATEWAYS, QUOTA_PER_KEY } from './release.ts';
+import { createRedisVolumes, hasDefaultStorageClass } from './volumes.ts';
 
 export interface Case {
   readonly name: string;
@@ -135,6 +136,8 @@ export const CASES: readonly Case[] = [
     name: 'the nodes of the Redis Cluster example',
     expected: 'they cover all slots',
     async run({ sandbox }) {
+      if (!(await hasDefaultStorageClass(sandbox))) await createRedisVolumes(sandbox);
+
       const output = await sandbox.run(REDIS.block('kubectl apply'));
       assert.match(output, /All 16384 slots covered/);
       return 'All 16384 slots covered';
