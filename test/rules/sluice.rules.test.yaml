@@ -196,6 +196,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'sluice_config_reloads_total{job="sluice",instance="a",result="failure"}', values: '0x5 1x40' }
+      - { series: 'sluice_config_last_reload_successful{job="sluice",instance="a"}', values: '1x5 0x32 1x7' }
       - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.1"}', values: '0+60x45' }
       - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="0.5"}', values: '0+120x45' }
       - { series: 'sluice_event_loop_lag_seconds_bucket{job="sluice",instance="a",le="+Inf"}', values: '0+120x45' }
@@ -317,10 +318,20 @@ tests:
       - { eval_time: 30m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
       - { eval_time: 33m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
 
+  - name: a slow rollout with a fallback for each pod stays silent
+    interval: 1m
+    input_series:
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="api",policy="local"}', values: '0x10 1+1x30' }
+      - { series: 'sluice_decisions_total{job="sluice",instance="a",limit="api",result="allowed"}', values: '0+600x41' }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+      - { eval_time: 40m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
+
   - name: a lasting outage with one request in eight minutes fires, and ends
     interval: 1m
     input_series:
       - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="quiet",policy="local"}', values: '_x5 1x7 2x7 3x7 4x7 5x7 6x20' }
+      - { series: 'sluice_decisions_total{job="sluice",instance="a",limit="quiet",result="allowed"}', values: '_x5 1x7 2x7 3x7 4x7 5x7 6x20' }
     alert_rule_test:
       - eval_time: 36m
         alertname: SluiceFallbackDecisions
@@ -360,6 +371,23 @@ tests:
       - { series: 'sluice_config_reloads_total{job="sluice",instance="new",result="failure"}', values: '_x12 0x20' }
     alert_rule_test:
       - { eval_time: 25m, alertname: SluiceReloadFailed, exp_alerts: [] }
+
+  - name: a rejected configuration fires until it is corrected, and no longer
+    interval: 1m
+    input_series:
+      - { series: 'sluice_config_reloads_total{job="sluice",instance="corrected",result="failure"}', values: '0x5 1x60' }
+      - { series: 'sluice_config_last_reload_successful{job="sluice",instance="corrected"}', values: '1x5 0 1x59' }
+      - { series: 'sluice_config_reloads_total{job="sluice",instance="invalid",result="failure"}', values: '0x20 1x45' }
+      - { series: 'sluice_config_last_reload_successful{job="sluice",instance="invalid"}', values: '1x20 0x45' }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: SluiceReloadFailed, exp_alerts: [] }
+      - eval_time: 60m
+        alertname: SluiceReloadFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, instance: invalid }
+            exp_annotations:
+              summary: invalid has rejected a configuration
+              description: The previous configuration stays active. The log and POST /v1/reload show the errors.
 
   - name: usage is lost before the first scrape of one instance, and long after that of another
     interval: 1m

@@ -50,10 +50,13 @@ groups:
       - alert: SluiceFallbackDecisions
         # A rollout can cause a few fallbacks, so what counts is how long they go on. The first line
         # fires after 6 minutes without a gap of 3. The second is for limits with little traffic: it
-        # fires after 21 minutes without a gap of 10.
+        # fires after 21 minutes without a gap of 10. A slow rollout has no such gaps, so the alert
+        # also needs one fallback for every 100 allowed requests.
         expr: >-
-          sluice:fallback_decisions:rate3m > 0
-          or (sluice:fallback_decisions:rate10m > 0 and count_over_time((sluice:fallback_decisions:rate10m != 0)[16m:1m]) >= 16)
+          (sluice:fallback_decisions:rate3m > 0
+          or (sluice:fallback_decisions:rate10m > 0 and count_over_time((sluice:fallback_decisions:rate10m != 0)[16m:1m]) >= 16))
+          unless (sluice:fallback_decisions:rate10m < ignoring (policy) group_left ()
+          0.01 * sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total{result="allowed"}[10m])))
         for: 6m
         labels: { severity: critical }
         annotations:
@@ -175,10 +178,9 @@ groups:
           summary: 'No instance of {{ $labels.job }} is running'
           description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
       - alert: SluiceReloadFailed
-        # The range outlives an instance; the series after "and" ends with it.
         expr: >-
           max by (cluster, namespace, job, instance)
-          (increase(sluice_config_reloads_total{result="failure"}[30m]) and sluice_config_reloads_total) > 0
+          (sluice_config_reloads_total{result="failure"} > 0 unless ignoring (result) sluice_config_last_reload_successful == 1)
         # During an upgrade, old instances reject settings that they do not know.
         for: 10m
         labels: { severity: warning }

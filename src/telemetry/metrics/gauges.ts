@@ -62,6 +62,8 @@ export interface GaugeState extends Readings {
   circuit: CircuitState;
   /** When the configuration last changed, in milliseconds since the Unix epoch. */
   reloadedAt: number;
+  /** Whether the latest reload has rejected the configuration. */
+  hasReloadFailed: boolean;
   /** The number of log lines that were dropped by workers that have exited since. */
   logLinesDroppedByExited: number;
 }
@@ -171,6 +173,11 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
       name: 'sluice_config_last_reload_success_timestamp_seconds',
       help: 'Time of the last successful configuration reload since the Unix epoch, in seconds.',
       read: () => state.reloadedAt / 1_000,
+    },
+    {
+      name: 'sluice_config_last_reload_successful',
+      help: '0 if the latest configuration reload has failed, otherwise 1.',
+      read: () => (state.hasReloadFailed ? 0 : 1),
     },
     {
       name: 'sluice_build_info',

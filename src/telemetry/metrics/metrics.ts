@@ -105,6 +105,7 @@ export class Metrics implements Telemetry {
       version,
       circuit: 'closed',
       reloadedAt: clock.now(),
+      hasReloadFailed: false,
       logLinesDroppedByExited: 0,
     };
     this.#state = state;
@@ -393,6 +394,7 @@ export class Metrics implements Telemetry {
 
   configReload(result: 'success' | 'failure' | 'unchanged'): void {
     this.#families.configReloads.series(result).add(1);
+    this.#state.hasReloadFailed = result === 'failure';
     if (result === 'success') this.#state.reloadedAt = this.#clock.now();
   }
 

@@ -365,6 +365,19 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, series), 1_700_000_060);
   });
 
+  it('show a failed reload until the file is corrected or restored', async () => {
+    const metrics = started();
+    const series = 'sluice_config_last_reload_successful';
+    assert.equal(await readValue(metrics, series), 1);
+
+    for (const result of ['success', 'unchanged'] as const) {
+      metrics.configReload('failure');
+      assert.equal(await readValue(metrics, series), 0);
+      metrics.configReload(result);
+      assert.equal(await readValue(metrics, series), 1);
+    }
+  });
+
   it('read gauges from other components', async () => {
     const metrics = started();
     assert.equal(await readValue(metrics, 'sluice_requests_in_flight'), 0);
