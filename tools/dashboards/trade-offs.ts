@@ -20,6 +20,8 @@ const STRATEGY_OF_LIMIT = `(${rate('sluice_decisions_total', `${LIMIT}, sharing`
 const FALLBACKS =
   `sum by (sharing) (${rate('sluice_fallback_decisions_total', LIMIT)} ` +
   `* on (${LIMIT}) group_right () ${STRATEGY_OF_LIMIT})`;
+/** The strategy `local` never has a shared count, which is the price of its speed. */
+const LOCAL_DECISIONS = rate('sluice_decisions_total', 'sharing', 'sharing="local"');
 
 const STALENESS = 'sluice_peer_staleness_seconds';
 const MEAN_STALENESS = divide(
@@ -55,18 +57,20 @@ export const tradeOffs: Board = {
         },
         {
           kind: 'comparison',
-          title: 'Decided without the shared count (fallbacks)',
+          title: 'Decided without the shared count',
           description:
             'Fraction of decisions by onFailure, because Redis or a leader was unreachable. ' +
-            'local, mesh and gossip always decide in memory: see the next row.',
+            'local never has a shared count. mesh and gossip have a late one: see the next row.',
           unit: 'percentunit',
           min: 0,
-          queries: [{ expr: perDecision(FALLBACKS), legend: BY_STRATEGY }],
+          queries: [
+            { expr: perDecision(`${LOCAL_DECISIONS} or ${FALLBACKS}`), legend: BY_STRATEGY },
+          ],
         },
       ],
     },
     {
-      title: 'Slow decisions, or old counts: mesh and gossip do not wait, and local shares nothing',
+      title: 'Speed or accuracy: mesh and gossip are fast because they decide with late counts',
       panels: [
         {
           kind: 'comparison',
@@ -86,7 +90,7 @@ export const tradeOffs: Board = {
         },
         {
           kind: 'comparison',
-          title: 'Possible excess over limits, in requests',
+          title: 'Possible requests above the limits, all clients together',
           description:
             'Decisions per second × mean age of counts on arrival: what instances can allow ' +
             'before they hear from each other. An upper estimate for all keys together.',
