@@ -51,6 +51,10 @@ const FROM_HASH = /sha256=.*/s;
 const LIKE_ADDRESS = /^(?:ip=)?(?:\d+\.[\d.]*|[\da-f]*:[\da-f:.]*)(?:\/\d*)?$/i;
 /** Matches the marks that `sluice top` prints after a key. */
 const BAN_MARK = / {2}(?:would be )?banned$/;
+/** Matches the label of a customer, which `sluice top` prints in parentheses after a key. */
+const LABEL = / \(.*\)$/;
+/** The values of this source often end with parentheses of their own. */
+const USER_AGENT = /^header:user-agent=/i;
 
 /**
  * Returns the ID of the client that the text names. `sluice top` prints most keys without their
@@ -64,6 +68,13 @@ function clientIdOf(typed: string): string {
     throw usageError(
       'a hash is sha256= and 22 characters, with nothing after it (leave out labels and other ' +
         'parts of the key, and write the source first, such as header:x-api-key=sha256=…)',
+    );
+  }
+
+  if (LABEL.test(text) && !USER_AGENT.test(text)) {
+    throw usageError(
+      'the text in parentheses looks like the label of a customer (leave out the label, or use ' +
+        'the admin API if the parentheses belong to the value)',
     );
   }
 

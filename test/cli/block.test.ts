@@ -72,6 +72,10 @@ describe('sluice block', { timeout: 60_000 }, () => {
       await assert.rejects(blockCommand('PUT', text, {}), /a hash is sha256= and 22 characters/);
     for (const text of ['secret', 'a.secret.token', '192.0.2.7,secret'])
       await assert.rejects(blockCommand('DELETE', text, {}), /^(?!.*secret).*sluice top shows/);
+
+    for (const text of ['header:x-tenant=acme (Acme Inc)', 'jwt:sub=42 (Ada)  banned'])
+      await assert.rejects(blockCommand('PUT', text, {}), /leave out the label/);
+    assert.equal((await run('block', 'header:User-Agent=Crawler/1.0 (compatible)')).code, 0);
   });
 
   it('names the scope that its token lacks', async () => {
