@@ -252,6 +252,25 @@ describe('the configurations in the guides', () => {
     assert.deepEqual(statuses, [302, 401, 302, 401, 302, 401, 302, 401, 302, 401, 302, 429]);
   });
 
+  it('Logins with forward auth: allows five attempts from each address', async () => {
+    const port = await freePort();
+    const recipe = readRecipe('If you use forward auth', LOGIN);
+    await using _app = await start(recipe, undefined, (text) => text.replace('9089', `${port}`));
+    const attempt = async (address: string): Promise<number> => {
+      const headers = {
+        'X-Forwarded-Method': 'POST',
+        'X-Forwarded-Host': 'example.com',
+        'X-Forwarded-Uri': '/login',
+        'X-Forwarded-For': address,
+      };
+      return (await request({ port, path: '/v1/check', headers })).status;
+    };
+
+    for (let i = 0; i < 5; i++) assert.equal(await attempt('192.0.2.1'), 200);
+    assert.equal(await attempt('192.0.2.1'), 429);
+    assert.equal(await attempt('192.0.2.2'), 200);
+  });
+
   it('Failed logins: names the field if the form calls it differently', async () => {
     await using app = await start(FAILED_LOGINS);
     const headers = { 'Content-Type': 'application/x-www-form-urlencoded' };
