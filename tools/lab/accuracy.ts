@@ -92,8 +92,8 @@ function peakOfWindows(
 
 function peakOfBucket(allowed: readonly PlayedRequest[], policy: TokenBucketPolicy): number {
   const msPerUnit = policy.windowMs / policy.limit;
-  let fullAt = 0;
-  let lastDecidedAt = 0;
+  let fullAt = Number.NEGATIVE_INFINITY;
+  let lastDecidedAt = Number.NEGATIVE_INFINITY;
   let peak = 0;
   for (const { sentAt, decidedAt, units } of allowed) {
     // Limiters count in whole milliseconds.

@@ -2,7 +2,8 @@
  * Finds the busiest period of access logs, and what each rate has checked in it. The logs are read
  * once, in bounded memory, by the offline limiter of `sluice replay`, which connects to nothing.
  */
-import type { Policy } from '../../src/algorithms/policy.ts';
+import assert from 'node:assert/strict';
+import type { Policy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { usageError } from '../../src/cli/program.ts';
 import type { Config, LimitConfig } from '../../src/config/config.ts';
@@ -32,9 +33,10 @@ interface LogOptions {
 interface RateChecks {
   readonly limit: string;
   readonly policy: LabPolicy;
+  readonly startsAt: LoggedTraffic['startsAt'];
   /** The number of the client of each counter. */
   readonly clients: Map<string, number>;
-  readonly usedBefore: number[];
+  readonly states: WindowedState[];
   readonly requests: LoggedTraffic['requests'][number][];
   denied: number;
 }
@@ -57,31 +59,32 @@ class Period {
     this.startsAt = startsAt;
   }
 
-  add(now: number, check: Check, { allowed, remaining }: Decision): void {
-    const { limit, counter, cost } = check;
+  add(now: number, check: Check, decision: Decision): void {
+    const { counter, cost } = check;
     const policy = labPolicyOf(check.policy);
     if (policy === undefined) return;
     this.checks += 1;
     if (this.checks > MAX_CHECKS) return;
 
-    const rate = this.#rateOf(limit, policy);
+    const rate = this.#rateOf(check, policy);
     let client = rate.clients.get(counter);
     if (client === undefined) {
       client = rate.clients.size;
       rate.clients.set(counter, client);
-      const used = algorithmOf(policy).capacity(policy) - remaining;
-      rate.usedBefore.push(allowed ? used - cost : used);
+      rate.states.push(stateBefore(check, decision));
     }
     this.lastAt = now - this.startsAt;
     rate.requests.push({ at: this.lastAt, client, cost });
-    if (!allowed) rate.denied += 1;
+    if (!decision.allowed) rate.denied += 1;
   }
 
-  #rateOf(limit: string, policy: LabPolicy): RateChecks {
+  #rateOf({ limit, policy: original }: Check, policy: LabPolicy): RateChecks {
     const id = `${limit} ${JSON.stringify(policy)}`;
     let rate = this.rates.get(id);
     if (rate === undefined) {
-      rate = { limit, policy, clients: new Map(), usedBefore: [], requests: [], denied: 0 };
+      const shiftMs = original.algorithm === 'calendar-window' ? original.end % policy.windowMs : 0;
+      const startsAt = this.startsAt - shiftMs;
+      rate = { limit, policy, startsAt, clients: new Map(), states: [], requests: [], denied: 0 };
       this.rates.set(id, rate);
     }
     return rate;
@@ -111,14 +114,13 @@ export async function readBusiestPeriod(options: LogOptions) {
     throw usageError([cause, ...omissions].join(' '));
   }
 
-  const { startsAt } = period;
   const durationMs = Math.max(MIN_DURATION_MS, period.lastAt + 1);
   const { requests, bad, broken } = report.lines;
   const notes = [
     `Read ${showWhole(requests)} requests. Invalid lines: ${showWhole(bad)}.`,
     ...broken.map(({ file, reason }) => `${file}: ${reason}; the part before is included.`),
     `Simulating the busiest ${showSeconds(durationMs / 1_000)}, from ` +
-      `${new Date(startsAt).toISOString()}, with counters filled by the earlier lines.`,
+      `${new Date(period.startsAt).toISOString()}, with counters filled by the earlier lines.`,
     `Assumed: a round trip of ${formatDuration(roundTripMs)} (--round-trip), and requests spread ` +
       'at random over --instances.',
     'Each rate is simulated alone, without wait, ban and lease.',
@@ -129,16 +131,16 @@ export async function readBusiestPeriod(options: LogOptions) {
   ].filter((note) => note !== false);
 
   const rates = all.slice(0, MAX_RATES).map((checks) => {
-    const { limit, policy, usedBefore, requests, denied } = checks;
+    const { limit, policy, startsAt, states, requests, denied } = checks;
     const { rate } = settingsOf(policy);
     const counts =
-      `requests ${showWhole(requests.length)}, clients ${showWhole(usedBefore.length)}, ` +
+      `requests ${showWhole(requests.length)}, clients ${showWhole(states.length)}, ` +
       `over the limit ${showWhole(denied)}`;
     return {
       title: `Limit ${limit}, ${rate}: ${counts}`,
       rate,
       isReached: denied > 0,
-      traffic: { policy, startsAt, durationMs, roundTripMs, usedBefore, requests },
+      traffic: { policy, startsAt, durationMs, roundTripMs, states, requests },
     };
   });
   return { notes, rates };
@@ -194,6 +196,14 @@ function withoutWaitAndBan(limit: LimitConfig): LimitConfig {
 function canSimulate({ algorithm, charge, cost }: LimitConfig): boolean {
   const dependsOnResponse = (charge ?? cost.response ?? cost.llmTokens) !== undefined;
   return algorithm !== 'concurrency' && !dependsOnResponse;
+}
+
+/** Returns the state of a counter without the charge of this check. */
+function stateBefore({ policy, cost }: Check, decision: Decision): WindowedState {
+  // The offline limiter counts in memory, and passes on the decisions of the algorithm.
+  assert(policy.algorithm !== 'concurrency' && 'next' in decision);
+  const next = decision.next as WindowedState;
+  return decision.allowed ? algorithmOf(policy).refund(policy, next, cost, decision.at) : next;
 }
 
 function labPolicyOf(policy: Policy): LabPolicy | undefined {

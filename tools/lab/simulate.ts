@@ -49,6 +49,8 @@ export interface Measures {
 
 /** Before the first request, instances discover each other, and each key gets a leader. */
 const START_MS = 3_000;
+/** Instances get this long to exchange counters, before and after their clocks skip ahead. */
+const SETTLE_MS = 3_000;
 const AGREEMENT_STEP_MS = 50;
 const MAX_AGREEMENT_MS = 3_000;
 
@@ -62,14 +64,35 @@ export async function simulate(run: Run): Promise<Measures> {
   return measure(played, run, workload);
 }
 
+/**
+ * Returns when the measurement begins in the simulation. With a long window, days may pass between
+ * the requests that fill the counters and the measurement. All clocks skip `skippedMs` of that gap.
+ */
+function timelineOf({ events }: Workload): { fromMs: number; skippedMs: number } {
+  const times = events
+    .map(({ at }) => at)
+    .filter((at) => at < 0)
+    .sort((a, b) => a - b);
+  const first = times[0] ?? 0;
+  const last = times.at(-1) ?? 0;
+  const skippedMs = Math.max(0, -last - 2 * SETTLE_MS);
+  return { fromMs: START_MS - first - skippedMs, skippedMs };
+}
+
 function historyOf({ sharing, instances, interval, seed }: Run, workload: Workload): History {
   const { durationMs, startsAt, delays, loss } = workload;
+  const { fromMs, skippedMs } = timelineOf(workload);
   const events: HistoryEvent[] = workload.events.map((event) => ({
     ...event,
-    at: START_MS + event.at,
+    at: fromMs + event.at + (event.at < 0 ? skippedMs : 0),
   }));
+  if (skippedMs > 0) {
+    const skip = { at: fromMs - SETTLE_MS, by: skippedMs };
+    events.push({ ...skip, do: 'set redis clock', node: 0 });
+    for (let on = 0; on < instances; on++) events.push({ ...skip, do: 'set clock', on });
+  }
   for (let ms = 0; isReplicated(sharing) && ms <= MAX_AGREEMENT_MS; ms += AGREEMENT_STEP_MS) {
-    const at = START_MS + durationMs + ms;
+    const at = fromMs + durationMs + ms;
     for (let on = 0; on < instances; on++)
       events.push({ at, do: 'read', on, limit: 'limit', client: 0 });
   }
@@ -78,10 +101,10 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
     instances,
     nodes: sharing === 'redis' ? 1 : 0,
     delays,
-    ...(startsAt !== undefined && { epoch: startsAt - START_MS }),
+    ...(startsAt !== undefined && { epoch: startsAt - fromMs - skippedMs }),
     events: events.sort((a, b) => a.at - b.at),
     ...(usesPeers(sharing) && {
-      peers: { settings: { interval }, loss, counted: [START_MS, START_MS + durationMs] },
+      peers: { settings: { interval }, loss, counted: [fromMs, fromMs + durationMs] },
     }),
     restMs: 100,
     limits: { limit: { ...settingsOf(workload.policy), ...workload.settings, sharing } },
@@ -91,9 +114,12 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
 function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): Measures {
   const { network } = played;
   const { policy, durationMs, startsAt } = workload;
-  // Earlier requests only fill the counters.
-  const requests = played.requests.filter(({ sentAt }) => sentAt >= START_MS);
-  const epoch = startsAt === undefined ? 0 : startsAt - START_MS;
+  const { fromMs, skippedMs } = timelineOf(workload);
+  const requests = played.requests.filter(({ sentAt }) => sentAt >= fromMs);
+  const fills = played.requests
+    .filter(({ sentAt }) => sentAt < fromMs)
+    .map((it) => ({ ...it, sentAt: it.sentAt - skippedMs, decidedAt: it.decidedAt - skippedMs }));
+  const epoch = startsAt === undefined ? 0 : startsAt - fromMs;
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
   const latencies = requests
@@ -102,8 +128,8 @@ function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): M
   const quantile = (q: number): number => latencies[Math.ceil(q * latencies.length) - 1] ?? 0;
   let excess = 0;
   let missing = 0;
-  for (const ofClient of Map.groupBy(played.requests, ({ client }) => client).values()) {
-    const accuracy = accuracyOf(ofClient, { policy, epoch, fromMs: START_MS });
+  for (const ofClient of Map.groupBy([...fills, ...requests], ({ client }) => client).values()) {
+    const accuracy = accuracyOf(ofClient, { policy, epoch, fromMs });
     excess = Math.max(excess, accuracy.excess);
     missing += accuracy.missing;
   }

@@ -1,8 +1,12 @@
 /** What a run of the lab plays: one rate, its requests, and the network. */
 import type { CalendarWindowPolicy } from '../../src/algorithms/calendar-window.ts';
-import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
+import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { seededRandom } from '../../src/core/random.ts';
+import { isReplicated } from '../../src/core/sharings.ts';
+import type { SharingName } from '../../src/core/types.ts';
 import { formatDuration } from '../../src/core/units.ts';
+import { MAX_COST } from '../../src/limiter/demands/request-cost.ts';
+import { earlierCharges } from './earlier-usage.ts';
 import type { History, HistoryEvent } from './simulation/history.ts';
 
 /** A rate that the lab can simulate. A period of the calendar is played as a fixed window. */
@@ -25,6 +29,7 @@ export interface Workload {
 
 /** What a workload depends on besides its traffic. */
 export interface WorkloadOptions {
+  readonly sharing: SharingName;
   readonly instances: number;
   readonly seed: number;
   /** Replaces the duration of a scenario. */
@@ -34,12 +39,12 @@ export interface WorkloadOptions {
 /** The requests of an access log that one rate has checked. Clients are numbers, not keys. */
 export interface LoggedTraffic {
   readonly policy: LabPolicy;
-  /** Unix milliseconds. */
+  /** Unix milliseconds, shifted for a period of the calendar so that it ends with a window. */
   readonly startsAt: number;
   readonly durationMs: number;
   readonly roundTripMs: number;
-  /** The units that each client has used before `startsAt`. */
-  readonly usedBefore: readonly number[];
+  /** The counter of each client just before its first request. */
+  readonly states: readonly WindowedState[];
   /** `at` is in milliseconds since `startsAt`. */
   readonly requests: readonly {
     readonly at: number;
@@ -48,20 +53,25 @@ export interface LoggedTraffic {
   }[];
 }
 
-/** Counters are filled this long before the measurement, so that all peers learn of them. */
-const FILL_MS = 1_000;
 /** A packet takes this part more or less than half of the round trip. */
 const JITTER = 0.1;
 
 /** Spreads logged requests over the instances at random, after requests that fill the counters. */
 export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions): Workload {
-  const { policy, startsAt, durationMs, roundTripMs, usedBefore, requests } = traffic;
+  const { policy, startsAt, durationMs, roundTripMs, states, requests } = traffic;
   const random = seededRandom(options.seed);
   const arrival = () => ({ do: 'request', on: random.below(options.instances) }) as const;
 
-  // A peer may deny a large cost, but it never denies the correction at the end of a request.
-  const fills = usedBefore.flatMap((units, client) =>
-    units > 0 ? { ...arrival(), at: -FILL_MS, client, cost: 1, units } : [],
+  // A replica may deny a large cost, but it never denies the correction at the end of a request.
+  const maxCost = isReplicated(options.sharing) ? 1 : MAX_COST;
+  const fills = states.flatMap((state, client) =>
+    earlierCharges(state, traffic).map(({ at, units }) => ({
+      ...arrival(),
+      at,
+      client,
+      cost: Math.min(units, maxCost),
+      units,
+    })),
   );
   const oneWayMs = roundTripMs / 2;
   return {
