@@ -83,6 +83,17 @@ describe('the lab with a log', () => {
     assert.doesNotMatch(stdout, /excess cannot show/);
   });
 
+  it('leaves out only the replicated strategies if a window is too short for them', async () => {
+    const { code, stdout, stderr } = await runWith(
+      { short: { key: 'ip', rate: '2/100ms' }, long: { key: 'ip', rate: '1000/1m' } },
+      { flags: ['--sharing', 'redis,mesh'] },
+    );
+
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, /^Left out: mesh\. .* at least twice --interval \(100ms\)/m);
+    assert.deepEqual(stdout.match(/^\w+(?= +4 {2})/gm), ['redis', 'redis', 'mesh']);
+  });
+
   it('says which limits it cannot judge', async () => {
     const { stdout } = await runWith({
       generous: { key: 'ip', rate: '1000/1m' },

@@ -138,7 +138,6 @@ export async function readBusiestPeriod(options: LogOptions) {
       `over the limit ${showWhole(denied)}`;
     return {
       title: `Limit ${limit}, ${rate}: ${counts}`,
-      rate,
       isReached: denied > 0,
       traffic: { policy, startsAt, durationMs, roundTripMs, states, requests },
     };

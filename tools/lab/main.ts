@@ -182,10 +182,20 @@ async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
   });
   await print(`${[...notes, ...describeSeeds(variants)].join('\n')}\n`);
 
-  for (const { title, rate, isReached, traffic } of rates) {
-    const runs = variants.map((variant) => ({ ...variant, scenario: traffic }));
-    checkWindow(runs, rate);
-    await print(`\n${title}\n\n`);
+  for (const { title, isReached, traffic } of rates) {
+    await print(`\n${title}\n`);
+    const tooSlow = variants.filter((variant) => isTooSlow(variant, traffic.policy.windowMs));
+    if (tooSlow.length > 0) {
+      const names = [...new Set(tooSlow.map(({ sharing }) => sharing))].join(' and ');
+      const reason = `The window must be at least twice --interval (${flags.interval})`;
+      await print(`Left out: ${names}. ${reason}.\n`);
+    }
+    const runs = variants
+      .filter((variant) => !tooSlow.includes(variant))
+      .map((variant) => ({ ...variant, scenario: traffic }));
+    if (runs.length === 0) continue;
+
+    await print('\n');
     const { rows } = await printTable(runs);
     await print(formatConclusion(rows));
     if (!isReached) await print(describeUnreached(rows));
@@ -283,11 +293,16 @@ function checkWindow(runs: readonly Run[], rateText: string | undefined): void {
   assert(rate !== undefined, `${rateText} is not a valid rate`);
 
   const maxMs = Math.floor(rate.windowMs / 2);
-  const replicated = runs.find(({ sharing }) => isReplicated(sharing));
-  if (replicated !== undefined && durationFrom(replicated.interval, '--interval', 10) > maxMs) {
+  const tooSlow = runs.find((variant) => isTooSlow(variant, rate.windowMs));
+  if (tooSlow !== undefined) {
     const bound = `${formatDuration(maxMs)}, half the window of ${rateText}`;
-    throw usageError(`--interval: ${replicated.sharing} needs at most ${bound}`);
+    throw usageError(`--interval: ${tooSlow.sharing} needs at most ${bound}`);
   }
+}
+
+/** Whether replicas would exchange their counters less than twice in a window. */
+function isTooSlow({ sharing, interval }: Variant, windowMs: number): boolean {
+  return isReplicated(sharing) && 2 * durationFrom(interval, '--interval', 10) > windowMs;
 }
 
 function write(file: string, text: string, flag: 'w' | 'a' = 'w'): void {
