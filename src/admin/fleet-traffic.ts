@@ -34,8 +34,11 @@ export class FleetTraffic {
   constructor(deps: AdminDeps, fleet: FleetState | undefined) {
     const reported = fleet?.overview?.trafficByInstance ?? [];
     this.#deps = deps;
-    this.#included =
-      reported.length > 0 ? reported : [{ id: deps.instance, host: '', ...deps.history.summary() }];
+    // A report lists only the busiest limits, but an instance knows all of its own.
+    const isAlone = reported.every(({ id }) => id === deps.instance);
+    this.#included = isAlone
+      ? [{ id: deps.instance, host: '', ...deps.history.summary(Number.POSITIVE_INFINITY) }]
+      : reported;
     this.#knownInstances = Math.max(this.#included.length, knownInstances(deps, fleet));
 
     if (reported.length === 0) this.#scope = 'instance';

@@ -72,7 +72,7 @@ export class History {
   }
 
   /** Describes the recent traffic, in the form in which the traffic of instances is added up. */
-  summary(): TrafficSummary {
+  summary(maxLimits = MAX_LIMITS_IN_SUMMARY): TrafficSummary {
     const { totals, rates } = this.read();
     const limits = Array.from(totals.limits.keys(), (name) => {
       const { allowed, denied, shadowDenied } = rates.limit(name);
@@ -87,8 +87,8 @@ export class History {
     return {
       history: eachOf(RESULTS, (result) => [...this.requests[result]]),
       perSecond: eachOf(RESULTS, (result) => rounded(rates.requests[result])),
-      limits: limits.toSorted(mostDecisionsFirst).slice(0, MAX_LIMITS_IN_SUMMARY),
-      hasAllLimits: limits.length <= MAX_LIMITS_IN_SUMMARY,
+      limits: limits.toSorted(mostDecisionsFirst).slice(0, maxLimits),
+      hasAllLimits: limits.length <= maxLimits,
       bySharing: bySharing.filter(({ perSecond }) => perSecond > 0),
     };
   }

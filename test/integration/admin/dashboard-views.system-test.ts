@@ -82,6 +82,15 @@ describe('the views of the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
+  it('show the rates of more limits than an instance reports to others', async () => {
+    await using app = await startWithLimits(60);
+    for (let i = 0; i < 60; i++) await send(app, `/${i}`, 1);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits`, { httpCredentials });
+
+    await watched.page.waitForSelector('#limit-rows tr:nth-child(60)');
+    assert.doesNotMatch(await textOf(watched.page, '#limit-rows'), /–/);
+  });
+
   it('survive wrong addresses, and keep the view when the user skips to its content', async () => {
     await using app = await startWithLimits(1);
     await using watched = await openPage(browser, `${app.adminUrl}/#/typo`, { httpCredentials });
