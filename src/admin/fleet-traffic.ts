@@ -76,6 +76,12 @@ export class FleetTraffic {
     return shares && addUpDecisions(shares);
   }
 
+  /** Returns the decisions per second of a limit, or 0 if they are unknown. */
+  rateOf(name: string): number {
+    const decisions = this.ofLimit(name);
+    return decisions ? decisions.allowedPerSecond + decisions.deniedPerSecond : 0;
+  }
+
   /** Like {@link ofLimit}, with the shares of the busiest instances and the sum of the others. */
   ofLimitByInstance(name: string): SnapshotLimit['traffic'] {
     const shares = this.#sharesOf(name)?.sort(mostDecisionsFirst);

@@ -21,6 +21,7 @@ import type { Snapshot, SnapshotLimit } from './snapshot-schema.ts';
 
 /** Limits the size of snapshots, because every open dashboard gets one every few seconds. */
 const MAX_LIMITS = 200;
+const MAX_LIMITS_BY_INSTANCE = 12;
 const MAX_UPSTREAMS = 50;
 const MAX_SERVERS = 16;
 const MAX_KEYS = 6;
@@ -161,6 +162,7 @@ function snapshotLimits(
       hasFleetTop: fleet?.tops.has(limit.name) === true,
       denies: now.denied + now.shadowDenied > 0,
       decisions: allowed + denied + shadowDenied,
+      fleetRate: traffic.rateOf(limit.name),
     };
   });
 
@@ -172,13 +174,19 @@ function snapshotLimits(
   );
   const topOf = (name: string) => fleet?.tops.get(name) ?? deps.top(name);
   const ownOverview = deps.top(ALL_LIMITS);
-  const shown = new Set(first.filter(({ limit }, i) => i < MAX_LIMITS || limit.name === openLimit));
+  const busiestFirst = first.toSorted((a, b) => b.fleetRate - a.fleetRate);
+  const busiest = new Set(busiestFirst.slice(0, MAX_LIMITS_BY_INSTANCE));
+  const shown = new Set(
+    first.filter((each, i) => i < MAX_LIMITS || busiest.has(each) || each.limit.name === openLimit),
+  );
   const withTop = new Set(first.slice(0, MAX_TOPS));
   const report = (each: (typeof limits)[number]): SnapshotLimit => {
     const { limit, now } = each;
     const top = withTop.has(each) ? topOf(limit.name) : undefined;
     const overview = each.hasFleetTop ? fleet?.overview : ownOverview;
-    const decisions = top ? traffic.ofLimitByInstance(limit.name) : traffic.ofLimit(limit.name);
+    const decisions = busiest.has(each)
+      ? traffic.ofLimitByInstance(limit.name)
+      : traffic.ofLimit(limit.name);
     return {
       ...limit,
       routes: lines(limit.routes),

@@ -38,7 +38,7 @@ export const LimitTrafficSchema = Type.Object(
     ...Decisions,
     byInstance: Type.Optional(
       Type.Array(Type.Object({ id: Type.String(), host: Type.String(), ...Decisions }), {
-        description: 'The busiest instances, sorted by ID. Only for limits with `top`.',
+        description: 'The busiest instances, sorted by ID. Only for the busiest limits.',
       }),
     ),
     others: Type.Optional(

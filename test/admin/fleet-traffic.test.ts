@@ -26,6 +26,10 @@ function summary(changes: Partial<TrafficSummary> = {}): TrafficSummary {
   };
 }
 
+function manyLimits(length: number) {
+  return Array.from({ length }, (_, i) => ({ ...LIMIT, name: `limit-${i}` }));
+}
+
 /** Returns the snapshot of a fleet. An instance without a summary runs an older version. */
 async function snapshotOf(
   summaries: readonly (TrafficSummary | undefined)[],
@@ -74,6 +78,24 @@ describe('the traffic of a fleet', () => {
       deniedPerSecond: 20,
       others: { instances: 12, allowedPerSecond: 120, deniedPerSecond: 12 },
     });
+  });
+
+  it('lists the instances of the busiest limit, although only other limits deny', async () => {
+    const limits = manyLimits(300);
+    const traffic = summary({
+      limits: [{ name: 'limit-299', allowedPerSecond: 1_000, deniedPerSecond: 0 }],
+    });
+    const keys = limits.slice(0, 12).map(({ name }) => ({ key: name, count: 1, error: 0 }));
+    const sent = { ...NO_KEYS, host: 'web', denied: { floor: 0, keys }, traffic };
+    const found = new Map(['a', 'b'].map((id) => [id, sent]));
+    await using running = await startAdmin({
+      limits: () => limits,
+      fleetTop: { collect: async () => addUpTops(found, []) },
+    });
+
+    const snapshot = (await running.call({ path: '/v1/snapshot' })).json() as Snapshot;
+    const busiest = snapshot.limits.find(({ name }) => name === 'limit-299');
+    assert.equal(busiest?.traffic?.byInstance?.length, 2);
   });
 
   it('has no sum for a limit that an instance has left out', async () => {
