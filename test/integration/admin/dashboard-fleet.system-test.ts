@@ -54,6 +54,12 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     await redis.kill9();
     await shows(page, '#fleet-warning', /^Only this instance is shown. The others cannot be asked/);
     assert.equal(await textOf(page, '#not-throttled'), 'None on this instance.');
+
+    // The zeros of the idle instance would look like a dip in the traffic of the fleet.
+    await page.goto(`${idle.adminUrl}/#/limits/shared`);
+    await page.waitForSelector('#limit-chart .figures');
+    assert.equal(await textOf(page, '#limit-chart .figures'), 'allowed – throttled –');
+    assert.equal(await textOf(page, '#limit-chart-scope'), 'on all instances');
     assert.deepEqual(errors, []);
   });
 

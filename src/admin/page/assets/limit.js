@@ -29,7 +29,11 @@ class Recording {
   #isOfFleet = false;
 
   /** @param {Snapshot} snapshot */
-  add({ at, limits, fleet }) {
+  add(snapshot) {
+    const { at, fleet } = snapshot;
+    // The sum over some instances would look like a dip, so the chart gets a gap.
+    const limits = isIncomplete(snapshot) ? [] : snapshot.limits;
+
     // The traffic of one instance does not continue the traffic of all.
     if (this.#isOfFleet !== (fleet !== undefined)) this.#steps.clear();
     this.#isOfFleet = fleet !== undefined;
@@ -55,6 +59,14 @@ class Recording {
       steps.map((traffic) => traffic?.deniedPerSecond ?? null),
     ];
   }
+}
+
+/**
+ * Whether instances were asked for their traffic, and have not reported it.
+ * @param {Snapshot} snapshot
+ */
+function isIncomplete({ fleet, traffic }) {
+  return fleet?.error !== undefined || traffic.scope === 'some';
 }
 
 /** The view of one limit. */
@@ -90,7 +102,8 @@ export class OpenLimit {
     }
 
     setText(byId('limit-rule'), detailsOf(limit));
-    setText(byId('limit-chart-scope'), `on ${trafficScope(snapshot)}`);
+    const scope = isIncomplete(snapshot) ? 'all instances' : trafficScope(snapshot);
+    setText(byId('limit-chart-scope'), `on ${scope}`);
     const values = this.#recording.valuesOf(name);
     this.#chartOf(limit).show({ at: snapshot.at, stepSeconds: STEP_SECONDS, values });
 
