@@ -66,6 +66,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     await shows(page, '#requests-panel', /on all 2 instances .* throttled \S+ 75%/);
     await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
     await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
+    assert.match(await textOf(page, '#requests-panel'), /leaves out stopped instances/);
 
     const minute = await page.locator('#charts').boundingBox();
     const longer = await page.locator('#throttled-panel').boundingBox();

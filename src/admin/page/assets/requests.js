@@ -20,9 +20,10 @@ export class Requests {
     minTop: 2,
   });
   #facts = el('p', { class: 'quiet' });
+  #stopped = el('p', { class: 'quiet' }, 'The chart leaves out stopped instances.');
 
   constructor() {
-    byId('requests').append(this.#chart.element, this.#facts);
+    byId('requests').append(this.#chart.element, this.#stopped, this.#facts);
   }
 
   /** @param {Snapshot} snapshot */
@@ -36,6 +37,7 @@ export class Requests {
       lastMinute: [perSecond.successful, perSecond.throttled, perSecond.failed],
     });
     setText(byId('requests-scope'), `on ${trafficScope(snapshot)}`);
+    this.#stopped.hidden = snapshot.fleet === undefined;
     setText(this.#facts, factsOf(requests, fleetTop));
   }
 }
