@@ -42,6 +42,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     for (const path of 'aaaaaabbbb') await request({ port: gateway.port, path: `/${path}` });
     await shows(watched.page, '#throttled', /^127\.0\.0\.1 8 requests a, b since/);
+    assert.match(await textOf(watched.page, '#throttled-panel .head'), /their throttled requests/);
 
     for (let i = 0; i < 3; i++) await request({ port: gateway.port, path: '/both' });
     await shows(watched.page, '#throttled', /^127\.0\.0\.1 at least 10 requests/);

@@ -59,7 +59,7 @@ function summaryOf(strategies) {
   if (leaders.length === measured.length) return 'All strategies add about the same latency.';
 
   const names = new Intl.ListFormat('en').format(leaders.map(({ sharing }) => sharing));
-  const subject = leaders.length === 1 ? `strategy ${names} adds` : `strategies ${names} add`;
+  const subject = leaders.length === 1 ? `${names} strategy adds` : `${names} strategies add`;
   return `By median, the ${subject} the most latency.`;
 }
 

@@ -272,7 +272,7 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
   if (circuit === 'closed') {
     if (errorsPerSecond === 0) return [];
     const title = 'Calls to Redis failed in the last minute';
-    return [warn(title, 'Their requests were decided without it')];
+    return [warn(title, 'Some requests were decided without Redis')];
   }
 
   const effects = Object.entries(WITHOUT_REDIS).map(([onFailure, effect]) => {
