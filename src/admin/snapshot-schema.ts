@@ -172,6 +172,11 @@ export const Snapshot = Type.Object(
           Type.Literal('half_open'),
         ]),
         instances: Type.Integer({ description: 'Live instances that share it.' }),
+        countsWorkers: Type.Optional(
+          Type.Boolean({
+            description: 'This instance has workers, and each is one of `instances`.',
+          }),
+        ),
         callsPerSecond: PerSecond,
         errorsPerSecond: PerSecond,
         errors: Type.Record(Type.String(), Type.Integer(), {

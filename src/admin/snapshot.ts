@@ -124,6 +124,7 @@ function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store
   if (store === undefined) return undefined;
   return {
     ...store,
+    ...(deps.config().workers !== 1 && { countsWorkers: true }),
     circuit: totals.storeCircuit,
     callsPerSecond: rates.storeCalls,
     errorsPerSecond: rates.storeErrors,

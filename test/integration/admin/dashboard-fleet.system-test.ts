@@ -63,6 +63,26 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
+  it('does not call the workers that Redis counts instances', async (t) => {
+    const redis = await startRedis();
+    t.after(() => redis.stop());
+    const config = {
+      listen: '127.0.0.1:0',
+      admin: { listen: '127.0.0.1:0' },
+      redis: { url: redis.url, timeout: '2s' },
+      routes: [{ respond: {}, limits: ['shared'] }],
+      limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
+    };
+    await using gateway = await startGateway({ config: { ...config, workers: 2 } });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page } = watched;
+
+    await shows(page, '#shares-panel', /on all 2 /);
+    assert.match(await textOf(page, '#shares-summary'), /^2 workers share this limit/);
+    await shows(page, '#status', /2 workers/);
+    assert.doesNotMatch((await page.textContent('body')) ?? '', /2 instances|instances \(2\)/);
+  });
+
   it('says that it shows a sample of a large fleet, although that answers slowly', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());

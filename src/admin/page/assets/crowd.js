@@ -1,6 +1,7 @@
 /** All clients together: the number of addresses, and the busiest networks and user agents. */
 import { TimeChart } from './chart.js';
 import { byId, el, Rows, setText } from './dom.js';
+import { fleetNoun } from './fleet.js';
 import { amount, count, percent, timeOf } from './format.js';
 import { SCRAPERS_RECIPE } from './recipes.js';
 
@@ -43,13 +44,14 @@ export class Crowd {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ at, history, crowd, fleet }) {
+  show(snapshot) {
+    const { at, history, crowd, fleet } = snapshot;
     const hasClients = crowd.addresses > 0 || crowd.history.some((addresses) => addresses > 0);
     for (const panel of this.#panels) panel.hidden = !hasClients;
     this.#chart.show({ at, stepSeconds: history.stepSeconds, values: [crowd.history] });
 
     const instances = fleet?.instances ?? 1;
-    const scope = instances > 1 ? `${count(instances)} instances` : 'this instance';
+    const scope = instances > 1 ? `${count(instances)} ${fleetNoun(snapshot)}s` : 'this instance';
     const together = `Distinct addresses in the last minute on ${scope}`;
     setText(this.#inFleet, instances > 1 ? `${together}: ${count(crowd.addresses)}. ` : '');
     for (const id of ['networks-scope', 'agents-scope']) setText(byId(id), `on ${scope}`);

@@ -8,6 +8,7 @@ import { count, plural } from './format.js';
 export class Fleet {
   #choice = byId('fleet-choice');
   #box = /** @type {HTMLInputElement} */ (byId('fleet'));
+  #label = byId('fleet-label');
   #note = byId('fleet-note');
   #warning = byId('fleet-warning');
   #limitsScope = byId('limits-scope');
@@ -23,12 +24,15 @@ export class Fleet {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ fleetTop, fleet }) {
+  show(snapshot) {
+    const { fleetTop, fleet } = snapshot;
+    const noun = fleetNoun(snapshot);
     document.body.classList.toggle('in-fleet', fleetTop);
     this.#choice.hidden = !fleetTop;
+    setText(this.#label, `all ${noun}s`);
     setText(this.#note, fleet === undefined ? '' : noteOf(fleet));
-    setText(this.#warning, fleet === undefined ? '' : warningOf(fleet));
-    setText(this.#limitsScope, fleetTop ? `, on ${scopeOf(fleet)}` : '');
+    setText(this.#warning, fleet === undefined ? '' : warningOf(fleet, noun));
+    setText(this.#limitsScope, fleetTop ? `, on ${scopeOf(fleet, noun)}` : '');
   }
 }
 
@@ -39,12 +43,25 @@ function noteOf({ instances, missing, sampledFrom, error }) {
   return error === undefined ? `(${count(instances)})` : '';
 }
 
-/** @param {NonNullable<Snapshot['fleet']>} fleet */
-function warningOf({ missing, error }) {
+/**
+ * @param {NonNullable<Snapshot['fleet']>} fleet
+ * @param {string} noun
+ */
+function warningOf({ missing, error }, noun) {
   if (error !== undefined) {
     return `Only this instance is shown. The others cannot be asked: ${error}.`;
   }
-  return missing > 0 ? `Incomplete: no data from ${plural(missing, 'instance')}.` : '';
+  return missing > 0 ? `Incomplete: no data from ${plural(missing, noun)}.` : '';
+}
+
+/**
+ * Names what the size of the fleet counts. Redis lists each worker, and does not know its instance.
+ * Peers, which are asked while Redis is unreachable, are whole instances.
+ * @param {Snapshot} snapshot
+ */
+export function fleetNoun({ store, peers }) {
+  const isFromPeers = store?.circuit !== 'closed' && peers.peers.length > 0;
+  return store?.countsWorkers && !isFromPeers ? 'worker' : 'instance';
 }
 
 /**
@@ -52,22 +69,27 @@ function warningOf({ missing, error }) {
  * @param {Snapshot} snapshot
  * @returns {string} all 3 instances
  */
-export function trafficScope({ traffic: { scope, instances, knownInstances } }) {
+export function trafficScope(snapshot) {
+  const { scope, instances, knownInstances } = snapshot.traffic;
+  const noun = fleetNoun(snapshot);
   if (scope === 'instance') return 'this instance';
-  if (scope === 'all') return `all ${count(instances)} instances`;
+  if (scope === 'all') return `all ${count(instances)} ${noun}s`;
 
-  const part = `${count(instances)} of ${count(knownInstances)} instances`;
+  const part = `${count(instances)} of ${count(knownInstances)} ${noun}s`;
   return scope === 'sample' ? `a sample of ${part}` : part;
 }
 
-/** @param {Snapshot['fleet']} fleet */
-function scopeOf(fleet) {
+/**
+ * @param {Snapshot['fleet']} fleet
+ * @param {string} noun
+ */
+function scopeOf(fleet, noun) {
   if (fleet === undefined) return 'this instance';
   const { instances, missing, sampledFrom } = fleet;
   if (sampledFrom !== undefined) {
-    return `a sample of ${count(instances)} of ${count(sampledFrom)} instances`;
+    return `a sample of ${count(instances)} of ${count(sampledFrom)} ${noun}s`;
   }
   if (instances === 1) return 'this instance';
-  if (missing === 0) return `all ${count(instances)} instances`;
-  return `${count(instances)} of ${count(instances + missing)} instances`;
+  if (missing === 0) return `all ${count(instances)} ${noun}s`;
+  return `${count(instances)} of ${count(instances + missing)} ${noun}s`;
 }

@@ -2,7 +2,7 @@
 import { callApi } from './api.js';
 import { TimeChart } from './chart.js';
 import { byId, setText } from './dom.js';
-import { trafficScope } from './fleet.js';
+import { fleetNoun, trafficScope } from './fleet.js';
 import { amount, listed, plural, wholeSeconds } from './format.js';
 import { LimitClients } from './limit-clients.js';
 import { throttledWords } from './limit-totals.js';
@@ -81,6 +81,7 @@ export class OpenLimit {
    */
   #listed;
   #isLoading = false;
+  #noun = 'instance';
 
   /**
    * @param {Snapshot} snapshot
@@ -88,6 +89,7 @@ export class OpenLimit {
    */
   show(snapshot, requested) {
     this.#recording.add(snapshot);
+    this.#noun = fleetNoun(snapshot);
     const { limit: name } = currentPlace();
     if (name === undefined) return;
 
@@ -161,7 +163,7 @@ export class OpenLimit {
    * @param {string} [note] why the clients are unknown
    */
   #showClients(limit, instances, note = '') {
-    const where = instances === 1 ? 'this instance' : plural(instances ?? 0, 'instance');
+    const where = instances === 1 ? 'this instance' : plural(instances ?? 0, this.#noun);
     const scope = instances === undefined ? '' : `, on ${where}`;
     const period = limit.top && `in the last ${wholeSeconds(limit.top.seconds)}${scope}`;
     this.#listed = limit.name;

@@ -1,6 +1,6 @@
 /** How the decisions of the instances add up for the busiest limit. */
 import { byId, el, rebuild, setText } from './dom.js';
-import { trafficScope } from './fleet.js';
+import { fleetNoun, trafficScope } from './fleet.js';
 import { amount, plural } from './format.js';
 import { limitAddress } from './navigation.js';
 
@@ -26,12 +26,14 @@ export class Shares {
     if (limit?.traffic === undefined) return;
 
     const { name, mode, traffic } = limit;
+    const noun = fleetNoun(snapshot);
     rebuild(byId('shares-limit'), name, () => [el('a', { href: limitAddress(name) }, name)]);
     setText(byId('shares-scope'), `on ${trafficScope(snapshot)}`);
-    setText(byId('shares-summary'), summaryOf(limit, snapshot.traffic.knownInstances));
+    setText(byId('shares-summary'), summaryOf(limit, snapshot.traffic.knownInstances, noun));
+    setText(byId('shares-part'), noun === 'worker' ? 'Worker' : 'Instance');
     setText(byId('shares-denied'), mode === 'shadow' ? 'Would throttle/s' : 'Throttled/s');
 
-    const parts = partsOf(traffic);
+    const parts = partsOf(traffic, noun);
     rebuild(byId('share-rows'), traffic, () => parts.map((part) => row(part, totalOf(traffic))));
     rebuild(byId('share-sum'), traffic, () =>
       parts.length > 1 ? [row({ ...traffic, label: 'Together' }, totalOf(traffic))] : [],
@@ -56,21 +58,23 @@ function totalOf({ allowedPerSecond, deniedPerSecond }) {
 /**
  * @param {Limit} limit
  * @param {number} instances
+ * @param {string} noun what `instances` counts
  */
-function summaryOf({ rates, max, key, sharing }, instances) {
+function summaryOf({ rates, max, key, sharing }, instances, noun) {
   const quota = max === undefined ? rates.join(' and ') : `${max} at a time`;
   const rule = key.join() === 'global' ? `${quota} in total` : `${quota} per client`;
   if (instances === 1) return `${rule}.`;
-  if (sharing === 'local') return `${rule}. Each of ${plural(instances, 'instance')} counts alone.`;
-  return `${plural(instances, 'instance')} share this limit of ${rule}. Strategy: ${sharing}.`;
+  if (sharing === 'local') return `${rule}. Each instance counts alone.`;
+  return `${plural(instances, noun)} share this limit of ${rule}. Strategy: ${sharing}.`;
 }
 
 /**
  * Returns the rates of each instance. Instances on the same host are numbered. The host is empty if
  * the snapshot has only this instance.
  * @param {Traffic} traffic
+ * @param {string} noun
  */
-function partsOf({ byInstance = [], others }) {
+function partsOf({ byInstance = [], others }, noun) {
   const parts = [...Map.groupBy(byInstance, ({ host }) => host)].flatMap(([host, instances]) =>
     instances.map((rates, i) => ({
       ...rates,
@@ -78,7 +82,7 @@ function partsOf({ byInstance = [], others }) {
     })),
   );
   if (others === undefined) return parts;
-  return [...parts, { ...others, label: plural(others.instances, 'other instance') }];
+  return [...parts, { ...others, label: plural(others.instances, `other ${noun}`) }];
 }
 
 /**

@@ -1,6 +1,7 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
 import { crowdProblems } from './crowd.js';
 import { byId, el, Rows, setText } from './dom.js';
+import { fleetNoun } from './fleet.js';
 import { causeOf, listed, plural } from './format.js';
 import { slownessProblems } from './response-times.js';
 import { MAX_FAILED } from './upstreams.js';
@@ -171,13 +172,14 @@ function redisPart({ store, limits }) {
  * @param {Snapshot} snapshot
  * @returns {Part}
  */
-function instancesPart({ peers, peersLeftOut, store }) {
+function instancesPart(snapshot) {
+  const { peers, peersLeftOut, store } = snapshot;
   const otherMembers = peers.peers.filter(({ state }) => state !== 'gone').length + peersLeftOut;
   const members = otherMembers + 1;
   const problems = peerProblems(peers, members);
 
   const instances = store?.circuit === 'closed' ? Math.max(members, store.instances) : members;
-  return instances > 1 ? { name: `${instances} instances`, problems } : { problems };
+  return instances > 1 ? { name: `${instances} ${fleetNoun(snapshot)}s`, problems } : { problems };
 }
 
 /**
@@ -268,7 +270,7 @@ const WITHOUT_REDIS = {
  * @param {Snapshot['limits']} limits
  * @returns {Problem[]}
  */
-function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
+function storeProblems({ circuit, errorsPerSecond, instances, countsWorkers }, limits) {
   if (circuit === 'closed') {
     if (errorsPerSecond === 0) return [];
     const title = 'Calls to Redis failed in the last minute';
@@ -282,7 +284,8 @@ function storeProblems({ circuit, errorsPerSecond, instances }, limits) {
     if (affected.length === 0) return undefined;
     return `${listed(affected.map(({ name }) => name))}: ${effect}`;
   });
-  const lastKnown = instances > 1 ? `Last known: ${instances} instances` : undefined;
+  const noun = countsWorkers ? 'workers' : 'instances';
+  const lastKnown = instances > 1 ? `Last known: ${instances} ${noun}` : undefined;
   return [bad('Redis is unreachable', ...effects, lastKnown)];
 }
 

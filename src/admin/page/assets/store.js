@@ -40,6 +40,7 @@ export class Store {
       .filter(([, times]) => times > 0)
       .map(([kind, times]) => `${count(times)} ${FAILURES[kind] ?? kind}`);
     const fallbacks = amount(decisions.fallbackPerSecond);
+    const noun = store.countsWorkers ? 'worker' : 'instance';
     const facts = [
       ['State', STATES[circuit]],
       ['Latency', latency === undefined ? 'no calls in the last minute' : latencyText(latency)],
@@ -49,10 +50,7 @@ export class Store {
         : []),
       ['Failed calls', `since the start: ${errorTexts.join(', ') || 'none'}`],
       ...(evictions > 0 ? [['Evicted', `${plural(evictions, 'counter')} since the start`]] : []),
-      [
-        'Shared by',
-        `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, 'instance')}`,
-      ],
+      ['Shared by', `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, noun)}`],
     ];
     rebuild(this.#facts, facts, () =>
       facts.map(([name = '', text = '']) => el('div', {}, el('dt', {}, name), el('dd', {}, text))),
