@@ -10,6 +10,7 @@ const FLAWLESS: Measures = {
   allowedPerSecond: 1_000,
   excess: 0,
   falseDenials: 0,
+  fallbacks: 0,
   messagesPerSecond: 2_000,
   bytesPerSecond: null,
   busiestMessagesPerSecond: 0,

@@ -18,13 +18,16 @@ function lines(count: number, time: string): string {
 interface RunOptions {
   /** The entries of the route, by default all limits. */
   readonly ofRoute?: readonly unknown[];
+  /** Further blocks of the configuration. */
+  readonly blocks?: object;
   readonly flags?: readonly string[];
 }
 
+const SLOW_NETWORK = ['--round-trip', '80ms', '--sharing', 'redis,random-leaders'];
 const ONLY_LOCAL = ['--sharing', 'local'];
 
 /** Runs the lab on 30 requests in the morning, and 100 within two seconds at noon. */
-function runWith(limits: Record<string, object>, { ofRoute, flags = [] }: RunOptions = {}) {
+function runWith(limits: Record<string, object>, { ofRoute, blocks, flags = [] }: RunOptions = {}) {
   const log = join(folder, 'access.log');
   const config = join(folder, 'sluice.yaml');
   const noon = lines(50, '12:00:00') + lines(50, '12:00:01');
@@ -36,6 +39,7 @@ function runWith(limits: Record<string, object>, { ofRoute, flags = [] }: RunOpt
       upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
       routes: [{ upstream: 'api', limits: ofRoute ?? Object.keys(limits) }],
       limits,
+      ...blocks,
     }),
   );
   return runLab(['--log', log, '--config', config, '--runs', '1', '--round-trip', '2ms', ...flags]);
@@ -92,6 +96,31 @@ describe('the lab with a log', () => {
     assert.equal(code, 0, stderr);
     assert.match(stdout, /^Left out: mesh\. .* at least twice --interval \(100ms\)/m);
     assert.deepEqual(stdout.match(/^\w+(?= +4 {2})/gm), ['redis', 'redis', 'mesh']);
+  });
+
+  it('uses the default timeouts, and does not recommend a strategy that exceeds them', async () => {
+    const { stdout } = await runWith(
+      { api: { key: 'ip', rate: '1000/1m' } },
+      { blocks: { redis: undefined }, flags: SLOW_NETWORK },
+    );
+
+    assert.match(stdout, /^redis .* 8\d(\.\d)? ms +–\nrandom-leaders /m);
+    assert.match(stdout, /^ {2}fallbacks: .* % of the decisions.*peers\.timeout/m);
+    assert.match(stdout, /choose redis: .*\n {2}Not random-leaders \(times out\)/);
+  });
+
+  it('uses the timeouts of the configuration', async () => {
+    const blocks = {
+      redis: { url: 'redis://production.invalid', timeout: '20ms' },
+      peers: { listen: '127.0.0.1:7946', discovery: { dns: 'peers.invalid' }, timeout: '1s' },
+    };
+    const { stdout } = await runWith(
+      { api: { key: 'ip', rate: '1000/1m' } },
+      { blocks, flags: SLOW_NETWORK },
+    );
+
+    assert.match(stdout, /^redis .*\n {2}fallbacks: 100 % of the decisions.*redis\.timeout/m);
+    assert.match(stdout, /choose random-leaders: .*\n {2}Not redis \(times out\)/);
   });
 
   it('says which limits it cannot judge', async () => {

@@ -130,6 +130,7 @@ export async function readBusiestPeriod(options: LogOptions) {
     ...omissions,
   ].filter((note) => note !== false);
 
+  const timeouts = { redis: timeoutOf(config.redis), peers: timeoutOf(config.peers) };
   const rates = all.slice(0, MAX_RATES).map((checks) => {
     const { limit, policy, startsAt, states, requests, denied } = checks;
     const { rate } = settingsOf(policy);
@@ -139,10 +140,14 @@ export async function readBusiestPeriod(options: LogOptions) {
     return {
       title: `Limit ${limit}, ${rate}: ${counts}`,
       isReached: denied > 0,
-      traffic: { policy, startsAt, durationMs, roundTripMs, states, requests },
+      traffic: { policy, startsAt, durationMs, roundTripMs, timeouts, states, requests },
     };
   });
   return { notes, rates };
+}
+
+function timeoutOf(block: Config['redis' | 'peers']): { timeout?: string } {
+  return block === undefined ? {} : { timeout: formatDuration(block.timeoutMs) };
 }
 
 async function findBusiest({ config, logs, pattern, host, durationMs, progress }: LogOptions) {

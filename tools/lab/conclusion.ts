@@ -1,13 +1,15 @@
 /** Derives from the results which sharing strategy to choose, and why. */
 import { SHARINGS } from '../../src/core/sharings.ts';
 import { showCount, showPart } from '../../src/replay/numbers.ts';
-import { showMs } from './table.ts';
+import { showMs, timedOutShare } from './table.ts';
 import type { Result } from './threads.ts';
 
 /** A longer decision is a noticeable part of a typical response time. */
 const MAX_P99_MS = 5;
 /** All instances together may send this many. A mesh of over 32 instances sends more. */
 const MAX_MESSAGES_PER_SECOND = 10_000;
+/** With more timeouts, the errors and the p99 of a row describe `onFailure`, not the strategy. */
+const MAX_TIMED_OUT_SHARE = 0.01;
 /** Errors within 0.1 percentage points count as equal, because another seed changes as much. */
 const SAME_ERROR = 0.001;
 /** Numbers of messages within this factor count as equal. */
@@ -62,11 +64,13 @@ function conclude(instances: number, rows: readonly Result[]): string[] {
 
 /**
  * Returns the most accurate strategy among the affordable ones, or among all if none is affordable.
- * Between equally accurate strategies, fewer dependencies decide, and then fewer messages.
+ * Between equally accurate strategies, fewer dependencies decide, and then fewer messages. A
+ * strategy that times out is never chosen.
  */
 function choose(rows: readonly Result[]): Result | undefined {
-  const affordable = rows.filter((row) => drawbackOf(row) === undefined);
-  const candidates = affordable.length > 0 ? affordable : rows;
+  const working = rows.filter((row) => !timesOut(row));
+  const affordable = working.filter((row) => drawbackOf(row) === undefined);
+  const candidates = affordable.length > 0 ? affordable : working;
 
   const smallestError = Math.min(...candidates.map(errorOf));
   const best = candidates.find((row) => errorOf(row) === smallestError);
@@ -84,6 +88,10 @@ function isAsAccurate(row: Result, other: Result): boolean {
   const errorsOf = ({ measures, samples = [measures] }: Result): number[] =>
     samples.map(({ excess, falseDenials }) => excess + falseDenials);
   return Math.min(...errorsOf(row)) <= Math.max(...errorsOf(other)) + SAME_ERROR;
+}
+
+function timesOut(row: Result): boolean {
+  return timedOutShare(row) > MAX_TIMED_OUT_SHARE;
 }
 
 function needsOf({ run }: Result): readonly string[] {
@@ -130,6 +138,8 @@ function recommend(condition: string, choice: Result, rows: readonly Result[]): 
 
 /** Names the rule of {@link choose} by which the rival has lost. Returns undefined for a tie. */
 function objectionTo(rival: Result, choice: Result): string | undefined {
+  if (timesOut(rival)) return 'times out';
+
   const drawback = drawbackOf(rival);
   if (drawback !== undefined && drawbackOf(choice) === undefined) return drawback;
 

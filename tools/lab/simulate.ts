@@ -32,6 +32,8 @@ export interface Measures {
    * many.
    */
   readonly falseDenials: number;
+  /** The fraction of the requests that `onFailure` has decided. */
+  readonly fallbacks: number;
   /** Between instances; for `redis`, calls and replies. */
   readonly messagesPerSecond: number;
   readonly bytesPerSecond: number | null;
@@ -80,7 +82,7 @@ function timelineOf({ events }: Workload): { fromMs: number; skippedMs: number }
 }
 
 function historyOf({ sharing, instances, interval, seed }: Run, workload: Workload): History {
-  const { durationMs, startsAt, delays, loss } = workload;
+  const { durationMs, startsAt, timeouts, delays, loss } = workload;
   const { fromMs, skippedMs } = timelineOf(workload);
   const events: HistoryEvent[] = workload.events.map((event) => ({
     ...event,
@@ -100,11 +102,16 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
     seed,
     instances,
     nodes: sharing === 'redis' ? 1 : 0,
+    ...(timeouts && { redis: timeouts.redis }),
     delays,
     ...(startsAt !== undefined && { epoch: startsAt - fromMs - skippedMs }),
     events: events.sort((a, b) => a.at - b.at),
     ...(usesPeers(sharing) && {
-      peers: { settings: { interval }, loss, counted: [fromMs, fromMs + durationMs] },
+      peers: {
+        settings: { interval, ...timeouts?.peers },
+        loss,
+        counted: [fromMs, fromMs + durationMs],
+      },
     }),
     restMs: 100,
     limits: { limit: { ...settingsOf(workload.policy), ...workload.settings, sharing } },
@@ -122,6 +129,7 @@ function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): M
   const epoch = startsAt === undefined ? 0 : startsAt - fromMs;
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
+  const fallbacks = requests.filter((request) => request.fallbacks.size > 0);
   const latencies = requests
     .map(({ sentAt, decidedAt }) => decidedAt - sentAt)
     .sort((a, b) => a - b);
@@ -140,6 +148,7 @@ function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): M
     allowedPerSecond: allowed.length / seconds,
     excess,
     falseDenials: missing / Math.max(1, requests.length),
+    fallbacks: fallbacks.length / Math.max(1, requests.length),
     messagesPerSecond: messages / seconds,
     bytesPerSecond: sharing === 'redis' ? null : (network?.traffic.bytes ?? 0) / seconds,
     busiestMessagesPerSecond:

@@ -62,14 +62,29 @@ export function formatHead(): string {
 
 /**
  * Returns the line of one sharing strategy with one number of instances. If its errors depend on
- * the seed, a second line has their ranges.
+ * the seed, a second line has their ranges. Fallbacks have a line, too.
  */
 export function formatRow({ run, measures, samples = [measures] }: Result): string {
   const means = formatLine(run.sharing, String(run.instances), ({ cell }) => cell(measures));
   const rangeOf = ({ ranged }: Column): string =>
     ranged === undefined ? '' : showRange(samples.map((sample) => sample[ranged]));
   const hasRange = COLUMNS.some((column) => rangeOf(column) !== '');
-  return hasRange ? means + formatLine('  range', '', rangeOf) : means;
+  const ranges = hasRange ? formatLine('  range', '', rangeOf) : '';
+  return means + ranges + formatFallbacks({ run, measures });
+}
+
+/** Returns the fraction of the decisions that timed out although nothing failed, as with a log. */
+export function timedOutShare({ run, measures }: Result): number {
+  return typeof run.scenario === 'string' ? 0 : measures.fallbacks;
+}
+
+function formatFallbacks(row: Result): string {
+  const { fallbacks } = row.measures;
+  if (fallbacks === 0) return '';
+
+  const setting = row.run.sharing === 'redis' ? 'redis.timeout' : 'peers.timeout';
+  const hint = timedOutShare(row) > 0 ? ` (raise ${setting})` : '';
+  return `  fallbacks: ${showPart(fallbacks)} of the decisions are made by onFailure${hint}\n`;
 }
 
 /** Formats the smallest and the largest fraction, or nothing if they look the same. */

@@ -12,6 +12,9 @@ import type { History, HistoryEvent } from './simulation/history.ts';
 /** A rate that the lab can simulate. A period of the calendar is played as a fixed window. */
 export type LabPolicy = Exclude<WindowedPolicy, CalendarWindowPolicy>;
 
+/** Blocks as in the configuration file. A block without `timeout` has the default of Sluice. */
+type Timeouts = Readonly<Record<'redis' | 'peers', { readonly timeout?: string }>>;
+
 /** Times are in milliseconds since the measurement began. */
 export interface Workload {
   readonly policy: LabPolicy;
@@ -22,6 +25,7 @@ export interface Workload {
   readonly durationMs: number;
   /** The Unix time at which the measurement begins, if windows have to be aligned with a log. */
   readonly startsAt?: number;
+  readonly timeouts?: Timeouts;
   readonly delays: History['delays'];
   /** The part of the packets between instances that are lost. */
   readonly loss: number;
@@ -43,6 +47,7 @@ export interface LoggedTraffic {
   readonly startsAt: number;
   readonly durationMs: number;
   readonly roundTripMs: number;
+  readonly timeouts: Timeouts;
   /** The counter of each client just before its first request. */
   readonly states: readonly WindowedState[];
   /** `at` is in milliseconds since `startsAt`. */
@@ -58,7 +63,7 @@ const JITTER = 0.1;
 
 /** Spreads logged requests over the instances at random, after requests that fill the counters. */
 export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions): Workload {
-  const { policy, startsAt, durationMs, roundTripMs, states, requests } = traffic;
+  const { policy, startsAt, durationMs, roundTripMs, timeouts, states, requests } = traffic;
   const random = seededRandom(options.seed);
   const arrival = () => ({ do: 'request', on: random.below(options.instances) }) as const;
 
@@ -80,6 +85,7 @@ export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions)
     events: [...fills, ...requests.map((request) => ({ ...arrival(), ...request }))],
     durationMs,
     startsAt,
+    timeouts,
     delays: {
       minMs: oneWayMs * (1 - JITTER),
       maxMs: oneWayMs * (1 + JITTER),

@@ -14,6 +14,8 @@ export interface History {
   readonly instances: number;
   /** The number of Redis nodes, which is 0 if the instances do not use Redis. */
   readonly nodes: number;
+  /** Settings of `redis`, as in the configuration file. Default: a timeout of `TIMEOUT_MS`. */
+  readonly redis?: object;
   readonly delays: Delays;
   /** The Unix time at which the history begins. Default: that of `VirtualClock`. */
   readonly epoch?: number;
@@ -125,12 +127,17 @@ export const TIMEOUT_MS = 50;
  * @throws Error if the configuration is invalid.
  */
 export function configOf(
-  { instances, nodes, peers }: Pick<History, 'instances' | 'nodes' | 'peers'>,
+  {
+    instances,
+    nodes,
+    redis = { timeout: `${TIMEOUT_MS}ms` },
+    peers,
+  }: Pick<History, 'instances' | 'nodes' | 'redis' | 'peers'>,
   limits: Limits,
 ): Config {
   const text = JSON.stringify({
     ...(nodes > 0 && {
-      redis: { url: 'redis://127.0.0.1', timeout: `${TIMEOUT_MS}ms`, instances },
+      redis: { url: 'redis://127.0.0.1', instances, ...redis },
     }),
     ...(peers && {
       peers: { listen: '127.0.0.1:7946', discovery: { dns: 'sluice.internal' }, ...peers.settings },
