@@ -113,6 +113,12 @@ export class RouteLimits implements LimitSet {
   readonly #credentials: CredentialNames | undefined;
   readonly #credentialsWithApiKeys: CredentialNames | undefined;
 
+  /**
+   * Creates the limits of a route, or of an alternative route.
+   *
+   * @param earlierLimits the limits that have sent a request to this alternative route. They do not
+   *   decide again, but the upstream must get the same credentials that they have read.
+   */
   constructor(
     limits: readonly Limit[],
     deps: RouteLimitsDeps,
@@ -120,6 +126,7 @@ export class RouteLimits implements LimitSet {
     requiresCustomer = false,
     priority: Priority | undefined = undefined,
     otherwise = NO_OTHERWISE,
+    earlierLimits: readonly Limit[] = [],
   ) {
     this.names = limits.map(({ name }) => name);
     this.body = neededBodyOf(limits);
@@ -144,8 +151,10 @@ export class RouteLimits implements LimitSet {
 
     const allLimits = [...limits, ...usageLimits];
     this.#callerNeeds = callerNeedsOf(allLimits, requiresCustomer);
-    this.#credentials = credentialsOf(allLimits, NO_CREDENTIALS);
-    this.#credentialsWithApiKeys = credentialsOf(allLimits, API_KEYS);
+
+    const readingLimits = [...allLimits, ...earlierLimits];
+    this.#credentials = credentialsOf(readingLimits, NO_CREDENTIALS);
+    this.#credentialsWithApiKeys = credentialsOf(readingLimits, API_KEYS);
 
     this.#otherwise = otherwise;
     this.alternatives = otherwise.size === 0 ? undefined : this.#compileAlternatives();
@@ -159,7 +168,15 @@ export class RouteLimits implements LimitSet {
       const others = remainingLimits(this.#limits, denying);
       // After `and`, the route can already have a limit of its alternative.
       const all = [...others, ...own.filter(({ name }) => !this.names.includes(name))];
-      const limits = new RouteLimits(all, this.#deps, [], requiresCustomer, this.priority);
+      const limits = new RouteLimits(
+        all,
+        this.#deps,
+        [],
+        requiresCustomer,
+        this.priority,
+        NO_OTHERWISE,
+        this.#limits,
+      );
       alternatives.set(denying, { ...route, limits });
     }
     return alternatives;

@@ -123,6 +123,19 @@ describe('otherwise', () => {
     assert.equal(headers['authorization'] ?? headers['x_admin'], undefined);
   });
 
+  test('removes other spellings of the key of the limit that has denied', async () => {
+    const calm = { key: ['header:x-api-key', 'cookie:sid'], rate: '1/1h' };
+    await using app = await startApp(configOf({ limits: [TO_SPARE] }, { calm }));
+    const sent = { 'X-Api-Key': 'mine', X_Api_Key: 'other', Cookie: 'sid=mine; sid=other' };
+
+    for (const upstream of ['main', 'spare']) {
+      const { by, headers } = received(await request({ port: app.port, headers: sent }));
+      assert.equal(by, upstream);
+      assert.equal(headers['x_api_key'], undefined);
+      assert.equal(headers['cookie'], 'sid=mine');
+    }
+  });
+
   test('redirects and responds without letting caches keep the response', async () => {
     for (const [otherwise, status] of [
       [{ redirect: { to: 'https://queue.example', status: 302 } }, 302],
