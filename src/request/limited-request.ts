@@ -97,6 +97,11 @@ export interface RequestFields {
    * @throws AmbiguousField if the field is repeated, an object, or too long
    */
   field(path: string): string | number | boolean | undefined;
+  /**
+   * Returns a value only if every server reads it at this path. Unlike {@link field}, it finds
+   * neither another spelling of the name nor an element of an array.
+   */
+  exactField(path: string): string | number | boolean | undefined;
 }
 
 /** What keys can use of the sender of a request, once its credentials have been checked. */

@@ -10,7 +10,9 @@ import type { ConditionEntry } from '../../config/conditions.ts';
 import type { KeySource } from '../../config/config.ts';
 import { IPV6_BITS } from '../../core/network/ip-address.ts';
 import { compileGlob } from '../../core/text/patterns.ts';
+import { possibleKeys } from '../../request/authorization.ts';
 import { folded } from '../../request/body/json-fields.ts';
+import { isAuthorization } from '../../request/credential-sources.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { hasHash } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
@@ -20,6 +22,7 @@ import { normalizePath } from '../../request/normalize-path.ts';
 import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
+import { compileTypedPattern } from './typed-patterns.ts';
 
 /**
  * Returns whether an entry holds for a request.
@@ -28,26 +31,32 @@ import { overrideLookup } from '../overrides.ts';
  */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
 
-/** The sources for which {@link otherReadingsOf} can find something. */
+/** The sources for which {@link otherReadingsOf} can find something, besides `Authorization`. */
 const KINDS_WITH_READINGS: ReadonlySet<string> = new Set(['path', 'method', 'param']);
 
 /** Compiles an entry of `match`, which ignores case. */
 export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
   const reader = new KeyReader([part], IPV6_BITS);
   const matchesKey = keyMatcher(patterns, reader);
-  const matchesFolded = anyGlob(patterns.map((each) => foldedText(reader.normalize(each))));
-  const hasPlainValues = part.every(({ kind }) => !KINDS_WITH_READINGS.has(kind));
+  const normalized = patterns.map((each) => reader.normalize(each));
+  const matchesFolded = anyGlob(normalized.map(foldedText));
+  const matchesTyped = anyTypedPattern(normalized);
+  const hasReadings = part.some(
+    (each) => KINDS_WITH_READINGS.has(each.kind) || isAuthorization(each),
+  );
+  const matches = (text: string, clientIp: string): boolean =>
+    matchesKey(text, clientIp) || matchesFolded(foldedText(text)) || matchesTyped(text);
 
   return (request, identity) => {
     const text = reader.read(request, identity);
     if (text === undefined) return false;
-    if (matchesKey(text, request.clientIp) || matchesFolded(foldedText(text))) return true;
-    if (reader.hasSchemes && matchesFolded(foldedText(reader.bare(text)))) return true;
-    if (hasPlainValues) return false;
+    if (matches(text, request.clientIp)) return true;
+    if (!hasReadings) return false;
 
     const [source] = reader.sourcesOf(request, identity);
-    const readings = otherReadingsOf(source, request);
-    return readings.some((reading) => matchesFolded(foldedText(tagIn(text) + reading)));
+    const readings = otherReadingsOf(source, request).map((reading) => tagIn(text) + reading);
+    if (reader.hasSchemes) readings.push(reader.bare(text), reader.withBearer(text));
+    return readings.some((reading) => matches(reading, request.clientIp));
   };
 }
 
@@ -75,7 +84,7 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
     }
     if (source?.kind === 'body') {
       // A query parameter never fulfills `except`: the application may read only the body.
-      const value = request.body?.field(source.name);
+      const value = request.body?.exactField(source.name);
       return value !== undefined && (matchesAsSent(tagIn(text) + value) || matchesHash(text));
     }
     return matchesKey(text, request.clientIp);
@@ -92,6 +101,16 @@ function anyGlob(patterns: readonly string[]): (text: string) => boolean {
   return (text) => globs.some((matches) => matches(text));
 }
 
+/** Compiles the patterns that are integers or booleans. Each one holds for its own source only. */
+function anyTypedPattern(patterns: readonly string[]): (text: string) => boolean {
+  const plainValueIn = (text: string): string => foldedText(text.slice(tagIn(text).length));
+  const typed = patterns.flatMap((pattern) => {
+    const test = compileTypedPattern(plainValueIn(pattern));
+    return test === undefined ? [] : { tag: tagIn(pattern), test };
+  });
+  return (text) => typed.some(({ tag, test }) => tagIn(text) === tag && test(plainValueIn(text)));
+}
+
 /** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
 function foldedText(text: string): string {
   return folded(percentDecoded(text));
@@ -102,12 +121,15 @@ function tagIn(text: string): string {
   return text.slice(0, text.indexOf('=') + 1);
 }
 
-/** Returns the values that applications may see in place of the request's method or path. */
+/** Returns the values that applications may see in place of the value of a source. */
 function otherReadingsOf(
   source: KeySource | undefined,
   request: LimitedRequest,
 ): readonly string[] {
   if (source?.kind === 'param') return request.paramValues(source.name).map(escapeValue);
+  if (source?.kind === 'header' && isAuthorization(source)) {
+    return possibleKeys(request.header(source.name) ?? '').map(escapeValue);
+  }
   // Applications handle HEAD like GET (RFC 9110, 9.3.2).
   if (source?.kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
 

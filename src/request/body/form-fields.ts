@@ -22,6 +22,8 @@ type FormField = Pick<JsonField, 'names' | 'values' | 'value'>;
 export class FormFields {
   /** By folded name. Folding makes `user[name]` and `user.name` equal. */
   readonly #fields = new Map<string, FormField>();
+  /** The names of the collected fields, as the form spells them. */
+  readonly #spellings = new Set<string>();
 
   /** @param paths the fields to collect, such as `user.name` */
   constructor(paths: readonly string[]) {
@@ -38,6 +40,15 @@ export class FormFields {
   }
 
   /**
+   * Returns the value at a path if every server reads it there: the name occurs once, in exactly
+   * this spelling. A nested field has no such spelling: Rails reads `a[b]`, and Spring `a.b`.
+   */
+  exactValue(path: string): FormField['value'] {
+    const { names, value } = this.field(path);
+    return names === 1 && this.#spellings.has(path) && !path.includes('.') ? value : undefined;
+  }
+
+  /**
    * Adds a field of the form.
    *
    * @param decode is only called for a wanted field. It returns undefined if the value is too long,
@@ -48,6 +59,7 @@ export class FormFields {
     // `user[name]=ada` makes `user` an object, which occurs in the form but has no usable value.
     for (const parent of parents) this.#countOccurrence(parent, () => undefined);
     this.#countOccurrence(whole, decode);
+    if (this.#fields.has(whole)) this.#spellings.add(name);
   }
 
   #countOccurrence(name: string, decode: () => string | undefined): void {

@@ -102,7 +102,7 @@ function* readJson(
     const rule = `The body must not contain "&${path}="`;
     throw new AmbiguousField(`${rule}: a rate limit depends on this field.`);
   };
-  return { content, files, json, field };
+  return { content, files, json, field, exactField: (path) => json.exactValue(path) ?? undefined };
 }
 
 function* readForm(
@@ -117,7 +117,13 @@ function* readForm(
       : yield* readUrlEncoded(content, form);
   if (!isValid) return undefined;
 
-  return { content, files: [], json: undefined, field: (path) => singleValue(form, path) };
+  return {
+    content,
+    files: [],
+    json: undefined,
+    field: (path) => singleValue(form, path),
+    exactField: (path) => form.exactValue(path) ?? undefined,
+  };
 }
 
 /** @throws AmbiguousField if the field is repeated, an object, or too long */
@@ -144,6 +150,7 @@ export function failedFields(error: unknown): RequestFields {
   };
   return {
     field: fail,
+    exactField: fail,
     get json() {
       return fail();
     },

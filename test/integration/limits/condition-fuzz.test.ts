@@ -129,9 +129,16 @@ describe('a used-up limit with match', () => {
     );
     app = await startApp({
       upstreams: { app: { servers: [upstream.url] } },
-      routes: [{ upstream: 'app', limits: Object.keys(limits) }],
-      limits,
+      routes: [
+        { match: { path: '/tenants/{tenant}/*' }, upstream: 'app', limits: ['tenants'] },
+        { upstream: 'app', limits: Object.keys(limits) },
+      ],
+      limits: {
+        ...limits,
+        tenants: { match: { 'param:tenant': [VALUE, 42] }, key: 'global', rate: '1/1d' },
+      },
     });
+    assert.equal((await send({ path: '/tenants/42/orders' })).status, 200);
     for (const [, plain] of CONDITIONS) assert.equal((await send(plain)).status, 200);
   });
   after(async () => {
@@ -190,6 +197,18 @@ describe('a used-up limit with match', () => {
       await assertRefused({ headers: { Host } });
     }
     await assertRefused({ path: 'http://api.example.com/', headers: { Host: 'other' } });
+  });
+
+  it('finds every spelling of a named segment, also as an integer', async () => {
+    assert.equal((await send({ path: '/tenants/420/orders' })).status, 200);
+
+    const property = fc.asyncProperty(
+      fc.constantFrom('/tenants/', '//Tenants/./', '/tenants/free/../', '/index.php/tenants/'),
+      fc.constantFrom(VALUE, '42', '0042', '+42', '42.0', '4_2').chain(inUrl),
+      fc.constantFrom('/orders', ';v=1/orders', '//orders.json'),
+      (...parts) => assertRefused({ path: parts.join('') }),
+    );
+    await fc.assert(property, { numRuns: randomRuns(1_000) });
   });
 
   it('finds every spelling of a field of the body', async () => {

@@ -86,6 +86,38 @@ describe('match', () => {
     }
   });
 
+  it('finds an API key wherever applications take it from Authorization', async () => {
+    const sent = (value: string): Sent => ({ fields: ['authorization', value] });
+    const spellings = ['sk-1', 'Basic sk-1', `Basic ${btoa('sk-1:')}`, `Basic ${btoa('me:sk-1')}`];
+    for (const pattern of ['sk-*', hashText('sk-1')]) {
+      const config = conditional({ 'header:authorization': [pattern] });
+      for (const value of spellings) assert.ok(await applies(config, sent(value)), value);
+    }
+
+    const bearer = conditional({ 'header:authorization': ['Bearer *'] });
+    assert.ok(await applies(bearer, sent('sk-1')));
+    assert.ok(!(await applies(bearer, sent(`Basic ${btoa('me:secret')}`))));
+  });
+
+  it('covers the spellings that frameworks convert to an integer or a boolean', async () => {
+    for (const [pattern, same, others] of [
+      ['42', ['042', '%2B42', '42.0', '4_2'], ['420', '-42', '42.5']],
+      ['0', ['00', '-0'], ['false', '10']],
+      ['true', ['1', 'Yes', 'on'], ['0', 'maybe']],
+      ['false', ['0', 'no', 'OFF'], ['1']],
+      ['t*', ['tom'], ['1']],
+    ] as const) {
+      const config = conditional({ 'query:q': [pattern] });
+      const matches = (value: string) => applies(config, { target: `/?q=${value}` });
+      for (const value of same) assert.ok(await matches(value), value);
+      for (const value of others) assert.ok(!(await matches(value)), value);
+    }
+
+    const second = conditional({ 'header:x-id|query:q': ['query:q=42'] });
+    assert.ok(await applies(second, { target: '/?q=042' }));
+    assert.ok(!(await applies(second, { fields: ['x-id', '042'] })));
+  });
+
   it('is asked before a missing key is denied', async () => {
     const required = { key: [[API_KEY]], whenMissing: 'deny' } as const;
     assert.ok(!(await applies(conditional({ method: ['POST'] }, {}, required), {})));
@@ -192,6 +224,37 @@ describe('the gateway', () => {
     assert.equal((await post('/chat', call)).status, 200);
     assert.equal((await post('/chat', call)).status, 429);
     assert.equal((await post('/chat', '{"model":"llama"}')).status, 200);
+  });
+
+  it('frees no request by a field that a strict application would ignore', async (t) => {
+    const form = 'Content-Type: application/x-www-form-urlencoded';
+    const post = await start(t, conditional({}, { 'body:dry_run': ['true'] }));
+    await post('/', '{}');
+
+    assert.equal((await post('/', '{"dry_run":true}')).status, 200);
+    assert.equal((await post('/', 'dry_run=true', form)).status, 200);
+    for (const body of ['{"DryRun":true}', '{"dry_run":[true]}']) {
+      assert.equal((await post('/', body)).status, 429, body);
+    }
+    for (const body of ['dryrun=true', 'dry_run[]=true', 'Dry_run=true']) {
+      assert.equal((await post('/', body, form)).status, 429, body);
+    }
+  });
+
+  it('frees no request by another spelling of a parameter, cookie or header', async (t) => {
+    const patterns = ['true', 'cookie:dry_run=true', 'header:dry-run=true'];
+    const except = { 'query:dry_run|cookie:dry_run|header:dry-run': patterns };
+    const post = await start(t, conditional({}, except));
+    await post('/', '');
+
+    assert.equal((await post('/?dry_run=true', '')).status, 200);
+    assert.equal((await post('/', '', 'Cookie: dry_run=true')).status, 200);
+    for (const query of ['DRY_RUN=true', 'dry.run=true', 'dry_run[]=true', 'a=1;dry_run=true']) {
+      assert.notEqual((await post(`/?${query}`, '')).status, 200, query);
+    }
+    for (const field of ['Cookie: DRY_RUN=true', 'Cookie: dry.run=true', 'Dry_Run: true']) {
+      assert.notEqual((await post('/', '', field)).status, 200, field);
+    }
   });
 
   it('frees a request only by a field of its body, in its case', async (t) => {

@@ -58,7 +58,13 @@ describe('a key', () => {
     const readBody = (value: string | number | undefined, query = {}): string | undefined =>
       reader.read({
         ...facts({ query }),
-        body: { json: undefined, content: Buffer.of(), files: [], field: () => value },
+        body: {
+          json: undefined,
+          content: Buffer.of(),
+          files: [],
+          field: () => value,
+          exactField: () => value,
+        },
       });
     for (const value of ['ada', 'Ada ', 'ＡＤＡ', 'a\u200bda', 'ádà'])
       assert.equal(readBody(value), 'ada');
