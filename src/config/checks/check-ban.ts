@@ -18,8 +18,6 @@ const WIDEST_IPV6_SITE = 48;
 const IPV4_ADDRESS_BITS = 32;
 /** People choose these secrets, so several clients can have the same one. */
 const GUESSABLE_SECRET = /pass|pwd|(?:^|[^a-z])(?:pin|t?otp)(?:$|[^a-z])/i;
-/** These names tell who logs in, or with which key, as in `X-Auth-Email`. Others can know that. */
-const PUBLIC_NAME = /(?:key[-_]?id|user|(?:user|key)[-_]?name|e-?mail)$/i;
 
 /** A setting that denies clients who are within their limit. */
 interface Conflict {
@@ -86,8 +84,7 @@ function checkBannedKey(limit: LimitShape, path: string, context: ValidationCont
 function belongsToOneClient(source: KeySource, context: ValidationContext): boolean {
   if (source.kind === 'ip' || source.kind === 'jwt' || source.kind === 'certificate') return true;
 
-  const name = formatSource(source);
-  return isSecretSource(source, context) && !GUESSABLE_SECRET.test(name) && !PUBLIC_NAME.test(name);
+  return isSecretSource(source, context) && !GUESSABLE_SECRET.test(formatSource(source));
 }
 
 function conflictsOf(limit: LimitShape, context: ValidationContext): Conflict[] {

@@ -31,7 +31,7 @@ const SENT_KINDS: ReadonlySet<string> = new Set([
 /** What the patterns for a source look like, if all of its values have one form. */
 const VALUE_FORMS: ReadonlyMap<string, { readonly pattern: RegExp; readonly example: string }> =
   new Map([
-    ['path', { pattern: /^[/*]/, example: '/login or /static/*' }],
+    ['path', { pattern: /^[/*][^{}?]*$/, example: '/login or /static/*' }],
     ['host', { pattern: /^(?:[a-z\d*._~-]+|\[[\da-f*:.]+\])$/, example: 'shop.example.com' }],
     ['method', { pattern: /^[A-Z\d_*-]+$/, example: 'GET, or [GET, HEAD]' }],
     ['asn', { pattern: /^(?:[\d*]+|unknown)$/, example: '15169, or unknown' }],

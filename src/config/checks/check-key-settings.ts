@@ -18,6 +18,11 @@ const SECRET_TEXT = new RegExp(
     'signature|cookie|credential|csrf|xsrf|assertion|(api|app|access|auth|private|license)key',
 );
 
+/** Matches names that identify a user or a key, such as `X-Auth-Email`. Others can know that. */
+const IDENTIFIER = /(?:key[-_]?id|user|(?:user|key)[-_]?name|e-?mail)$/i;
+/** Matches the names of keys that are not secret. */
+const PUBLIC_KEY = /(?:public|publishable|idempotency|sort|partition|cache|site)[-_]?key$/i;
+
 /** Checks `showKey` and the prefixes of a limit. `path` is that of the limit. */
 export function checkKeySettings(
   limit: LimitShape,
@@ -55,6 +60,8 @@ function checkShownSources(limit: LimitShape, limitPath: string, context: Valida
 
 /** Returns whether clients send a credential in this source, which other clients do not know. */
 export function isSecretSource(source: KeySource, context: ValidationContext): boolean {
+  const name = formatSource(source);
+  if (IDENTIFIER.test(name) || PUBLIC_KEY.test(name)) return false;
   return hasNameOfCredential(source) || admitsCustomers(source, context);
 }
 

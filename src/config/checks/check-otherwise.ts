@@ -5,12 +5,13 @@ import type { RouteShape } from '../schema.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
-/** Reports alternatives that repeat a limit, have no bound, or get no requests. */
+/** Reports alternatives that repeat a limit, have no bound, lose a prefix, or get no requests. */
 export function checkOtherwise(context: ValidationContext): void {
   for (const [index, route] of context.file.routes.entries()) {
     for (const alternative of alternativesOf(route, index)) {
       checkRepeatedLimits(alternative, route, context);
       warnIfUnlimited(alternative, context);
+      warnIfPrefixIsDropped(alternative, route, context);
       warnIfIdle(alternative, route, context);
     }
   }
@@ -42,6 +43,20 @@ function warnIfUnlimited({ route, path }: WrittenAlternative, context: Validatio
   const message = 'otherwise forwards the denied requests without a limit of its own';
   const hint = 'add limits to otherwise, with a rate that the upstream can serve';
   warner(context, 'unlimited-otherwise').atKey(path, message, hint);
+}
+
+/** Without the prefix, a client could reach other paths of the upstream by exceeding its limit. */
+function warnIfPrefixIsDropped(
+  { route: alternative, path }: WrittenAlternative,
+  route: RouteShape,
+  context: ValidationContext,
+): void {
+  const isDropped = route.replacePrefix !== undefined && alternative.replacePrefix === undefined;
+  if (!isDropped || alternative.upstream !== route.upstream) return;
+
+  const message =
+    'otherwise sends other paths to the same upstream, because it does not inherit replacePrefix';
+  warner(context, 'dropped-prefix').atKey(path, message, 'set replacePrefix in otherwise, too');
 }
 
 function warnIfIdle(

@@ -9,6 +9,7 @@ it('an except causes a warning if any client can fulfill all of its entries', ()
     findingsOf({ a: `key: ip, except: { ${except} }`, all: 'key: ip' });
 
   const open = ['header:user-agent: Googlebot', 'method: GET', 'header:x-api-key: "partner-*"'];
+  open.push('header:x-public-key: k7Qz', 'header:x-auth-user: admin');
   for (const except of open) assert.deepEqual(findings(except), ['open-except'], except);
 
   const closed = ['ip: 10.0.0.0/8', 'header:x-api-key: k7Qz', 'ip: 10.0.0.0/8, path: "*.css"'];
@@ -52,6 +53,13 @@ it('a condition needs the settings that provide its values', () => {
 it('forward auth cannot apply a limit that matches a field of the body', () => {
   const limits = { a: 'key: ip, match: { body:model: "gpt-*" }', all: 'key: ip' };
   assert.deepEqual(findingsOf(limits, 'forwardAuth: { listen: 127.0.0.1:9091 }'), ['idle-check']);
+});
+
+it('a path with a named segment or a query is rejected, because it would never match', () => {
+  for (const path of ['/users/{id}', '/search?q=*']) {
+    const limits = { a: `key: ip, match: { path: "${path}" }`, other: 'key: ip' };
+    assert.deepEqual(findingsOf(limits), ['idle-condition'], path);
+  }
 });
 
 it('an except for a host with capital letters is rejected, because hosts have none', () => {
