@@ -22,7 +22,7 @@ import { normalizePath } from '../../request/normalize-path.ts';
 import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
-import { compileTypedPattern } from './typed-patterns.ts';
+import { isTypedPattern, typedPatternsOf } from './typed-patterns.ts';
 
 /**
  * Returns whether an entry holds for a request.
@@ -101,14 +101,18 @@ function anyGlob(patterns: readonly string[]): (text: string) => boolean {
   return (text) => globs.some((matches) => matches(text));
 }
 
-/** Compiles the patterns that are integers or booleans. Each one holds for its own source only. */
+/**
+ * Compiles the patterns that are integers or booleans. A value can be long, so it is converted only
+ * once, however many patterns there are.
+ */
 function anyTypedPattern(patterns: readonly string[]): (text: string) => boolean {
   const plainValueIn = (text: string): string => foldedText(text.slice(tagIn(text).length));
-  const typed = patterns.flatMap((pattern) => {
-    const test = compileTypedPattern(plainValueIn(pattern));
-    return test === undefined ? [] : { tag: tagIn(pattern), test };
-  });
-  return (text) => typed.some(({ tag, test }) => tagIn(text) === tag && test(plainValueIn(text)));
+  const typed = patterns.filter((pattern) => isTypedPattern(plainValueIn(pattern)));
+  if (typed.length === 0) return () => false;
+
+  const wanted = new Set(typed.map((pattern) => tagIn(pattern) + plainValueIn(pattern)));
+  return (text) =>
+    typedPatternsOf(plainValueIn(text)).some((each) => wanted.has(tagIn(text) + each));
 }
 
 /** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */

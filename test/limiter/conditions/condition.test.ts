@@ -101,8 +101,8 @@ describe('match', () => {
 
   it('covers the spellings that frameworks convert to an integer or a boolean', async () => {
     for (const [pattern, same, others] of [
-      ['42', ['042', '%2B42', '42.0', '4_2'], ['420', '-42', '42.5']],
-      ['0', ['00', '-0'], ['false', '10']],
+      ['42', ['042', '%2B42', '42.0', '4_2', '0x2A'], ['420', '-42', '42.5']],
+      ['0', ['00', '-0', 'false'], ['true', '10']],
       ['true', ['1', 'Yes', 'on'], ['0', 'maybe']],
       ['false', ['0', 'no', 'OFF'], ['1']],
       ['t*', ['tom'], ['1']],
