@@ -39,6 +39,9 @@ export type WaitOutcome = (typeof WAIT_OUTCOMES)[number];
  */
 export type CircuitState = 'closed' | 'open' | 'half_open';
 
+/** A reload reads the source of the configuration, or applies an amendment from an xDS server. */
+export type ReloadOrigin = 'source' | 'amendment';
+
 /** Receives events from all parts of Sluice. Implementations must be fast and must not throw. */
 export interface Telemetry {
   requestFinished(event: RequestEvent): void;
@@ -72,7 +75,7 @@ export interface Telemetry {
   storeError(kind: StoreErrorKind): void;
   /** The circuit breaker of the store has changed its state. */
   circuit(state: 'closed' | 'open' | 'half_open'): void;
-  configReload(result: 'success' | 'failure' | 'unchanged'): void;
+  configReload(result: 'success' | 'failure' | 'unchanged', origin: ReloadOrigin): void;
   /** A counter was evicted because memory is full: its key may use its limit again. */
   evicted(sharing: SharingName): void;
   /** Redis had evicted a counter or lost its data, and has the counter again. */

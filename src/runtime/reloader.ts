@@ -8,7 +8,7 @@ import { reasonOf } from '../core/errors.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
-import type { Telemetry } from '../core/telemetry.ts';
+import type { ReloadOrigin, Telemetry } from '../core/telemetry.ts';
 import type { ConfigSource } from './config-source.ts';
 import { planInThread } from './reload-thread.ts';
 
@@ -78,7 +78,7 @@ export class Reloader {
    * @param description names what has changed, for the report
    */
   amend(description: string, change: (running: Config) => Config): Promise<ReloadReport> {
-    return this.#inTurn(async () => {
+    return this.#inTurn('amendment', async () => {
       const config = change(this.#running);
       await this.#options.apply(config);
       this.#running = config;
@@ -96,27 +96,27 @@ export class Reloader {
    * All calls during a reload share one further reload, which starts afterwards. Never rejects.
    */
   reload(): Promise<ReloadReport> {
-    this.#next ??= this.#inTurn(() => {
+    this.#next ??= this.#inTurn('source', () => {
       this.#next = undefined;
       return this.#load();
     });
     return this.#next;
   }
 
-  #inTurn(load: () => Promise<ReloadReport>): Promise<ReloadReport> {
-    const report = this.#current.then(() => this.#report(load));
+  #inTurn(origin: ReloadOrigin, load: () => Promise<ReloadReport>): Promise<ReloadReport> {
+    const report = this.#current.then(() => this.#report(origin, load));
     this.#current = report;
     return report;
   }
 
-  async #report(load: () => Promise<ReloadReport>): Promise<ReloadReport> {
+  async #report(origin: ReloadOrigin, load: () => Promise<ReloadReport>): Promise<ReloadReport> {
     const { clock, logger, telemetry } = this.#options;
     const report = await load().catch((error: unknown): ReloadReport => {
       this.#errors.reportIfBug('reload', error);
       return { result: 'failure', errors: [reasonOf(error)] };
     });
     this.#last = { ...report, at: clock.now() };
-    telemetry.configReload(report.result);
+    telemetry.configReload(report.result, origin);
     this.#options.onReloaded?.(report);
 
     if (report.result === 'failure') {

@@ -327,6 +327,20 @@ tests:
       - { eval_time: 20m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
       - { eval_time: 40m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
 
+  - name: a few lasting fallbacks fire if they fail their requests
+    interval: 1m
+    input_series:
+      - { series: 'sluice_fallback_decisions_total{job="sluice",instance="a",limit="api",policy="deny"}', values: '0+60x20' }
+      - { series: 'sluice_decisions_total{job="sluice",instance="b",limit="api",result="allowed"}', values: '0+60000x20' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SluiceFallbackDecisions
+        exp_alerts:
+          - exp_labels: { severity: critical, job: sluice, limit: api, policy: deny }
+            exp_annotations:
+              summary: 'Limit api runs without its shared counter (onFailure: deny)'
+              description: '1 decisions per second are fallbacks, because Redis or peers are unreachable.'
+
   - name: a lasting outage with one request in eight minutes fires, and ends
     interval: 1m
     input_series:

@@ -51,11 +51,11 @@ groups:
         # A rollout can cause a few fallbacks, so what counts is how long they go on. The first line
         # fires after 6 minutes without a gap of 3. The second is for limits with little traffic: it
         # fires after 21 minutes without a gap of 10. A slow rollout has no such gaps, so the alert
-        # also needs one fallback for every 100 allowed requests.
+        # also needs one fallback for every 100 allowed requests, unless fallbacks fail their requests.
         expr: >-
           (sluice:fallback_decisions:rate3m > 0
           or (sluice:fallback_decisions:rate10m > 0 and count_over_time((sluice:fallback_decisions:rate10m != 0)[16m:1m]) >= 16))
-          unless (sluice:fallback_decisions:rate10m < ignoring (policy) group_left ()
+          unless (sluice:fallback_decisions:rate10m{policy!="deny"} < ignoring (policy) group_left ()
           0.01 * sum by (cluster, namespace, job, limit) (rate(sluice_decisions_total{result="allowed"}[10m])))
         for: 6m
         labels: { severity: critical }
@@ -178,6 +178,7 @@ groups:
           summary: 'No instance of {{ $labels.job }} is running'
           description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
       - alert: SluiceReloadFailed
+        # The value is the number of failed reloads. The alert ends when the file is corrected.
         expr: >-
           max by (cluster, namespace, job, instance)
           (sluice_config_reloads_total{result="failure"} > 0 unless ignoring (result) sluice_config_last_reload_successful == 1)

@@ -2,6 +2,7 @@
 import type {
   CircuitState,
   LeaderStats,
+  ReloadOrigin,
   UpstreamState,
   UpstreamWait,
 } from '../../core/telemetry.ts';
@@ -62,8 +63,8 @@ export interface GaugeState extends Readings {
   circuit: CircuitState;
   /** When the configuration last changed, in milliseconds since the Unix epoch. */
   reloadedAt: number;
-  /** Whether the latest reload has rejected the configuration. */
-  hasReloadFailed: boolean;
+  /** The origins whose latest reload has failed. An amendment does not repair an invalid file. */
+  readonly failedReloads: Set<ReloadOrigin>;
   /** The number of log lines that were dropped by workers that have exited since. */
   logLinesDroppedByExited: number;
 }
@@ -177,7 +178,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     {
       name: 'sluice_config_last_reload_successful',
       help: '0 if the latest configuration reload has failed, otherwise 1.',
-      read: () => (state.hasReloadFailed ? 0 : 1),
+      read: () => (state.failedReloads.size > 0 ? 0 : 1),
     },
     {
       name: 'sluice_build_info',

@@ -8,6 +8,7 @@ import type {
   LimitDecision,
   PeerRejection,
   PeerTraffic,
+  ReloadOrigin,
   RequestEvent,
   StoreErrorKind,
   Telemetry,
@@ -105,7 +106,7 @@ export class Metrics implements Telemetry {
       version,
       circuit: 'closed',
       reloadedAt: clock.now(),
-      hasReloadFailed: false,
+      failedReloads: new Set(),
       logLinesDroppedByExited: 0,
     };
     this.#state = state;
@@ -392,9 +393,11 @@ export class Metrics implements Telemetry {
     this.#state.circuit = state;
   }
 
-  configReload(result: 'success' | 'failure' | 'unchanged'): void {
+  configReload(result: 'success' | 'failure' | 'unchanged', origin: ReloadOrigin): void {
     this.#families.configReloads.series(result).add(1);
-    this.#state.hasReloadFailed = result === 'failure';
+    if (result === 'failure') this.#state.failedReloads.add(origin);
+    else this.#state.failedReloads.delete(origin);
+
     if (result === 'success') this.#state.reloadedAt = this.#clock.now();
   }
 

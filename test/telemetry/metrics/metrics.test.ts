@@ -67,7 +67,7 @@ describe('metrics', () => {
     metrics.storeRoundtrip(0.0004, 12);
     metrics.storeError('timeout');
     metrics.circuit('open');
-    metrics.configReload('failure');
+    metrics.configReload('failure', 'source');
     metrics.evicted('local');
     metrics.upstreamEjected('shop', 'http://10.0.0.1:3000');
     metrics.upstreamRetry('shop');
@@ -359,9 +359,9 @@ describe('metrics', () => {
     const metrics = started(clock);
     const series = 'sluice_config_last_reload_success_timestamp_seconds';
     clock.advance(60_000);
-    metrics.configReload('failure');
+    metrics.configReload('failure', 'source');
     assert.equal(await readValue(metrics, series), 1_700_000_000);
-    metrics.configReload('success');
+    metrics.configReload('success', 'source');
     assert.equal(await readValue(metrics, series), 1_700_000_060);
   });
 
@@ -371,9 +371,10 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, series), 1);
 
     for (const result of ['success', 'unchanged'] as const) {
-      metrics.configReload('failure');
+      metrics.configReload('failure', 'source');
+      metrics.configReload('success', 'amendment');
       assert.equal(await readValue(metrics, series), 0);
-      metrics.configReload(result);
+      metrics.configReload(result, 'source');
       assert.equal(await readValue(metrics, series), 1);
     }
   });
@@ -659,7 +660,7 @@ describe('metrics of the rate limit service', () => {
 
   it('exist only if it is configured', async () => {
     const metrics = started();
-    metrics.configReload('success');
+    metrics.configReload('success', 'source');
     assert.doesNotMatch(await scrapeText(metrics), /ratelimit/);
   });
 
