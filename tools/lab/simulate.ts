@@ -126,6 +126,7 @@ function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): M
   const fills = played.requests
     .filter(({ sentAt }) => sentAt < fromMs)
     .map((it) => ({ ...it, sentAt: it.sentAt - skippedMs, decidedAt: it.decidedAt - skippedMs }));
+  // These times include the skipped gap, unlike those of the history, whose clocks jump over it.
   const epoch = startsAt === undefined ? 0 : startsAt - fromMs;
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
