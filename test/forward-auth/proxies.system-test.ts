@@ -128,7 +128,7 @@ describe('forward auth with the documented configuration', () => {
       assert.fail(`no block with ${part}`);
     return text
       .replaceAll('127.0.0.1:9089', `127.0.0.1:${checksPort}`)
-      .replaceAll('127.0.0.1:3000', siteUrl().slice(7))
+      .replaceAll(/127\.0\.0\.1:3000\b/g, siteUrl().slice(7))
       .replace('listen 80', `listen 127.0.0.1:${port}`);
   };
 
