@@ -23,6 +23,16 @@ async function shows(page: Page, selector: string, text: RegExp): Promise<void> 
   await eventually(`${selector} shows ${text}`, isShown, { within: 30_000 });
 }
 
+function configWithRedis(url: string) {
+  return {
+    listen: '127.0.0.1:0',
+    admin: { listen: '127.0.0.1:0' },
+    redis: { url, timeout: '2s' },
+    routes: [{ respond: {}, limits: ['shared'] }],
+    limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
+  };
+}
+
 describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
   let browser: Browser;
   before(async () => {
@@ -33,13 +43,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
   it('shows clients that workers of another instance throttle, until Redis fails', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());
-    const config = {
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
-      redis: { url: redis.url, timeout: '2s' },
-      routes: [{ respond: {}, limits: ['shared'] }],
-      limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
-    };
+    const config = configWithRedis(redis.url);
     await using idle = await startGateway({ config });
     await using busy = await startGateway({ config: { ...config, workers: 2 } });
     await using watched = await openPage(browser, idle.adminUrl);
@@ -66,13 +70,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
   it('does not call the workers that Redis counts instances', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());
-    const config = {
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
-      redis: { url: redis.url, timeout: '2s' },
-      routes: [{ respond: {}, limits: ['shared'] }],
-      limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
-    };
+    const config = configWithRedis(redis.url);
     await using gateway = await startGateway({ config: { ...config, workers: 2 } });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page } = watched;
@@ -89,13 +87,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     // These instances never send a heartbeat, so each collection waits for 1.5 long intervals.
     const silent = Array.from({ length: 2_999 }, (_, i) => ['99999999999999', `silent-${i}`]);
     await redis.cli('ZADD', 'sluice:{fleet}:instances', ...silent.flat());
-    const config = {
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
-      redis: { url: redis.url, timeout: '2s' },
-      routes: [{ respond: {}, limits: ['shared'] }],
-      limits: { shared: { key: 'header:x-api-key', rate: '2/1h' } },
-    };
+    const config = configWithRedis(redis.url);
     await using gateway = await startGateway({ config });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
