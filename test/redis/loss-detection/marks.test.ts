@@ -78,6 +78,23 @@ describe('a loss', () => {
     assert.deepEqual(verdicts, [EMPTY, EMPTY]);
   });
 
+  it('is followed by a new mark before any restore, which a second loss could undo', async () => {
+    const redis = new MarkedRedis();
+    const { marks, verdicts } = await watch(redis);
+    const since = redis.clock.now();
+    await redis.pass(2);
+    await marks.check(redis.node);
+    redis.data.undoSince(since + 1);
+
+    const checked = marks.check(redis.node);
+    redis.calls.length = 0;
+    marks.onVerdict(() => redis.calls.push('restore'));
+    await checked;
+
+    assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
+    assert.deepEqual(redis.calls.slice(0, 2), ['mark', 'restore']);
+  });
+
   it('is not hidden by a process that starts after it', async () => {
     const redis = new MarkedRedis();
     const { marks, verdicts } = await watch(redis);

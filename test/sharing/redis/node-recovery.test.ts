@@ -232,6 +232,23 @@ describe('a node that returns empty', () => {
     assert.equal(await scene.used(knowing), 41);
   });
 
+  it('gets no refund from the outage, because the restored count already contains it', async () => {
+    const scene = new Scene();
+    const instance = await scene.add();
+    const [decision] = (await scene.spend(instance, quota(40))).decisions;
+    assert.ok(decision);
+    await scene.cutOff(instance);
+    instance.strategy.settle(quota(40), decision, 30);
+    await scene.pass(STEP_MS);
+    scene.data.delete();
+    scene.reconnect(instance);
+    // A refund that arrives before the restore finds no units, and would go unnoticed.
+    instance.refuses = (script) => script === 'settle' && instance.phase !== 'serving';
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await scene.used(instance), 30);
+  });
+
   it('is restored again if it loses its data during the recovery', async () => {
     const { scene, knowing } = await crash();
     scene.reconnect(knowing);

@@ -744,6 +744,24 @@ describe('a missing counter', () => {
     assert.deepEqual(scene.missing, ['k']);
   });
 
+  it('gets back the units that were leased from it, because no request uses them', async () => {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const limit = 1_000;
+    const c = check({ ...WINDOW, limit }, { lease: true });
+    for (let i = 0; i < 20; i++) await scene.reserve(strategy, c);
+
+    scene.evictCounters();
+    // A restore would hide the leased units behind the count that the instance knows.
+    scene.refused = /restore/;
+    // The requests use the old lease, until its refill finds the counter missing.
+    for (let i = 0; i < limit && scene.missing.length === 0; i++) await scene.reserve(strategy, c);
+    await scene.pass(10);
+
+    assert.deepEqual(scene.missing, [c.counter]);
+    assert.equal((await other.peek(c)).remaining, limit);
+  });
+
   it('is not reported if its first charge is still on the way', async () => {
     const scene = new Scene();
     const strategy = await scene.start();
