@@ -60,12 +60,9 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
   return made;
 }
 
-/** What a load has asked of the instances, and what they have allowed. */
+/** What the instances have allowed of a load. */
 export interface Pressed {
-  readonly offered: number;
   readonly admitted: number;
-  /** Units by the aligned window in which they were charged. */
-  readonly byWindow: ReadonlyMap<number, number>;
 }
 
 /**
@@ -78,15 +75,11 @@ export async function pressure(
   perSecond: number,
   ms: number,
 ): Promise<Pressed> {
-  const byWindow = new Map<number, number>();
   const open: Promise<unknown>[] = [];
   let offered = 0;
   let admitted = 0;
-  const note = ({ allowed, decisions }: Reservation): void => {
-    if (!allowed) return;
-    admitted += check.cost;
-    const window = Math.floor((decisions[0]?.at ?? 0) / check.policy.windowMs);
-    byWindow.set(window, (byWindow.get(window) ?? 0) + check.cost);
+  const note = ({ allowed }: Reservation): void => {
+    if (allowed) admitted += check.cost;
   };
   const startedAt = performance.now();
   for (;;) {
@@ -103,5 +96,5 @@ export async function pressure(
     await sleep(1);
   }
   await Promise.all(open);
-  return { offered, admitted, byWindow };
+  return { admitted };
 }

@@ -1,7 +1,6 @@
-/**
- * Measures how many Redis checks leases save.
- * Run: `npx node tools/bench/leases.ts`.
- */
+/** Measures how many checks in Redis leases save, for docs/concepts/decisions-in-redis.md. */
+
+import { Command } from 'commander';
 import type { WindowedPolicy as Windowed } from '../../src/algorithms/policy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import type { Redis } from '../../test/support/redis.ts';
@@ -14,37 +13,18 @@ const WARM_UP_MS = 1_500;
 const RUN_MS = 4_000;
 const OUT_OF_REACH = 1_000_000;
 
-const sliding = (limit: number, windowMs: number, buckets = 36): Windowed => ({
+const sliding = (limit: number, windowMs: number): Windowed => ({
   algorithm: 'sliding-window',
   limit,
   windowMs,
-  buckets,
-});
-const fixed = (limit: number, windowMs: number): Windowed => ({
-  algorithm: 'fixed-window',
-  limit,
-  windowMs,
+  buckets: 36,
 });
 
 const CASES: readonly (readonly [perGateway: number, policy: Windowed])[] = [
-  [50, sliding(OUT_OF_REACH, 1_000)],
-  [200, sliding(OUT_OF_REACH, 1_000)],
-  [200, sliding(OUT_OF_REACH, 1_000, 12)],
-  [1_000, sliding(OUT_OF_REACH, 1_000)],
-  [5_000, sliding(OUT_OF_REACH, 1_000)],
-  [50, sliding(OUT_OF_REACH, 10_000)],
-  [200, sliding(OUT_OF_REACH, 10_000)],
   [50, sliding(OUT_OF_REACH, 60_000)],
-  [5_000, fixed(10_000, 1_000)],
-  [5_000, fixed(1_000, 1_000)],
-  [500, fixed(1_000, 1_000)],
-  [5_000, sliding(10_000, 1_000)],
-  [5_000, sliding(10_000, 1_000, 12)],
-  [5_000, sliding(1_000, 1_000)],
+  [500, sliding(OUT_OF_REACH, 60_000)],
+  [500, sliding(OUT_OF_REACH, 1_000)],
   [500, sliding(1_000, 1_000)],
-  [500, sliding(1_000, 1_000, 12)],
-  [2_750, sliding(10_000, 1_000)],
-  [500, sliding(10_000, 10_000)],
 ];
 
 /** Whole windows, if the limit is reached. */
@@ -90,37 +70,26 @@ async function run(
 
 const plain = (n: number): string => Math.round(n).toLocaleString('en');
 const span = (ms: number): string => (ms < 60_000 ? `${ms / 1_000}s` : `${ms / 60_000}m`);
-const name = (policy: Windowed): string => {
-  const { algorithm, limit, windowMs } = policy;
-  const text =
-    limit >= OUT_OF_REACH
-      ? `not reached, ${span(windowMs)}`
-      : `${plain(limit)}/${span(windowMs)}, \`${algorithm}\``;
-  return 'buckets' in policy && policy.buckets !== 36 ? `${text}, ${policy.buckets} buckets` : text;
-};
+const name = ({ limit, windowMs }: Windowed): string =>
+  limit < OUT_OF_REACH ? `${limit}/${span(windowMs)}` : `not reached, ${span(windowMs)}`;
+
+new Command('leases.ts').description('Counts the checks in Redis with and without leases.').parse();
 
 await using redis = await startRedis();
 process.stdout.write(
-  '| requests per second | limit | allowed per check in Redis, `none` | ' +
-    '`auto` | checks per second, `none` | `auto` | allowed, `auto` / `none` |\n',
+  '| requests per second | limit | checks per second, `none` | `auto` | ' +
+    'allowed, `auto` / `none` |\n| ---: | --- | ---: | ---: | ---: |\n',
 );
-process.stdout.write('| --- | --- | ---: | ---: | ---: | ---: | ---: |\n');
 for (const [perGateway, policy] of CASES) {
   const none = await run(redis, perGateway, policy, false);
   const auto = await run(redis, perGateway, policy, true);
-  const ratio = ({ admitted, checks }: Sample): string =>
-    admitted / checks < 10
-      ? (admitted / checks).toPrecision(2)
-      : Math.round(admitted / checks).toString();
   const rate = ({ checks }: Sample): string => plain(checks / (runMsOf(policy) / 1_000));
   const cells = [
-    `${GATEWAYS} × ${plain(perGateway)}`,
+    plain(GATEWAYS * perGateway),
     name(policy),
-    ratio(none),
-    ratio(auto),
     rate(none),
     rate(auto),
-    `${((100 * auto.admitted) / none.admitted).toFixed(1)} %`,
+    `${((100 * auto.admitted) / none.admitted).toFixed(1)}%`,
   ];
   process.stdout.write(`| ${cells.join(' | ')} |\n`);
 }

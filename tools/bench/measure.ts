@@ -41,14 +41,20 @@ const STEADY_SECONDS = 5;
 /** For slow proxies, which have no such compiler. */
 const MAX_WARM_UPS = 8;
 
-const UNREACHED = 1_000_000_000;
-const REACHED_IN_WARM_UP = 300;
+/** The limit per key, and the expected share of denials, by which requests are throttled. */
+const THROTTLING = {
+  none: { limit: 1_000_000_000, deniedShare: 0 },
+  most: { limit: 300, deniedShare: 0.9 },
+  all: { limit: 10, deniedShare: 1 },
+};
 
-/** A thousand clients in turn. If some are throttled, ten others send 90% of the requests. */
+/** Returns the paths that are requested in turn. The query of each names its client. */
 function paths({ large, throttled }: Scenario): string[] {
   const path = large === true ? '/64k' : '/';
+  if (throttled === 'all') return [`${path}?busy`];
+
   return Array.from({ length: 1_000 }, (_, client) => [
-    ...(throttled === true
+    ...(throttled === 'most'
       ? Array.from({ length: 9 }, (_, i) => `${path}?busy-${(client * 9 + i) % 10}`)
       : []),
     `${path}?client-${client}`,
@@ -77,13 +83,13 @@ export async function prepare(
     tls = false,
     connections = 64,
     rate,
-    throttled = false,
+    throttled = 'none',
     request = TINY_REQUEST,
     accessLog = false,
   } = scenario;
   const dir = join(bench.dir, String(++started));
   mkdirSync(dir);
-  const limit = throttled ? REACHED_IN_WARM_UP : UNREACHED;
+  const { limit, deniedShare } = THROTTLING[throttled];
   const setting = {
     dir,
     upstream,
@@ -128,7 +134,7 @@ export async function prepare(
       const [proxyAfter, redisAfter] = cpuTimes();
       const { requests, failed, denied } = result;
       // Proxies deny requests if Redis fails, so none looks fast because it decided without Redis.
-      if (failed / requests > 0.001 || Math.abs(denied / requests - (throttled ? 0.9 : 0)) > 0.01)
+      if (failed / requests > 0.001 || Math.abs(denied / requests - deniedShare) > 0.01)
         throw new Error(`of ${requests} requests, ${denied} were denied and ${failed} failed`);
       return {
         proxyMicros: (proxyAfter - proxyBefore) / requests,

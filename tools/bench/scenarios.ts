@@ -25,8 +25,11 @@ export interface Scenario
   readonly large?: boolean;
   /** The method, header and body, only over HTTP/1.1. Default: a tiny request. */
   readonly request?: RequestShape;
-  /** Ten clients reach their limit during the warm-up, and then send 90% of the requests. */
-  readonly throttled?: boolean;
+  /**
+   * Which requests are denied. With `most`, ten clients reach their limit during the warm-up, and
+   * then send 90% of the requests. With `all`, one client floods a low limit.
+   */
+  readonly throttled?: 'most' | 'all';
 }
 
 function logging(start: StartProxy): StartProxy {
@@ -88,7 +91,7 @@ export const SCENARIOS: readonly Scenario[] = [
     id: 'redis-throttled',
     title: 'Limit in Redis, 90% throttled',
     counters: 'redis',
-    throttled: true,
+    throttled: 'most',
     proxies: { 'nginx + Lua': startNginx, Sluice: startSluice, 'Envoy + ratelimit': startEnvoy },
   },
   {
@@ -108,6 +111,13 @@ export const SCENARIOS: readonly Scenario[] = [
       Sluice: startSluice,
       'HAProxy stick table': startHaproxy,
     },
+  },
+  {
+    id: 'denials',
+    title: 'Denials by a limit in memory',
+    counters: 'local',
+    throttled: 'all',
+    proxies: { 'nginx limit_req': startNginx, Sluice: startSluice },
   },
   {
     id: 'forward-auth',
