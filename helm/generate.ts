@@ -7,6 +7,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { argv } from 'node:process';
 import { pathToFileURL } from 'node:url';
+import { Command } from 'commander';
 import { fileSettings } from '../src/config/schema.ts';
 import { valuesSchema } from './values-schema.ts';
 import { valueRows, valuesTable } from './values-table.ts';
@@ -40,5 +41,6 @@ export function generated(): Readonly<Record<string, string>> {
 }
 
 if (import.meta.url === pathToFileURL(argv[1] ?? '').href) {
+  new Command('chart').description('Writes the generated files of the Helm chart.').parse();
   for (const [path, text] of Object.entries(generated())) writeFileSync(new URL(path, CHART), text);
 }

@@ -5,6 +5,7 @@
  */
 import { copyFileSync, globSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { Command } from 'commander';
 import type { BuildOptions, Metafile } from 'esbuild';
 import { build } from 'esbuild';
 import manifest from '../package.json' with { type: 'json' };
@@ -170,4 +171,7 @@ export function sbom(packages: readonly BundledPackage[]): string {
   return `${JSON.stringify({ ...document, components }, undefined, 1)}\n`;
 }
 
-if (import.meta.main) await buildBundles('dist');
+if (import.meta.main) {
+  new Command('build').description('Bundles the program and the library into dist/.').parse();
+  await buildBundles('dist');
+}

@@ -4,7 +4,15 @@
  */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -122,6 +130,7 @@ it('npm version replaces the start from a clone in all pages', () => {
       'tools/release',
     ])
       cpSync(join(ROOT, path), join(dir, path), { recursive: true });
+    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
     writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
     execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });
     const readme = readFileSync(join(dir, 'README.md'), 'utf8');

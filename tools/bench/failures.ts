@@ -2,16 +2,14 @@
  * Measures how exact limits are during failures, for docs/concepts/benchmarks.md: three instances
  * with a real Redis and etcd, and clients that always want more than their limit.
  *
- * usage: npx node tools/bench/failures.ts [--only WORD] [--json FILE]
- *
- * `--only` takes a part of the name of a failure or sharing strategy. Prints a Markdown table to
- * stdout and progress to stderr, and exits with 1 if a measurement exceeds its bound: on a busy
- * machine, Redis can time out without a failure. Needs root, to create network namespaces.
+ * Prints a Markdown table to stdout and progress to stderr, and exits with 1 if a measurement
+ * exceeds its bound: on a busy machine, Redis can time out without a failure. Needs root, to create
+ * network namespaces.
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
+import { Command } from 'commander';
 import { Agent } from 'undici';
 import { PEER_SHARINGS } from '../../src/core/sharings.ts';
 import { ask } from '../../test/integration/fleet.ts';
@@ -50,10 +48,14 @@ const FAILURE_MS = 10_000;
 const RESTART_MS = 2_000;
 const AFTER_MS = 9_000;
 
-const { values } = parseArgs({
-  options: { only: { type: 'string', default: '' }, json: { type: 'string' } },
-});
-if (noNetwork !== undefined) throw new Error(`this benchmark ${noNetwork}`);
+const command = new Command('failures.ts')
+  .description('Measures how exact limits are during failures. Needs root.')
+  .option('--only <word>', 'a part of the name of a failure or sharing strategy', '')
+  .option('--json <file>', 'a file for all numbers')
+  .parse();
+const options = command.opts<{ only: string; json?: string }>();
+if (noNetwork !== undefined) command.error(`this benchmark ${noNetwork}`);
+
 using network = startNetwork(INSTANCES);
 await using upstream = await startUpstream(undefined, network.gatewayIp);
 await using redis = await startRedis({ args: ['--appendonly', 'yes'] });
@@ -332,7 +334,7 @@ function formatRow(
 const results: Result[] = [];
 for (const failure of FAILURES) {
   const sharings = failure.sharings.filter(
-    (each) => failure.name.includes(values.only) || each.includes(values.only),
+    (each) => failure.name.includes(options.only) || each.includes(options.only),
   );
   if (sharings.length === 0) continue;
   process.stderr.write(`${failure.name}: ${sharings.join(', ')}\n`);
@@ -342,8 +344,8 @@ process.stdout.write(
   '| failure | `sharing` | excess | of all clients | false denials | recovery time |\n',
 );
 process.stdout.write(`|${' --- |'.repeat(6)}\n${results.map(formatRow).join('')}`);
-if (values.json !== undefined)
-  writeFileSync(values.json, `${JSON.stringify(results, undefined, 2)}\n`);
+if (options.json !== undefined)
+  writeFileSync(options.json, `${JSON.stringify(results, undefined, 2)}\n`);
 const isAbove = ({ bound, ...measured }: Result): boolean =>
   (['excess', 'falseDenials', 'recoveryMs'] as const).some((name) => measured[name] > bound[name]);
 if (results.some(isAbove)) process.exitCode = 1;

@@ -1,15 +1,14 @@
 /**
  * Compares Sluice as a library with others for Node.js, on one Redis: CPU time and latency of a
  * check, what each admits, and its start. Run `npm run build` first.
- *
- * usage: npx node tools/bench/library.ts [--rounds N] [--duration SECONDS] [--only WORD,WORD]
  */
 
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
+import { Command } from 'commander';
 import { end, spawnOwned } from '../../test/support/child.ts';
 import { startRedis } from '../../test/support/redis.ts';
+import { wholeNumberFrom } from '../whole-number.ts';
 import type { Algorithm, LibrarySetting, Load, LoadResult, Started } from './library-process.ts';
 import { describeMachine } from './machine.ts';
 import { median } from './results.ts';
@@ -40,20 +39,20 @@ interface Library extends Started, AsyncDisposable {
   apply(load: Load): Promise<LoadResult>;
 }
 
-const { values } = parseArgs({
-  options: {
-    rounds: { type: 'string', default: '5' },
-    duration: { type: 'string', default: '0.5' },
-    only: { type: 'string', default: '' },
-  },
-});
+const options = new Command('library.ts')
+  .description('Compares Sluice with other libraries for Node.js. Run "npm run build" first.')
+  .option('--rounds <number>', 'measurements of each library', wholeNumberFrom(1), 5)
+  .option('--duration <seconds>', 'duration of a measurement', '0.5')
+  .option('--only <words>', 'parts of names of libraries or algorithms, separated by commas', '')
+  .parse()
+  .opts<{ rounds: number; duration: string; only: string }>();
 
 await using redis = await startRedis();
 const wanted = Object.entries(ALGORITHMS)
   .flatMap(([library, algorithms]) =>
     algorithms.map((algorithm) => ({ library, algorithm }) as LibrarySetting),
   )
-  .filter((setting) => values.only.split(',').some((word) => nameOf(setting).includes(word)));
+  .filter((setting) => options.only.split(',').some((word) => nameOf(setting).includes(word)));
 
 function nameOf({ library, algorithm }: LibrarySetting): string {
   return `${library}, ${algorithm.replace('-', ' ')}`;
@@ -103,7 +102,7 @@ async function measure(library: Library, atOnce: number): Promise<Sample> {
   const [microsBefore, callsBefore] = await redisUsage();
   const { checks, allowed, micros, p99Ms } = await library.apply({
     atOnce,
-    ms: 1_000 * Number(values.duration),
+    ms: 1_000 * Number(options.duration),
   });
   const [microsAfter, callsAfter] = await redisUsage();
   if (allowed < checks)
@@ -137,7 +136,7 @@ async function compareCosts(): Promise<void> {
   for (const library of libraries) await warmUp(library);
   for (const atOnce of AT_ONCE) {
     const samples = libraries.map((): Sample[] => []);
-    for (let round = 0; round <= Number(values.rounds); round++) {
+    for (let round = 0; round <= options.rounds; round++) {
       for (const [i, library] of libraries.entries()) {
         const sample = await measure(library, atOnce);
         // In the first round, compilers adapt to the number of concurrent checks.

@@ -1,12 +1,11 @@
 /**
  * Puts the results of runs into the table and the chart of the documentation.
  *
- * usage: npm run bench:publish -- [FILE...]
- *
  * Each file is the JSON file of a run, by default of the latest run. Its scenarios replace the
  * published ones as a whole, because ratios hold only within a run. Other scenarios stay.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
+import { Command } from 'commander';
 import { formatPlot } from './plot.ts';
 import { PUBLISHED_FILES, pageWith, readPublished } from './published.ts';
 import type { Report, Results } from './results.ts';
@@ -42,8 +41,12 @@ function publish(files: readonly string[]): void {
   writeFileSync(PUBLISHED_FILES.chart, formatPlot(stored));
 }
 
+const files = new Command('bench:publish')
+  .description('Puts the results of runs into the table and the chart of the documentation.')
+  .argument('[files...]', 'JSON files of runs (default: the latest run)')
+  .parse().args;
+
 try {
-  const files = process.argv.slice(2);
   publish(files.length > 0 ? files : [LATEST_RESULTS]);
   process.stdout.write('Published. Check the figures in the text of the page and in README.md.\n');
 } catch (error) {

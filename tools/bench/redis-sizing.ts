@@ -2,6 +2,8 @@
  * Measures the cost of a check and the memory of a key in Redis, and prints the table of
  * docs/concepts/benchmarks.md. Run: `npx node tools/bench/redis-sizing.ts`.
  */
+
+import { Command } from 'commander';
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import { loadScript } from '../../src/redis/lua-script.ts';
@@ -102,6 +104,10 @@ async function measure(name: string, policy: Policy): Promise<string> {
     client.disconnect();
   }
 }
+
+new Command('redis-sizing.ts')
+  .description('Measures the CPU time of a check and the memory of a key in Redis.')
+  .parse();
 
 const head = [
   'one check per call: CPU µs',

@@ -1,21 +1,17 @@
 /**
  * Compares the CPU time per request and the latency of Sluice and other proxies on this machine.
  *
- * usage: npm run bench -- [--rounds N] [--duration SECONDS] [--only WORD,WORD]
- *   [--before FOLDER] [--json FILE]
- *          [--plot FILE]
- *
- * `--only` takes IDs of scenarios and parts of names of proxies. `--before` compares only Sluice,
- * with another checkout. Prints a Markdown table to stdout and progress to stderr, and writes every
- * sample to the JSON file after each scenario. `--plot` draws the table as an SVG image.
+ * Prints a Markdown table to stdout and progress to stderr, and writes every sample to the JSON
+ * file after each scenario.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { Command } from 'commander';
 import { createCertificates } from '../../test/support/certificates.ts';
 import { startRedis } from '../../test/support/redis.ts';
+import { wholeNumberFrom } from '../whole-number.ts';
 import type { Setting } from './contestant.ts';
 import { startUpstream } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
@@ -30,25 +26,29 @@ import { SCENARIOS } from './scenarios.ts';
 
 const HERE = import.meta.dirname;
 
-const { values } = parseArgs({
-  options: {
-    rounds: { type: 'string', default: '3' },
-    duration: { type: 'string', default: '2' },
-    only: { type: 'string', default: '' },
-    before: { type: 'string' },
-    json: { type: 'string', default: LATEST_RESULTS },
-    plot: { type: 'string' },
-  },
-});
-
-function whole(name: 'rounds' | 'duration'): number {
-  if (!/^[1-9]\d*$/.test(values[name])) throw new Error(`--${name} takes a whole number from 1`);
-  return Number(values[name]);
+interface Options {
+  readonly rounds: number;
+  readonly duration: number;
+  readonly only: string;
+  readonly before?: string;
+  readonly json: string;
+  readonly plot?: string;
 }
 
+const options = new Command('bench')
+  .description('Compares the CPU time per request and the latency of Sluice and other proxies.')
+  .option('--rounds <number>', 'measurements of each proxy', wholeNumberFrom(1), 3)
+  .option('--duration <seconds>', 'duration of a measurement', wholeNumberFrom(1), 2)
+  .option('--only <words>', 'IDs of scenarios and parts of names of proxies, with commas', '')
+  .option('--before <folder>', 'compare only Sluice, with another checkout')
+  .option('--json <file>', 'a file for all samples', LATEST_RESULTS)
+  .option('--plot <file>', 'draw the table as an SVG image')
+  .parse()
+  .opts<Options>();
+
 function chosen(): readonly Scenario[] {
-  const { before } = values;
-  const only = values.only.split(',').filter(Boolean);
+  const { before } = options;
+  const only = options.only.split(',').filter(Boolean);
   const ids = only.filter((word) => SCENARIOS.some(({ id }) => id === word));
   const names = only.filter((word) => !ids.includes(word)).map((word) => word.toLowerCase());
   const scenarios = SCENARIOS.filter(({ id }) => ids.length === 0 || ids.includes(id)).map(
@@ -133,8 +133,7 @@ async function runScenario(
 }
 
 async function main(): Promise<void> {
-  const rounds = whole('rounds');
-  const seconds = whole('duration');
+  const { rounds, duration: seconds } = options;
   const scenarios = chosen();
   if (scenarios.length === 0)
     throw new Error(
@@ -161,15 +160,15 @@ async function main(): Promise<void> {
           ),
         })),
       };
-      mkdirSync(dirname(values.json), { recursive: true });
+      mkdirSync(dirname(options.json), { recursive: true });
       for (const [i, scenario] of scenarios.entries()) {
         const result = results.scenarios[i];
         if (result !== undefined) await runScenario(bench, scenario, rounds, result);
-        writeResults(values.json, results);
+        writeResults(options.json, results);
       }
       const reports = reportsOf(results);
       process.stdout.write(`${formatTable(reports)}\n`);
-      if (values.plot !== undefined) writeFileSync(values.plot, formatPlot(reports));
+      if (options.plot !== undefined) writeFileSync(options.plot, formatPlot(reports));
     } finally {
       await upstream.stop();
     }

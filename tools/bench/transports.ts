@@ -10,6 +10,7 @@
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { Command, Option } from 'commander';
 import { TcpTransport } from '../../src/cluster/transport/tcp-transport.ts';
 import type { Transport } from '../../src/cluster/transport/transport.ts';
 import { UdpTransport } from '../../src/cluster/transport/udp-transport.ts';
@@ -106,13 +107,19 @@ function withLoss(percent: number): void {
     inside('nft', 'add table inet loss');
     inside('nft', 'add chain inet loss input { type filter hook input priority 0; }');
     inside('nft', `add rule inet loss input numgen random mod 1000 < ${10 * percent} drop`);
-    inside(process.execPath, fileURLToPath(import.meta.url), 'here');
+    inside(process.execPath, fileURLToPath(import.meta.url), '--in-namespace');
   } finally {
     ip('netns', 'delete', netns);
   }
 }
 
-if (process.argv[2] === 'here') await both();
+const { inNamespace } = new Command('transports.ts')
+  .description('Compares UDP with TCP between peers, with packet loss. Needs root, ip and nft.')
+  .addOption(new Option('--in-namespace').hideHelp())
+  .parse()
+  .opts<{ inNamespace?: true }>();
+
+if (inNamespace) await both();
 else {
   for (const percent of LOSSES) {
     process.stdout.write(`${percent} % packet loss\n`);

@@ -23,8 +23,17 @@ const print = (line: string): void => void process.stdout.write(`${line}\n`);
 function prepare(): { sandbox: Sandbox; image: Image } {
   try {
     const { values } = parseArgs({
-      options: { context: { type: 'string' }, image: { type: 'string', default: 'sluice:0.1.0' } },
+      options: {
+        help: { type: 'boolean', short: 'h' },
+        context: { type: 'string' },
+        image: { type: 'string', default: 'sluice:0.1.0' },
+      },
     });
+    if (values.help) {
+      print(USAGE);
+      process.exit(0);
+    }
+
     const [, repository, tag] = /^(.+):([^:/]+)$/.exec(values.image) ?? [];
     if (!values.context) throw new Error('--context is missing.');
     if (!repository || !tag) throw new Error(`--image ${values.image} has no tag.`);

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { stderr, stdout } from 'node:process';
 import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
 import type { Browser } from 'playwright-core';
 import { startBrowser } from '../../test/support/browser.ts';
 import type { Prometheus } from '../../test/support/prometheus.ts';
@@ -70,6 +71,10 @@ async function openBoard(browser: Browser, grafanaUrl: string, board: Board): Pr
 function print(line: string): void {
   stdout.write(`${line}\n`);
 }
+
+new Command('dashboards:check')
+  .description('Checks every panel of the dashboards in the official Grafana image.')
+  .parse();
 
 // Timers and requests to stopped servers may still be pending.
 process.exit((await main()) ? 0 : 1);

@@ -6,6 +6,7 @@
 import { hostname } from 'node:os';
 import { stdout } from 'node:process';
 import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
 import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser } from '../../test/support/browser.ts';
 import { requireServer } from '../../test/support/servers.ts';
@@ -110,5 +111,9 @@ async function waitForAttack(page: Page): Promise<void> {
   const status = await page.locator('#problems').innerText();
   if (!status.includes('No problems')) throw new Error(`the dashboard reports: ${status}`);
 }
+
+new Command('demo:picture')
+  .description('Takes the pictures of the dashboard in docs/images, in about three minutes.')
+  .parse();
 
 await main();

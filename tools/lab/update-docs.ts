@@ -5,6 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Command } from 'commander';
 
 const LAB = join(import.meta.dirname, 'main.ts');
 /** Captures the start of a block up to the end of its command, and the arguments. */
@@ -15,6 +16,8 @@ function withOutput(_block: string, start: string, args: string | undefined): st
   const output = execFileSync(process.execPath, [LAB, ...words], { encoding: 'utf8' });
   return `${start}${output}\`\`\``;
 }
+
+new Command('lab:docs').description('Updates the output of the lab in the pages of docs/.').parse();
 
 for (const name of readdirSync('docs', { encoding: 'utf8', recursive: true })) {
   if (!name.endsWith('.md')) continue;

@@ -2,8 +2,6 @@
  * Builds the program for machines without Node.js: an archive with one executable file and its
  * licenses. It contains the Node.js that runs this script.
  *
- * Usage: node tools/release/executable.ts FOLDER
- *
  * Run it with Node.js 24: newer versions need libatomic, which Debian and Ubuntu lack.
  */
 import { execFileSync } from 'node:child_process';
@@ -18,11 +16,17 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { arch, argv, execPath, platform } from 'node:process';
+import { arch, execPath, platform } from 'node:process';
+import { Command } from 'commander';
 import { build } from 'esbuild';
 import { bundledPackages, bundleOptions, licenses, sbom } from '../build.ts';
 
-const output = resolve(argv[2] ?? 'artifacts');
+const command = new Command('executable.ts')
+  .description('Builds an archive with Sluice as one executable file.')
+  .argument('[folder]', 'where to write the result', 'artifacts')
+  .parse();
+
+const output = resolve(command.processedArgs[0]);
 const name = `sluice-${platform}-${arch}`;
 mkdirSync(output, { recursive: true });
 const folder = mkdtempSync(join(tmpdir(), 'sluice-executable-'));

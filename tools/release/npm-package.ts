@@ -1,14 +1,13 @@
 /**
  * Builds the archive of the npm package. The package.json of the repository lists all that the
  * sources need. The package contains bundles instead, so it gets a manifest of its own.
- *
- * Usage: npm run package [-- FOLDER]
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { argv, stdout } from 'node:process';
+import { stdout } from 'node:process';
+import { Command } from 'commander';
 import manifest from '../../package.json' with { type: 'json' };
 import { buildBundles } from '../build.ts';
 
@@ -60,4 +59,10 @@ function publishedManifest(repositoryUrl: string | undefined): object {
   };
 }
 
-if (import.meta.main) stdout.write(`${await buildNpmPackage(resolve(argv[2] ?? '.'))}\n`);
+if (import.meta.main) {
+  const command = new Command('package')
+    .description('Builds the archive of the npm package.')
+    .argument('[folder]', 'where to write the result', '.')
+    .parse();
+  stdout.write(`${await buildNpmPackage(resolve(command.processedArgs[0]))}\n`);
+}

@@ -1,16 +1,20 @@
 /**
  * Builds the files of a release that are the same for all platforms: the npm package, the Helm
  * chart, and the notes. They refer to the repository that `GITHUB_REPOSITORY` names.
- *
- * Usage: node tools/release/package.ts FOLDER
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { argv, env } from 'node:process';
+import { env } from 'node:process';
+import { Command } from 'commander';
 import manifest from '../../package.json' with { type: 'json' };
 import { buildNpmPackage } from './npm-package.ts';
+
+const command = new Command('package.ts')
+  .description('Builds the npm package, the Helm chart and the notes of a release.')
+  .argument('[folder]', 'where to write the result', 'artifacts')
+  .parse();
 
 const { name, version } = manifest;
 const tag = `v${version}`;
@@ -24,7 +28,7 @@ const repository = env['GITHUB_REPOSITORY'] ?? 'OWNER/REPOSITORY';
 const github = `https://github.com/${repository}`;
 const image = `ghcr.io/${repository.toLowerCase()}`;
 
-const output = resolve(argv[2] ?? 'artifacts');
+const output = resolve(command.processedArgs[0]);
 mkdirSync(output, { recursive: true });
 const folder = mkdtempSync(join(tmpdir(), 'sluice-release-'));
 const run = (program: string, ...args: readonly string[]) =>

@@ -5,7 +5,12 @@
  * Usage: npm version 0.2.0
  */
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
+import { Command } from 'commander';
 import manifest from '../../package.json' with { type: 'json' };
+
+new Command('prepare.ts')
+  .description('Writes the version of package.json into other files. "npm version" runs it.')
+  .parse();
 
 const { version } = manifest;
 

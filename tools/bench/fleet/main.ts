@@ -16,7 +16,13 @@ import { formatResults } from './table.ts';
 /** Each driver needs two instances for its customers. */
 const MIN_INSTANCES = 4;
 
+const USAGE = `Usage: npm run bench:fleet -- [--sizes N,N] [--json FILE] [OPTIONS]
+
+Measures what fleets cost a Redis Cluster, and how they get through the restart of a node.
+tools/bench/README.md lists all options.`;
+
 const OPTIONS = {
+  help: { type: 'boolean', short: 'h' },
   sizes: { type: 'string', default: '100,1000,10000' },
   'idle-sizes': { type: 'string', default: '' },
   extrapolate: { type: 'string', default: '10000' },
@@ -34,6 +40,11 @@ const OPTIONS = {
 function readOptions() {
   try {
     const { values } = parseArgs({ options: OPTIONS });
+    if (values.help) {
+      process.stdout.write(`${USAGE}\n`);
+      process.exit(0);
+    }
+
     const restartedNode = values.restart;
     if (restartedNode !== 'heartbeat' && restartedNode !== 'other') {
       throw new Error(`--restart: expected heartbeat or other, got ${restartedNode}`);

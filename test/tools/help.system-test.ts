@@ -1,0 +1,38 @@
+/** Every tool reads its command line before it does any work. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { it } from 'node:test';
+import manifest from '../../package.json' with { type: 'json' };
+
+const ROOT = join(import.meta.dirname, '../..');
+
+const TOOLS_WITH_SCRIPT = Object.values(manifest.scripts).flatMap(
+  (script) => /\bnode ((?:tools\/\S+|helm\/\S+|test\/\w+)\.ts)/.exec(script)?.[1] ?? [],
+);
+const TOOLS_WITHOUT_SCRIPT = [
+  'tools/bench/failures.ts',
+  'tools/bench/leases.ts',
+  'tools/bench/library.ts',
+  'tools/bench/redis-sizing.ts',
+  'tools/bench/transports.ts',
+  'tools/release/executable.ts',
+  'tools/release/package.ts',
+];
+
+function run(tool: string, flag: string) {
+  return spawnSync(process.execPath, [tool, flag], { cwd: ROOT, encoding: 'utf8' });
+}
+
+for (const tool of [...TOOLS_WITH_SCRIPT, ...TOOLS_WITHOUT_SCRIPT]) {
+  it(`${tool} prints its usage, and rejects an unknown flag without a stack`, () => {
+    const help = run(tool, '--help');
+    assert.equal(help.status, 0, help.stderr);
+    assert.match(help.stdout, /^usage: /im);
+
+    const { status, stderr } = run(tool, '--unknown');
+    assert.notEqual(status, 0);
+    assert.match(stderr, /unknown option/i);
+    assert.doesNotMatch(stderr, /^\s+at /m);
+  });
+}
