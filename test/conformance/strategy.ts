@@ -9,12 +9,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts';
+import { ENDLESS_MS } from '../support/endless-window.ts';
 
 // Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a
 // test.
-const AGE = 10_000 * 86_400_000;
 const NUMBERS = {
-  rates: [{ count: 5, windowMs: AGE }],
+  rates: [{ count: 5, windowMs: ENDLESS_MS }],
   buckets: 13,
   burst: undefined,
   max: 2,
@@ -22,14 +22,19 @@ const NUMBERS = {
 };
 /** One for each algorithm with a counter. */
 export const WINDOWED: readonly Policy[] = [
-  { algorithm: 'sliding-window', limit: 5, windowMs: AGE, buckets: 2 },
+  { algorithm: 'sliding-window', limit: 5, windowMs: ENDLESS_MS, buckets: 2 },
   ...ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
     ALGORITHMS[name].policies(NUMBERS),
   ).filter((policy) => 'windowMs' in policy),
-  { algorithm: 'calendar-window', limit: 5, windowMs: AGE, end: 3 * AGE },
+  { algorithm: 'calendar-window', limit: 5, windowMs: ENDLESS_MS, end: 3 * ENDLESS_MS },
 ];
 /** The policy of a ban, and of a limit such as `1/1h`. */
-const SINGLE_UNIT: Policy = { algorithm: 'sliding-window', limit: 1, windowMs: AGE, buckets: 2 };
+const SINGLE_UNIT: Policy = {
+  algorithm: 'sliding-window',
+  limit: 1,
+  windowMs: ENDLESS_MS,
+  buckets: 2,
+};
 const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 };
 
 let serial = 0;
@@ -112,7 +117,7 @@ export function strategyConformance(
         const [v] = denied.decisions;
         assert.equal(v?.remaining, 0);
         assert.ok(
-          v !== undefined && v.retryAfterMs > 0 && v.retryAfterMs <= 2 * AGE,
+          v !== undefined && v.retryAfterMs > 0 && v.retryAfterMs <= 2 * ENDLESS_MS,
           `retry after ${v?.retryAfterMs}`,
         );
       });
@@ -273,7 +278,12 @@ export function strategyConformance(
     }
 
     it('allows exactly the limit of many simultaneous requests, in their order', async () => {
-      const policy: Policy = { algorithm: 'sliding-window', limit: 100, windowMs: AGE, buckets: 2 };
+      const policy: Policy = {
+        algorithm: 'sliding-window',
+        limit: 100,
+        windowMs: ENDLESS_MS,
+        buckets: 2,
+      };
       const c = check(policy);
       const decisions = await Promise.all(Array.from({ length: 400 }, () => send(c)));
       assert.equal(decisions.filter((v) => v.allowed).length, 100);
@@ -282,7 +292,7 @@ export function strategyConformance(
 
     it('returns no units of others after a guess near the largest sliding window', async () => {
       const limit = 2 ** 32 - 10;
-      const c = check({ algorithm: 'sliding-window', limit, windowMs: AGE, buckets: 2 });
+      const c = check({ algorithm: 'sliding-window', limit, windowMs: ENDLESS_MS, buckets: 2 });
       const guess = { ...c, cost: 1_000, needs: 1 };
       assert.equal((await send({ ...c, cost: limit - 5 })).allowed, true);
       const [decision] = (await send(guess)).decisions;

@@ -9,6 +9,7 @@ import { startApp } from '../support/app.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { startIssuer } from '../support/issuer.ts';
+import { PATIENCE } from '../support/patience.ts';
 import { startRedis } from '../support/redis.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
@@ -138,7 +139,7 @@ describe('the pages on customers', () => {
 
   it('Invoices: list what customers have used, also after a restart', async () => {
     await using redis = await startRedis();
-    const settings = { redis: { url: redis.url, timeout: '1s' } };
+    const settings = { redis: { url: redis.url, timeout: PATIENCE } };
     // Redis has a clock of its own.
     offsetMs = 0;
     const client = encodeURIComponent('header:x-api-key=acme');

@@ -20,7 +20,7 @@ const rule = readAclRule('cluster');
 
 const COUNTERS = Array.from({ length: 30 }, (_, i) => `k${i}`);
 
-describe('the cluster user in the guide to Redis', { timeout: 60_000 }, () => {
+describe('the cluster user in the guide to Redis', () => {
   it('may do checks, resharding and a failover, but may not use other keys', async () => {
     await using cluster = await startRedisCluster({ empty: 1 });
     // The test gateways use a different prefix.
@@ -34,16 +34,13 @@ describe('the cluster user in the guide to Redis', { timeout: 60_000 }, () => {
       const checks = COUNTERS.map(async (name) => reserveIn(gateway, checkOf(name, policy)));
       return (await Promise.all(checks)).every(({ allowed }) => allowed);
     };
-    await eventually('Redis decides all checks', all, { within: 20_000, every: 50 });
+    await eventually('Redis decides all checks', all, { every: 50 });
     const empty = cluster.nodes.at(-1);
     assert.ok(empty);
     await cluster.reshard([hashSlot(redisKey('k0'))], empty, () => all().catch(() => false));
     const primary = await cluster.primaryOf(redisKey('k1'));
     await primary.kill9();
-    await eventually('Redis decides all checks after the failover', all, {
-      within: 20_000,
-      every: 50,
-    });
+    await eventually('Redis decides all checks after the failover', all, { every: 50 });
     for (const node of cluster.nodes)
       if (node !== primary) assert.equal(await node.cli('ACL', 'LOG'), '');
     await assert.rejects(async () => {

@@ -13,7 +13,7 @@ import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('sentinel');
 
-describe('the sentinel user in the guide to Redis', { timeout: 60_000 }, () => {
+describe('the sentinel user in the guide to Redis', () => {
   it('has all permissions that an instance needs, including a failover', async () => {
     await using sentinel = await startRedisSentinel();
     const words = rule.split(' ');
@@ -49,10 +49,7 @@ describe('the sentinel user in the guide to Redis', { timeout: 60_000 }, () => {
     await eventually(
       'the new primary counts',
       async () => (await sentinel.primary()) !== primary && (await counted()),
-      {
-        within: 20_000,
-        every: 50,
-      },
+      { every: 50 },
     );
     for (const each of sentinel.sentinels) assert.equal(await each.cli('ACL', 'LOG'), '');
     const dryRun = (...words: readonly string[]): Promise<string> | undefined =>

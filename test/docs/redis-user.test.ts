@@ -8,9 +8,11 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
+import { ENDLESS } from '../support/endless-window.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Upstream } from '../support/http.ts';
 import { startUpstream } from '../support/http.ts';
+import { PATIENCE } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 import { ROOT } from './markdown.ts';
@@ -25,7 +27,7 @@ const CONNECTION = ['hello', 'client|setname', 'info', 'evalsha', 'eval'];
 
 const LIMITS = {
   sliding: { key: 'ip', rate: ['3/1h', '50/1d'] },
-  fixed: { key: 'ip', rate: '1000/1h', algorithm: 'fixed-window' },
+  fixed: { key: 'ip', rate: `1000/${ENDLESS}`, algorithm: 'fixed-window' },
   bucket: { key: 'ip', rate: '1000/1h', algorithm: 'token-bucket' },
   flight: { key: 'ip', algorithm: 'concurrency', max: 2 },
   // Its permits are renewed soon, but a busy machine can let them expire, so it denies nothing.
@@ -48,7 +50,7 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
     gateway = await startApp({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
-      redis: { url, keyPrefix: 'team-orders', timeout: '5s' },
+      redis: { url, keyPrefix: 'team-orders', timeout: PATIENCE },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [
         { match: { path: '/wait' }, upstream: 'app', limits: ['flight', 'renewed'] },

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Envoy } from '../support/envoy.ts';
 import { startEnvoy } from '../support/envoy.ts';
 import { eventually } from '../support/eventually.ts';
@@ -9,21 +8,7 @@ import { SLUICE, startRateLimitService } from '../support/rate-limit-service.ts'
 import { startRedis } from '../support/redis.ts';
 import { requireServer } from '../support/servers.ts';
 import { compareServices, FILES } from './comparison.ts';
-
-/** No comparison takes longer. On two slow cores, it takes about 100 seconds. */
-const LONGEST_MS = 220_000;
-
-/**
- * Waits until no window ends during a comparison, because the two services would not count that at
- * the same moment.
- */
-async function untilHourIsLong(): Promise<void> {
-  const left = 3_600_000 - (Date.now() % 3_600_000);
-  if (left < LONGEST_MS) await sleep(left);
-}
-
-// Within the test, the wait would use up its timeout.
-await untilHourIsLong();
+import { assertEndOfWindow } from './end-of-window.ts';
 
 it('gives the same answers as the reference to 2,000 random requests', async () => {
   const reference = requireServer('ratelimit');
@@ -51,9 +36,37 @@ it('gives the same answers as the reference to 2,000 random requests', async () 
   assert.ok(denied > 200 && denied < 1_800, `${denied} requests were denied`);
 });
 
+const DAY_SECONDS = 86_400;
+const UNIT_SECONDS = {
+  hour: 3_600,
+  day: DAY_SECONDS,
+  week: 7 * DAY_SECONDS,
+  month: 30 * DAY_SECONDS,
+  year: 365 * DAY_SECONDS,
+};
+
+it('ends the window of each unit when the reference does', async () => {
+  await using redis = await startRedis();
+  const limits = Object.keys(UNIT_SECONDS).map(
+    (unit) => `{ key: ${unit}, rate_limit: { unit: ${unit}, requests_per_unit: 9 } }`,
+  );
+  const files = { 'units.yaml': `domain: units\ndescriptors: [${limits.join(', ')}]` };
+  const options = { mounts: { '/data/ratelimit/config': files }, redisPort: redis.port };
+  for (const program of [requireServer('ratelimit'), SLUICE]) {
+    await using service = await startRateLimitService(program, options);
+    for (const [unit, seconds] of Object.entries(UNIT_SECONDS)) {
+      const askedAt = Date.now();
+      const descriptors = [{ entries: [[unit, 'a']] as const }];
+      const [status] = (await service.shouldRateLimit({ domain: 'units', descriptors })).statuses;
+      assert.equal(status?.limit?.unit, unit.toUpperCase());
+      assertEndOfWindow(Number(status.secondsUntilReset), seconds, askedAt);
+    }
+  }
+});
+
 const LIMITS = {
   'llm.yaml':
-    'domain: llm\ndescriptors: [{ key: user, rate_limit: { unit: day, requests_per_unit: 100 } }]',
+    'domain: llm\ndescriptors: [{ key: user, rate_limit: { unit: year, requests_per_unit: 100 } }]',
 };
 const BY_USER = [{ request_headers: { header_name: 'x-user', descriptor_key: 'user' } }];
 /** Asks for the remaining units. */

@@ -16,38 +16,41 @@ import type {
 
 export const DOMAIN = 'shop';
 
-/** One file for each domain. */
+/**
+ * One file for each domain. All windows are years, because the two services would not notice the
+ * end of a window at the same moment.
+ */
 export const FILES = {
   'shop.yaml': `
 domain: ${DOMAIN}
 descriptors:
   - key: client
-    rate_limit: { unit: hour, requests_per_unit: 40 }
+    rate_limit: { unit: year, requests_per_unit: 40 }
   - key: client
     value: vip
-    rate_limit: { unit: day, requests_per_unit: 200 }
+    rate_limit: { unit: year, requests_per_unit: 200 }
   - key: client
     value: banned
-    rate_limit: { unit: hour, requests_per_unit: 0 }
+    rate_limit: { unit: year, requests_per_unit: 0 }
   - key: client
     value: internal
     rate_limit: { unlimited: true }
   - key: client
     value: partner-*
     detailed_metric: true
-    rate_limit: { unit: week, requests_per_unit: 25 }
+    rate_limit: { unit: year, requests_per_unit: 25 }
   # Matches only where tenants have no limits of their own, and only requests with both entries.
   - key: tenant
     descriptors:
       - key: method
         value_to_metric: true
-        rate_limit: { unit: day, requests_per_unit: 60 }
+        rate_limit: { unit: year, requests_per_unit: 60 }
       - key: method
         value: POST
-        rate_limit: { unit: day, requests_per_unit: 20 }
+        rate_limit: { unit: year, requests_per_unit: 20 }
   - key: tenant
     value: acme
-    rate_limit: { unit: month, requests_per_unit: 90 }
+    rate_limit: { unit: year, requests_per_unit: 90 }
     descriptors:
       - key: method
         value: P*
@@ -55,28 +58,28 @@ descriptors:
   - key: file
     value: /images/*
     share_threshold: true
-    rate_limit: { unit: hour, requests_per_unit: 50 }
+    rate_limit: { unit: year, requests_per_unit: 50 }
   - key: trial
     shadow_mode: true
-    rate_limit: { unit: hour, requests_per_unit: 10 }
+    rate_limit: { unit: year, requests_per_unit: 10 }
   - key: read
-    rate_limit: { unit: hour, requests_per_unit: 30, name: read }
+    rate_limit: { unit: year, requests_per_unit: 30, name: read }
   - key: report
-    rate_limit: { unit: hour, requests_per_unit: 60, name: report, replaces: [{ name: read }] }
+    rate_limit: { unit: year, requests_per_unit: 60, name: report, replaces: [{ name: read }] }
   # Versions of the reference differ once a quota is used up, so these are too large for that.
   - key: model
     value: small
     quota_mode: true
-    rate_limit: { unit: hour, requests_per_unit: 1000000 }
+    rate_limit: { unit: year, requests_per_unit: 1000000 }
   - key: fallback
     quota_mode: true
-    rate_limit: { unit: hour, requests_per_unit: 2000000 }
+    rate_limit: { unit: year, requests_per_unit: 2000000 }
 `,
   'other.yaml': `
 domain: other
 descriptors:
   - key: client
-    rate_limit: { unit: hour, requests_per_unit: 1 }
+    rate_limit: { unit: year, requests_per_unit: 1 }
 `,
 };
 
@@ -100,7 +103,7 @@ const SHAPES: Readonly<Record<string, Readonly<Record<string, readonly string[]>
 };
 
 /** The limit of `special`, which Envoy reads from the metadata of a request. */
-const OVERRIDE = { requestsPerUnit: 15, unit: 'DAY' } as const;
+const OVERRIDE = { requestsPerUnit: 15, unit: 'YEAR' } as const;
 
 /** Descriptors by their shape. */
 type Drawn = Readonly<Record<string, Descriptor>>;

@@ -9,12 +9,14 @@ import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { request } from '../support/http.ts';
+import { PATIENCE } from '../support/patience.ts';
 import type { Message } from '../support/protobuf.ts';
 import { readMessage, writeMessage } from '../support/protobuf.ts';
 import type { Descriptor as EncodedDescriptor } from '../support/rate-limit-service.ts';
 import { encodeRequest } from '../support/rate-limit-service.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
+import { assertEndOfWindow } from './end-of-window.ts';
 
 const LIMITS = `
 domain: d
@@ -67,7 +69,7 @@ class Service implements AsyncDisposable {
     const config = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
     if (limits !== '') writeFileSync(join(config, 'limits.yaml'), limits);
     const rateLimitService = { listen: '127.0.0.1:0', config, ...settings };
-    const app = await startApp({ redis: { url: redis.url }, rateLimitService });
+    const app = await startApp({ redis: { url: redis.url, timeout: PATIENCE }, rateLimitService });
     rmSync(config, { recursive: true });
     return new Service(app);
   }
@@ -213,11 +215,12 @@ describe('the rate limit service', () => {
   });
 
   it('applies the limit of a descriptor instead of the configuration', async () => {
-    const limit = { requestsPerUnit: 1, unit: 'DAY' } as const;
-    assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), ['OK', 'OK 1/DAY 0']);
+    const limit = { requestsPerUnit: 2, unit: 'YEAR' } as const;
+    assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), ['OK', 'OK 2/YEAR 1']);
+    assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), ['OK', 'OK 2/YEAR 0']);
     assert.deepEqual(await service.ask([{ entries: 'shadow=a', limit }]), [
       'OVER_LIMIT',
-      'OVER_LIMIT 1/DAY 0',
+      'OVER_LIMIT 2/YEAR 0',
     ]);
     assert.deepEqual(await service.ask([{ entries: 'other=a', limit }], { domain: 'other' }), [
       'OK',
@@ -240,11 +243,11 @@ describe('the rate limit service', () => {
   });
 
   it('reports when the window ends', async () => {
+    const askedAt = Date.now();
     const [status] = (await service.response(['long=a'])).messages(2);
     assert.equal(status?.messages(2)[0]?.messages(4)[0]?.number(1), 10n);
     const seconds = Number(status.messages(4)[0]?.number(1));
-    const expected = 864_000 - (Math.floor(Date.now() / 1_000) % 864_000);
-    assert.ok([0, 1].includes(seconds - expected), `${seconds} s, expected ${expected} s`);
+    assertEndOfWindow(seconds, 864_000, askedAt);
   });
 
   it('does not enforce limits in shadow mode', async () => {

@@ -7,6 +7,7 @@ import { startEtcd } from '../support/etcd.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import { startUpstream } from '../support/http.ts';
+import { PATIENCE } from '../support/patience.ts';
 import { startRedis } from '../support/redis.ts';
 
 const INSTANCES = 3;
@@ -59,7 +60,7 @@ async function prepareFleet(sharing: string, stack: AsyncDisposableStack): Promi
   if (sharing === 'local') return [{}];
   if (sharing === 'redis') {
     const { url } = stack.use(await startRedis());
-    return Array.from({ length: INSTANCES }, () => ({ redis: { url } }));
+    return Array.from({ length: INSTANCES }, () => ({ redis: { url, timeout: PATIENCE } }));
   }
 
   const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
@@ -118,7 +119,7 @@ describe('a ban', () => {
 
   it('keeps a flood away from Redis, and survives the loss of its data', async () => {
     await using redis = await startRedis();
-    const settings = { redis: { url: redis.url, timeout: '5s' } };
+    const settings = { redis: { url: redis.url, timeout: PATIENCE } };
     await using app = await startApp(configOf({}, settings));
     assert.equal(await sendMany(app, 'flood', 6), '200 200 denied denied banned banned');
     assert.equal(await send(app, 'other'), '200');
@@ -145,7 +146,7 @@ describe('a ban', () => {
     await using redis = await startRedis();
     const config = configOf(
       { ban: { for: '10h', after: 1_000 } },
-      { redis: { url: redis.url, timeout: '5s' } },
+      { redis: { url: redis.url, timeout: PATIENCE } },
     );
     await using app = await startApp(config);
     await using other = await startApp(config);
@@ -159,7 +160,9 @@ describe('a ban', () => {
 
   it('does not count denials in an outage, and stays in force', async () => {
     await using redis = await startRedis();
-    await using app = await startApp(configOf({}, { redis: { url: redis.url, timeout: '2s' } }));
+    await using app = await startApp(
+      configOf({}, { redis: { url: redis.url, timeout: PATIENCE } }),
+    );
     await until(app, 'flood', 'banned');
     await eventually('the ban is stored', async () => (await redis.cli('keys', '*:ban.*')) !== '');
 

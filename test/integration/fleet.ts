@@ -4,6 +4,7 @@ import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import type { RunningApp } from '../support/app.ts';
 import { startApp } from '../support/app.ts';
+import { PATIENCE } from '../support/patience.ts';
 
 export interface Answer {
   readonly status: number;
@@ -38,7 +39,7 @@ export function fleetConfig(options: FleetOptions): object {
     redis: {
       url: options.redisUrl,
       keyPrefix: 'fleet',
-      timeout: options.redisTimeout ?? '2s',
+      timeout: options.redisTimeout ?? PATIENCE,
       instances: options.assumed ?? 1,
     },
     upstreams: { app: { servers: [options.upstream] } },

@@ -6,6 +6,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { createLimiter } from '../../src/library/index.ts';
 import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
 import { eventually } from '../support/eventually.ts';
+import { PATIENCE } from '../support/patience.ts';
 import { startRedis } from '../support/redis.ts';
 import { FRAMEWORKS } from './frameworks.ts';
 
@@ -110,7 +111,7 @@ describe('a call with wait', () => {
 
   it('ends as denied when its limiter closes, while other limiters go on', async () => {
     await using server = await startRedis();
-    const options = { name: 'api', ...ONE_AT_ONCE, redis: { url: server.url, timeout: '5s' } };
+    const options = { name: 'api', ...ONE_AT_ONCE, redis: { url: server.url, timeout: PATIENCE } };
     const [closing, staying] = [createLimiter(options), createLimiter(options)];
     const first = await staying.reserve('a');
     const [ended, admitted] = [closing.reserve('a', LONG), staying.reserve('a', LONG)];

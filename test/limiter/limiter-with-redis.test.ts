@@ -14,13 +14,13 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
+import { ENDLESS_MS } from '../support/endless-window.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Redis } from '../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
 import { concurrency, facts, field, limit } from './setup.ts';
 
 // Windows of 10,000 days, aligned to Unix time, so none ends during a test.
-const AGE = 10_000 * 86_400_000;
 const TIMEOUT_MS = 500;
 
 describe('with a real Redis', () => {
@@ -80,12 +80,12 @@ describe('with a real Redis', () => {
     const own = limit({
       name: 'own',
       algorithm: 'fixed-window',
-      rates: [{ count: 400, windowMs: AGE }],
+      rates: [{ count: 400, windowMs: ENDLESS_MS }],
     });
     const shared = limit({
       name: 'shared',
       sharing: 'redis',
-      rates: [{ count: 100, windowMs: AGE }],
+      rates: [{ count: 100, windowMs: ENDLESS_MS }],
     });
     const held = concurrency({ name: 'held', sharing: 'redis', max: 1_000 });
     const instances = [compile(own, shared, held), compile(own, shared, held)];
@@ -112,7 +112,7 @@ describe('with a real Redis', () => {
 
   it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
     const compiled = compile(
-      limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: AGE }] }),
+      limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: ENDLESS_MS }] }),
     );
     const set = compiled.set([{ name: 'frozen' }]);
     redis.freeze();

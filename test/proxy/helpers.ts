@@ -24,6 +24,7 @@ import type { ProxySnapshot } from '../../src/proxy/routing-snapshot.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../src/request/normalized-request.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 
 export const SERVER: ServerConfig = {
   ...defaultsOf(serverSettings.settings),
@@ -39,7 +40,7 @@ export const SERVER: ServerConfig = {
 export const UPSTREAM = {
   ...defaultsOf(upstreamSettings.settings),
   timeoutMs: 30_000,
-  connectTimeoutMs: 1_000,
+  connectTimeoutMs: PATIENCE_MS,
   bodyTimeoutMs: 30_000,
   maxConnections: 64,
 };
@@ -412,7 +413,7 @@ export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
 export async function until(
   condition: () => boolean,
   what: string | (() => string),
-  timeoutMs = 30_000,
+  timeoutMs = PATIENCE_MS,
   nudge?: () => Promise<void>,
 ): Promise<void> {
   const end = Date.now() + timeoutMs;

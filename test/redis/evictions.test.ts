@@ -13,6 +13,7 @@ import { logLines, startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
+import { PATIENCE } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
 
@@ -21,7 +22,7 @@ const EVICTED = /^sluice_counters_evicted_total\{sharing="redis"\}/;
 function start(redis: Redis, upstream: string, limit: object): Promise<RunningApp> {
   return startApp({
     log: { access: 'off' },
-    redis: { url: redis.url, timeout: '5s' },
+    redis: { url: redis.url, timeout: PATIENCE },
     upstreams: { app: { servers: [upstream] } },
     routes: [{ upstream: 'app', limits: ['l'] }],
     limits: { l: { key: 'ip', ...limit } },

@@ -48,7 +48,7 @@ async function redisWith(count: number) {
   };
 }
 
-describe('the registry in Redis', { timeout: 120_000 }, () => {
+describe('the registry in Redis', () => {
   it('sends the list only after a change', async () => {
     await using fleet = await redisWith(400);
     const { registry, others, redis } = fleet;

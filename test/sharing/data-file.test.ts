@@ -25,6 +25,7 @@ import { DataStatus } from '../../src/sharing/data-status.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';
+import { ENDLESS_MS } from '../support/endless-window.ts';
 
 function folder(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
@@ -70,7 +71,7 @@ test('counters survive a restart, with each algorithm', async (t) => {
   const windowMs = 3_600_000;
   const policies: Policy[] = [
     { algorithm: 'sliding-window', limit: 100, windowMs, buckets: 36 },
-    { algorithm: 'fixed-window', limit: 100, windowMs },
+    { algorithm: 'fixed-window', limit: 100, windowMs: ENDLESS_MS },
     { algorithm: 'token-bucket', limit: 100, windowMs, burst: 100 },
   ];
   const checks = policies.map((policy) => check(policy, { cost: 40 }));
@@ -94,7 +95,7 @@ test('counters survive a restart, with each algorithm', async (t) => {
 test('a damaged file causes a warning, and the counters before the damage are used', async (t) => {
   const directory = folder(t);
   const path = join(directory, 'local-8080');
-  const policy: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: 86_400_000 };
+  const policy: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: ENDLESS_MS };
   const checks = Array.from({ length: 3_000 }, () => check(policy));
   const first = await start(directory);
   for (const c of checks) first.strategy.reserve([c]);
@@ -171,7 +172,7 @@ test('a directory that the system does not create causes a warning', async () =>
 test('a file whose counters are still loading is not replaced', async (t) => {
   const directory = folder(t);
   const first = await start(directory);
-  first.strategy.reserve([check({ algorithm: 'fixed-window', limit: 10, windowMs: 86_400_000 })]);
+  first.strategy.reserve([check({ algorithm: 'fixed-window', limit: 10, windowMs: ENDLESS_MS })]);
   await first.file.close();
   const path = join(directory, 'local-8080');
   const before = readFileSync(path, 'utf8');
@@ -203,7 +204,7 @@ test('a save does not write through a link that was planted in the directory', a
 
 test('a link in place of the file is not loaded, but the directory may be a link', async (t) => {
   const [elsewhere, directory] = [folder(t), folder(t)];
-  const used = check({ algorithm: 'token-bucket', limit: 10, windowMs: 86_400_000, burst: 10 });
+  const used = check({ algorithm: 'token-bucket', limit: 10, windowMs: ENDLESS_MS, burst: 10 });
   const first = await start(elsewhere);
   first.strategy.reserve([used]);
   await first.file.close();

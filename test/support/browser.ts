@@ -1,6 +1,7 @@
 /** Opens pages in Chromium and collects their errors. */
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
+import { PATIENCE_MS } from './patience.ts';
 import { requireServer } from './servers.ts';
 
 export interface BrowserPage extends AsyncDisposable {
@@ -15,7 +16,7 @@ export interface BrowserPage extends AsyncDisposable {
 export async function startBrowser(): Promise<Browser> {
   // Chromium's sandbox does not support root.
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
-  return chromium.launch({ executablePath: requireServer('chromium'), args, timeout: 60_000 });
+  return chromium.launch({ executablePath: requireServer('chromium'), args, timeout: PATIENCE_MS });
 }
 
 /** Opens a URL in a new browser context. */
@@ -25,7 +26,7 @@ export async function openPage(
   options: BrowserContextOptions = {},
 ): Promise<BrowserPage> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
-  context.setDefaultTimeout(30_000);
+  context.setDefaultTimeout(PATIENCE_MS);
   const page = await context.newPage();
   const errors: string[] = [];
   page.on('console', (message) => {

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { PATIENCE_MS } from './patience.ts';
 import { requireServer } from './servers.ts';
 
 export interface Certificates {
@@ -43,7 +44,7 @@ export function withFiles(config: string, { cert, key }: KeyPair): string {
 export async function createCertificates(): Promise<Certificates> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-certificates-'));
   const openssl = (...args: readonly string[]) =>
-    promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: 20_000 });
+    promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: PATIENCE_MS });
   const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
   await openssl(
     'req',

@@ -3,6 +3,7 @@ import type { ChildProcess, SpawnOptions } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, readdirSync, readFileSync } from 'node:fs';
+import { PATIENCE_MS } from './patience.ts';
 
 const running = new Set<ChildProcess>();
 
@@ -38,16 +39,13 @@ export function hasEnded(child: ChildProcess): boolean {
   return child.exitCode !== null || child.signalCode !== null || child.pid === undefined;
 }
 
-/** How long {@link freeze} waits for all threads. */
-const FREEZE_TIMEOUT_MS = 2_000;
-
 /**
  * Sends SIGSTOP, and blocks until all threads have stopped, which takes a moment on a busy machine.
  */
 export function freeze(child: ChildProcess): void {
   child.kill('SIGSTOP');
   if (process.platform !== 'linux' || child.pid === undefined) return;
-  const deadline = performance.now() + FREEZE_TIMEOUT_MS;
+  const deadline = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline) {
     const threads = readdirSync(`/proc/${child.pid}/task`);
     if (threads.every((thread) => stateOf(`/proc/${child.pid}/task/${thread}/stat`) === 'T'))
@@ -62,7 +60,7 @@ export function freeze(child: ChildProcess): void {
 export async function end(
   child: ChildProcess,
   signal: NodeJS.Signals,
-  graceMs = 10_000,
+  graceMs = PATIENCE_MS,
 ): Promise<number | null> {
   if (hasEnded(child)) return child.exitCode;
   const ended = once(child, 'exit');

@@ -6,6 +6,7 @@ import { end, hasEnded, spawnOwned } from './child.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
 import { Connection } from './http.ts';
+import { PATIENCE } from './patience.ts';
 import { requireServer } from './servers.ts';
 
 export interface EnvoyOptions {
@@ -50,7 +51,7 @@ export function startRedisProxy(options: RedisProxyOptions): Promise<Envoy> {
   const proxy = {
     '@type': `${TYPES}.filters.network.redis_proxy.v3.RedisProxy`,
     stat_prefix: 'redis',
-    settings: { op_timeout: '10s', enable_hashtagging: options.followsHashTags },
+    settings: { op_timeout: PATIENCE, enable_hashtagging: options.followsHashTags },
     prefix_routes: { catch_all_route: { cluster: 'redis' } },
   };
   const listener = {
@@ -129,7 +130,7 @@ function connectionManager(options: Omit<EnvoyOptions, 'services'>, limiter: str
     ratelimit: {
       '@type': `${TYPES}.filters.http.ratelimit.v3.RateLimit`,
       domain: options.domain,
-      timeout: options.timeout ?? '10s',
+      timeout: options.timeout ?? PATIENCE,
       failure_mode_deny: true,
       enable_x_ratelimit_headers: 'DRAFT_VERSION_03',
       // Unlike those of a route, these can have `hits_addend`.

@@ -10,6 +10,7 @@ import { promisify } from 'node:util';
 import type { Certificates } from './certificates.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
+import { PATIENCE_MS } from './patience.ts';
 import { requireServer } from './servers.ts';
 
 export interface EtcdOptions {
@@ -44,7 +45,6 @@ export interface Etcd extends AsyncDisposable {
 }
 
 const MAX_ATTEMPTS = 10;
-const READY_WITHIN_MS = 20_000;
 
 /** Starts a cluster of one node, and waits until it serves requests. */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
@@ -155,7 +155,7 @@ async function launch(settings: Settings): Promise<ChildProcess | Error> {
       log = (log + text).slice(-4_000);
     });
   }
-  const deadline = performance.now() + READY_WITHIN_MS;
+  const deadline = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline && !hasEnded(child)) {
     // If another server uses the port, that server responds, and this process has exited.
     if ((await isHealthy(settings)) && !hasEnded(child)) return child;
@@ -184,7 +184,11 @@ async function ctl(settings: Settings, args: readonly string[]): Promise<string>
   const { stdout } = await promisify(execFile)(
     requireServer('etcdctl'),
     [`--endpoints=${endpointOf(settings)}`, ...identity, ...args],
-    { timeout: 10_000, maxBuffer: 64 * 1024 * 1024, env: { ...process.env, ETCDCTL_API: '3' } },
+    {
+      timeout: PATIENCE_MS,
+      maxBuffer: 64 * 1024 * 1024,
+      env: { ...process.env, ETCDCTL_API: '3' },
+    },
   );
   return stdout.replace(/\n$/, '');
 }

@@ -1,8 +1,9 @@
 /** Lets a test wait for a condition instead of a fixed time. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { PATIENCE_MS } from './patience.ts';
 
 export interface EventuallyOptions {
-  /** Timeout in milliseconds. Default 30,000: long, because only failing tests wait for it. */
+  /** Timeout in milliseconds. Set it only if time is the subject. Default `PATIENCE_MS`. */
   readonly within?: number;
   /** Milliseconds between two attempts. Default 20. */
   readonly every?: number;
@@ -18,7 +19,7 @@ export async function eventually<T>(
   check: () => T | Promise<T>,
   options: EventuallyOptions = {},
 ): Promise<Exclude<T, false | undefined>> {
-  const within = options.within ?? 30_000;
+  const within = options.within ?? PATIENCE_MS;
   const deadline = performance.now() + within;
   for (;;) {
     let last: unknown;

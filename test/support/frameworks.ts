@@ -78,7 +78,6 @@ export async function startFramework(name: FrameworkName): Promise<Framework> {
     dir,
     env: { PORT: String(port) },
     ready: () => respondsOk(`http://127.0.0.1:${port}/login`),
-    withinMs: 60_000,
   });
   return { port, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }

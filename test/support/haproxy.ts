@@ -33,8 +33,6 @@ export interface ServerStats {
   readonly responseErrors: number;
 }
 
-const READY_WITHIN_MS = 10_000;
-
 /** Retries are disabled, so clients see every request that a server drops. */
 export async function startHaproxy(
   servers: readonly BalancedServer[],
@@ -80,7 +78,6 @@ ${lines.join('\n')}
     args: ['-db', '-f', config],
     dir,
     ready: async () => (await runCommand(statsSocket, 'show info')) !== undefined,
-    withinMs: READY_WITHIN_MS,
   });
   return {
     url: `http://127.0.0.1:${port}`,

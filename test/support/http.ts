@@ -6,6 +6,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { createServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { connect } from 'node:net';
+import { PATIENCE_MS } from './patience.ts';
 
 /** Header or trailer fields as received, with their order and spelling. */
 export type Fields = readonly (readonly [name: string, value: string])[];
@@ -93,7 +94,7 @@ export class Connection implements AsyncDisposable {
   }
 
   /** @param readTimeoutMs a read rejects if no data arrives for this time */
-  static async open(port: number, readTimeoutMs = 10_000): Promise<Connection> {
+  static async open(port: number, readTimeoutMs = PATIENCE_MS): Promise<Connection> {
     const socket = connect({ port, host: '127.0.0.1', noDelay: true, allowHalfOpen: true });
     await once(socket, 'connect');
     return new Connection(socket, readTimeoutMs);

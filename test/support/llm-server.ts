@@ -13,8 +13,6 @@ export interface LlmServer extends AsyncDisposable {
   readonly origin: string;
 }
 
-const READY_WITHIN_MS = 20_000;
-
 /** The response to every prompt. Each word is a token, and one more token ends the response. */
 export const LLM_WORDS = [
   'one',
@@ -62,7 +60,6 @@ export async function startLlmServer(args: readonly string[] = []): Promise<LlmS
     ],
     dir,
     ready: () => respondsOk(`${origin}/health`),
-    withinMs: READY_WITHIN_MS,
   });
   return { origin, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }

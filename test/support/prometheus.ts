@@ -28,8 +28,6 @@ export interface Prometheus extends AsyncDisposable {
   query(expr: string): Promise<readonly Sample[]>;
 }
 
-const READY_WITHIN_MS = 20_000;
-
 export async function startPrometheus(options: PrometheusOptions): Promise<Prometheus> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-prometheus-'));
   const every = `${options.everyMs ?? 500}ms`;
@@ -53,7 +51,6 @@ export async function startPrometheus(options: PrometheusOptions): Promise<Prome
     ],
     dir,
     ready: () => respondsOk(`${url}/-/ready`),
-    withinMs: READY_WITHIN_MS,
   });
   return {
     url,

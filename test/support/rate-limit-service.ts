@@ -21,6 +21,7 @@ import { end, hasEnded, spawnOwned } from './child.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
 import { request as requestHttp } from './http.ts';
+import { PATIENCE_MS } from './patience.ts';
 import type { Message } from './protobuf.ts';
 import { readMessage, writeMessage } from './protobuf.ts';
 
@@ -194,7 +195,7 @@ export async function startRateLimitService(
           decodeResponse,
           message,
           new Metadata(),
-          { deadline: Date.now() + 10_000 },
+          { deadline: Date.now() + PATIENCE_MS },
           (error, response) =>
             error === null && response !== undefined
               ? resolve(response)

@@ -3,6 +3,7 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { end, hasEnded, spawnOwned } from './child.ts';
+import { PATIENCE_MS } from './patience.ts';
 
 export interface ReadyServerOptions {
   /** For error messages. */
@@ -14,7 +15,8 @@ export interface ReadyServerOptions {
   /** Added to the environment of this process. */
   readonly env?: Readonly<Record<string, string>>;
   readonly ready: () => Promise<boolean>;
-  readonly withinMs: number;
+  /** Default `PATIENCE_MS`. */
+  readonly withinMs?: number;
   /** Default SIGKILL. */
   readonly stopSignal?: NodeJS.Signals;
 }
@@ -26,7 +28,7 @@ const POLL_INTERVAL_MS = 20;
  * or times out.
  */
 export async function startReadyServer(options: ReadyServerOptions): Promise<AsyncDisposable> {
-  const { name, program, args, dir, env, ready, withinMs, stopSignal } = options;
+  const { name, program, args, dir, env, ready, withinMs = PATIENCE_MS, stopSignal } = options;
   const child = spawnOwned(program, args, {
     cwd: dir,
     env: { ...process.env, ...env },

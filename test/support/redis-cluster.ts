@@ -136,7 +136,7 @@ async function joinNodes(started: readonly StartedNode[], primaries: number): Pr
             lines.every((line) => !line.flags.includes('handshake'))
           );
         },
-        { within: 20_000, every: 50 },
+        { every: 50 },
       ),
     ),
   );
@@ -151,7 +151,7 @@ async function replicate(nodes: readonly Redis[], primaries: number, end: number
       await eventually(
         'the replica is in sync',
         async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected',
-        { within: 20_000, every: 50 },
+        { every: 50 },
       );
     }),
   );
@@ -159,10 +159,7 @@ async function replicate(nodes: readonly Redis[], primaries: number, end: number
 
 function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisCluster {
   const primaryOfSlot = (slot: number): Promise<Redis> =>
-    eventually(`slot ${slot} has a primary`, () => findPrimary(slot), {
-      within: 20_000,
-      every: 100,
-    });
+    eventually(`slot ${slot} has a primary`, () => findPrimary(slot), { every: 100 });
   const findPrimary = async (slot: number): Promise<Redis | undefined> => {
     for (const line of await latestNodes(nodes)) {
       if (!line.flags.includes('master') || line.flags.some((flag) => flag.startsWith('fail')))
@@ -202,7 +199,7 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
                 info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`)
               );
             },
-            { within: 20_000, every: 50 },
+            { every: 50 },
           ),
         ),
       );

@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { eventually } from './eventually.ts';
 import { freePort } from './free-port.ts';
+import { PATIENCE_MS } from './patience.ts';
 import type { Redis } from './redis.ts';
 import { REDIS_SERVER, startRedis } from './redis.ts';
 import { requireServer } from './servers.ts';
@@ -72,10 +73,7 @@ export async function startRedisSentinel(
       eventually(
         'the replica is in sync',
         async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected',
-        {
-          within: 20_000,
-          every: 20,
-        },
+        { every: 20 },
       );
     await Promise.all(replicas.map(synced));
     const sentinels = await Promise.all(
@@ -139,7 +137,7 @@ export async function startSentinel(primary: Redis, downAfterMs: number): Promis
       cli: async (...command) => {
         const args = ['-h', '127.0.0.1', '-p', String(port), '-e', ...command];
         const { stdout } = await promisify(execFile)(requireServer('redis-cli'), args, {
-          timeout: 10_000,
+          timeout: PATIENCE_MS,
         });
         return stdout.replace(/\n$/, '');
       },
@@ -202,6 +200,6 @@ async function waitForDiscovery(sentinel: Sentinel, replicas: number): Promise<v
         info.includes(`status=ok`) && info.includes(`slaves=${replicas},sentinels=${SENTINELS}`)
       );
     },
-    { within: 20_000, every: 50 },
+    { every: 50 },
   );
 }

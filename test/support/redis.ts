@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import type { ServerAccess } from '../../src/redis/connections/ioredis-client.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
+import { PATIENCE_MS } from './patience.ts';
 import type { ServerName } from './servers.ts';
 import { isServerName, requireServer } from './servers.ts';
 
@@ -79,7 +80,6 @@ export async function addSlots(node: Redis, first: number, last: number): Promis
 }
 
 const MAX_ATTEMPTS = 10;
-const READY_WITHIN_MS = 10_000;
 
 /** Starts a redis-server, and waits until it responds to PING. */
 export async function startRedis(options: RedisOptions = {}): Promise<Redis> {
@@ -138,7 +138,7 @@ function redisOn(port: number, dir: string, args: readonly string[], first: Chil
       const { stdout } = await promisify(execFile)(
         requireServer('redis-cli'),
         ['-h', '127.0.0.1', '-p', String(port), '-e', ...command],
-        { timeout: 10_000, maxBuffer: 64 * 1024 * 1024 },
+        { timeout: PATIENCE_MS, maxBuffer: 64 * 1024 * 1024 },
       );
       return stdout.replace(/\n$/, '');
     },
@@ -179,7 +179,7 @@ async function launch(
       log = (log + text).slice(-4_000);
     });
   }
-  const deadline = performance.now() + READY_WITHIN_MS;
+  const deadline = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline && !hasEnded(child)) {
     // If another server uses the port, that server replies, so the log must confirm that this
     // process is ready.

@@ -191,7 +191,7 @@ describe('the logger', () => {
       output += chunk.toString();
     });
     try {
-      await eventually('the process continues', () => output.includes('alive'), { within: 20_000 });
+      await eventually('the process continues', () => output.includes('alive'));
       const dropped = Number(/dropped (\d+)/.exec(output)?.[1]);
       assert.ok(dropped > 5_000 && dropped < 25_000, output);
     } finally {

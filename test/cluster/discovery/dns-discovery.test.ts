@@ -131,7 +131,7 @@ it('a name that does not exist causes a warning and does not delay the start', a
   });
   t.after(() => discovery.stop());
   await discovery.start(() => assert.fail('the name has no addresses'));
-  await eventually('a warning', () => warnings.length > 0, { within: 20_000 });
+  await eventually('a warning', () => warnings.length > 0);
   assert.deepEqual(warnings, [
     'peers: DNS lookup of missing.invalid failed, keeping the last known addresses',
   ]);

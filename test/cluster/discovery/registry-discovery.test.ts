@@ -74,7 +74,7 @@ async function joinRedis(port: number): ReturnType<Join> {
 }
 
 function registrySuite(source: string, startServer: () => Promise<Server>, join: Join): void {
-  describe(`a registry in ${source}`, { timeout: 120_000, concurrency: 1 }, () => {
+  describe(`a registry in ${source}`, { concurrency: 1 }, () => {
     let server: Server;
     let closing: (() => Promise<void>)[] = [];
     before(async () => {
@@ -127,10 +127,8 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       instances: readonly Instance[],
       ...addresses: readonly string[]
     ): Promise<unknown> =>
-      eventually(
-        `${addresses.join(' and ')} are found`,
-        () => instances.every(({ found }) => found()?.join() === addresses.join()),
-        { within: 10_000 },
+      eventually(`${addresses.join(' and ')} are found`, () =>
+        instances.every(({ found }) => found()?.join() === addresses.join()),
       );
 
     it('instances meet, and vanish at a stop, or after their lease at a crash', async () => {
@@ -166,15 +164,11 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       server.freeze();
       await eventually('a message is logged', () => instances.every(({ log }) => log.length > 0));
       server.thaw();
-      await eventually('a message is logged', () => instances.every(({ log }) => log.length > 1), {
-        within: 10_000,
-      });
+      await eventually('a message is logged', () => instances.every(({ log }) => log.length > 1));
       await server.kill9();
       await server.restart({ empty: true });
       const late = await start('d:1');
-      await eventually('all have registered again', () => late.found()?.length === 4, {
-        within: 10_000,
-      });
+      await eventually('all have registered again', () => late.found()?.length === 4);
       assert.deepEqual(
         unexpected.filter((line) => !line.endsWith('a:1,b:1,c:1,d:1')),
         [],

@@ -6,6 +6,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import type { Logger } from '../../../src/core/logger.ts';
 import { RegisteredCandidates } from '../../../src/sharing/leaders/candidates/registered-candidates.ts';
 import type { Etcd } from '../../support/etcd.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import { PeerNet } from '../../support/peer-net.ts';
 import type { Relay } from '../../support/relay.ts';
 import { startRelay } from '../../support/relay.ts';
@@ -31,13 +32,14 @@ export async function startCandidate(
   etcd: Etcd,
   name: string,
   access?: Partial<EtcdAccess>,
+  timeoutMs = PATIENCE_MS,
 ): Promise<Candidate> {
   const relay = await startRelay(etcd.port);
   const log: Line[] = [];
   const client = new EtcdClient({
     access: { ...accessTo(`http://127.0.0.1:${relay.port}`), ...access },
     clock: systemClock,
-    timeoutMs: 400,
+    timeoutMs,
   });
   const candidates = new RegisteredCandidates({
     store: new EtcdRegistryStore({ client, prefix: 'sluice' }),

@@ -29,7 +29,10 @@ async function errorOf(access: EtcdAccess): Promise<string> {
   }
 }
 
-describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
+/** For the tests in which a request must time out. */
+const SHORT_TIMEOUT_MS = 400;
+
+describe('an unreachable etcd', { concurrency: 5 }, () => {
   it('does not fail the start, is logged once, and is used when it is available', async () => {
     await using etcd = await startEtcd();
     await etcd.kill9();
@@ -53,7 +56,7 @@ describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
     await using etcd = await startEtcd();
     etcd.freeze();
     const began = performance.now();
-    const candidate = await startCandidate(etcd, 'a');
+    const candidate = await startCandidate(etcd, 'a', {}, SHORT_TIMEOUT_MS);
     await candidate[Symbol.asyncDispose]();
     assert.ok(performance.now() - began < 3_000);
     assert.deepEqual(
@@ -68,7 +71,8 @@ describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
     await using relay = await startRelay(etcd.port);
     relay.cut();
     const silent = `http://127.0.0.1:${relay.port}`;
-    await using candidate = await startCandidate(etcd, 'a', accessTo(dead, silent, etcd.endpoint));
+    const access = accessTo(dead, silent, etcd.endpoint);
+    await using candidate = await startCandidate(etcd, 'a', access, SHORT_TIMEOUT_MS);
     await eventually('it is registered', () => agree([candidate], ['a']));
   });
 
@@ -90,7 +94,7 @@ describe('an unreachable etcd', { timeout: 60_000, concurrency: 5 }, () => {
   });
 });
 
-describe('etcd with authentication', { timeout: 60_000 }, () => {
+describe('etcd with authentication', () => {
   let etcd: Etcd;
   const root = ['--user', 'root:pw'];
   before(async () => {
@@ -181,7 +185,7 @@ describe('etcd with authentication', { timeout: 60_000 }, () => {
   });
 });
 
-describe('etcd with TLS', { timeout: 60_000, concurrency: 4 }, () => {
+describe('etcd with TLS', { concurrency: 4 }, () => {
   let certificates: Certificates;
   let etcd: Etcd;
   before(async () => {

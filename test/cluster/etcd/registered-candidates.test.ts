@@ -4,23 +4,17 @@ import { startEtcd } from '../../support/etcd.ts';
 import { eventually } from '../../support/eventually.ts';
 import { agree, startCandidate } from './candidates.ts';
 
-it('an instance that is cut off from etcd may not lead before the others replace it', {
-  timeout: 60_000,
-}, async () => {
+it('an instance that is cut off from etcd may not lead before the others replace it', async () => {
   await using etcd = await startEtcd();
   await using a = await startCandidate(etcd, 'a');
   await using b = await startCandidate(etcd, 'b');
   await eventually('both are registered', () => agree([a, b], ['a', 'b']));
   b.relay.cut();
-  await eventually(
-    'it is replaced',
-    () => {
-      const isReplaced = !a.candidates.addresses.includes('b');
-      if (isReplaced) assert.equal(b.candidates.mayLead, false);
-      return isReplaced;
-    },
-    { within: 10_000 },
-  );
+  await eventually('it is replaced', () => {
+    const isReplaced = !a.candidates.addresses.includes('b');
+    if (isReplaced) assert.equal(b.candidates.mayLead, false);
+    return isReplaced;
+  });
   assert.equal(a.candidates.mayLead, true);
   b.relay.restore();
   await eventually('both are registered again', () => agree([a, b], ['a', 'b']));

@@ -61,7 +61,7 @@ for (const name of ['udp', 'tcp'] as const) {
     await eventually('c has left', () => a.sees(c) === 'gone' && b.sees(c) === 'gone');
     await c.transport.stop();
     await b.transport.stop();
-    await eventually('b has stopped', () => a.sees(b) === 'gone', { within: 15_000 });
+    await eventually('b has stopped', () => a.sees(b) === 'gone');
     assert.equal(a.swim.visibleShare, 1);
     for (const { rejected } of [a, b, c]) assert.deepEqual(rejected, []);
   });

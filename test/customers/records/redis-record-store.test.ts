@@ -16,6 +16,7 @@ import { RedisRecordStore } from '../../../src/customers/records/redis-record-st
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 
@@ -29,7 +30,7 @@ async function join(
   const connection = new RedisConnection({
     address: { host: '127.0.0.1', port, database: 0 },
     access: NO_CREDENTIALS,
-    timeoutMs: 1_000,
+    timeoutMs: PATIENCE_MS,
     clientName: 'test',
     clock: systemClock,
     logger: silentLogger,

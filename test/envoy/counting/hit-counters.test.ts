@@ -108,13 +108,15 @@ describe('counters of envoyproxy/ratelimit', () => {
   it('have its keys, and expire up to 5 minutes after their window', async () => {
     await using instance = await instanceOn(addressOf(redis), { keyPrefix: 'compare_' });
     const hits = hitsOf({ counter: 'café_key_', windowMs: 60_000, units: 3 });
+    const startedAt = performance.now();
     const [counted] = await instance.compatible.add([hits]);
     assert.equal(counted?.count, 3);
     assert.ok((counted?.resetMs ?? 0) > 0 && (counted?.resetMs ?? 0) <= 60_000);
     const [key = ''] = (await redis.cli('KEYS', 'compare_*')).split('\n');
     assert.match(key, /^compare_café_key_\d+$/);
     const lifetime = Number(await redis.cli('TTL', key));
-    assert.ok(lifetime >= 59 && lifetime < 360, `expires in ${lifetime} s`);
+    const elapsedSeconds = Math.ceil((performance.now() - startedAt) / 1_000);
+    assert.ok(lifetime >= 60 - elapsedSeconds && lifetime < 360, `expires in ${lifetime} s`);
   });
 
   it('count what other programs add, above the limit, too', async () => {

@@ -20,7 +20,7 @@ async function exceedLimit({ port }: Gateway): Promise<void> {
 
 async function shows(page: Page, selector: string, text: RegExp): Promise<void> {
   const isShown = async () => text.test(await textOf(page, selector));
-  await eventually(`${selector} shows ${text}`, isShown, { within: 30_000 });
+  await eventually(`${selector} shows ${text}`, isShown);
 }
 
 function configWithRedis(url: string) {

@@ -11,7 +11,6 @@ import { startUpstream } from '../../support/http.ts';
 import { startPeerFleet, TOKEN } from '../peers/peers-fleet.ts';
 
 const AT = Date.UTC(2026, 10, 23, 18);
-const PATIENCE = { within: 30_000 };
 
 function report(n: number): PeersStatus {
   const states = ['alive', 'suspect', 'dead', 'gone'] as const;
@@ -32,7 +31,7 @@ function report(n: number): PeersStatus {
   };
 }
 
-describe('the table of instances', { timeout: 120_000 }, () => {
+describe('the table of instances', () => {
   let browser: Browser;
   before(async () => {
     browser = await startBrowser();
@@ -92,22 +91,18 @@ describe('the table of instances', { timeout: 120_000 }, () => {
       page.locator('#peers td', { hasText: state }).count();
     assert.match(await textOf(page, '#status'), /No problems .*, 4 instances/);
     assert.equal(await inState('alive'), 3);
-    await eventually('there is a leader', async () => (await inState('partitions')) > 0, PATIENCE);
+    await eventually('there is a leader', async () => (await inState('partitions')) > 0);
     await last.gateway.kill9();
     // Its port refuses connections, which proves that the instance has stopped.
-    await eventually('it is gone', async () => (await inState('gone')) === 1, PATIENCE);
-    await eventually(
-      'three are left',
-      async () => /No problems .*, 3 instances/.test(await textOf(page, '#status')),
-      PATIENCE,
+    await eventually('it is gone', async () => (await inState('gone')) === 1);
+    await eventually('three are left', async () =>
+      /No problems .*, 3 instances/.test(await textOf(page, '#status')),
     );
     const frozen = fleet.instances[1];
     frozen?.gateway.signal('SIGSTOP');
     try {
-      await eventually(
-        'it is lost',
-        async () => /1 of 3 instances are unreachable/.test(await textOf(page, '#status')),
-        PATIENCE,
+      await eventually('it is lost', async () =>
+        /1 of 3 instances are unreachable/.test(await textOf(page, '#status')),
       );
       assert.equal(await inState('dead'), 1);
     } finally {

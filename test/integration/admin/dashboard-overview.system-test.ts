@@ -6,6 +6,7 @@ import { startApp } from '../../support/app.ts';
 import { openPage, startBrowser, textOf } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const LISTENERS = {
@@ -54,7 +55,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     t.after(() => redis.stop());
     const config = {
       ...LISTENERS,
-      redis: { url: redis.url, timeout: '2s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: {}, limits: ['api'] }],
       limits: { api: { key: 'ip', rate: '5/1h' } },
     };

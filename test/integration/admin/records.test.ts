@@ -10,6 +10,7 @@ import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Upstream } from '../../support/http.ts';
 import { startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const HEADERS = { 'x-api-key': 'k-42' };
@@ -59,7 +60,9 @@ describe('a customer', () => {
     });
     const startAll = async () => {
       const apps = await Promise.all(
-        ['a', 'b', 'c'].map((name) => start(name, { redis: { url: redis.url, timeout: '2s' } })),
+        ['a', 'b', 'c'].map((name) =>
+          start(name, { redis: { url: redis.url, timeout: PATIENCE } }),
+        ),
       );
       const stop = async (): Promise<void> =>
         void (await Promise.all(apps.map((app) => app[Symbol.asyncDispose]())));
@@ -85,12 +88,12 @@ describe('a customer', () => {
 
   it('stays blocked if an instance starts without Redis', async () => {
     const redis = await startRedis();
-    const first = await start('d', { redis: { url: redis.url } });
+    const first = await start('d', { redis: { url: redis.url, timeout: PATIENCE } });
     await change(first, 'blocked/header:x-api-key=k-42', { reason: 'abuse' });
     assert.equal(await statusOf(first), 403);
     await first[Symbol.asyncDispose]();
     await redis.stop();
-    await using second = await start('d', { redis: { url: redis.url } });
+    await using second = await start('d', { redis: { url: redis.url, timeout: PATIENCE } });
     assert.equal(await statusOf(second), 403);
   });
 

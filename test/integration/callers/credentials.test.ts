@@ -12,6 +12,7 @@ import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { addSlots, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
@@ -96,7 +97,7 @@ async function startServer(form: 'url' | 'cluster', args: readonly string[] = []
 }
 
 for (const form of ['url', 'cluster'] as const) {
-  const at = (url: string): object => ({ [form]: form === 'url' ? url : [url], timeout: '2s' });
+  const at = (url: string): object => ({ [form]: form === 'url' ? url : [url], timeout: PATIENCE });
 
   describe(`redis.${form}`, { concurrency: true }, () => {
     it('keeps the last password that worked, until Redis accepts the new one', async () => {
@@ -175,7 +176,7 @@ describe('redis.passwordFile', { concurrency: true }, () => {
   }
 
   const settings = (redis: Redis, passwordFile: string): object => ({
-    redis: { url: redis.url, username: 'sluice', passwordFile, timeout: '2s' },
+    redis: { url: redis.url, username: 'sluice', passwordFile, timeout: PATIENCE },
   });
 
   it('authenticates the open connection again, even if the configuration is broken', async () => {
@@ -237,7 +238,7 @@ it('a cluster keeps its password while one primary rejects the new one', async (
   await setUser(early, 'sluice', 'first', 'second');
   await setUser(late, 'sluice', 'first');
   await using app = await start({
-    redis: { cluster: [early.url], username: 'sluice', password: 'first', timeout: '2s' },
+    redis: { cluster: [early.url], username: 'sluice', password: 'first', timeout: PATIENCE },
   });
 
   await reload(app, 'first', 'second');
@@ -263,7 +264,7 @@ it('sentinels and their primary each get their new password', async () => {
   const nodes = group.addresses.map(({ host, port }) => `${host}:${port}`);
   const sentinel = { name: group.name, nodes, username: 'watcher', password: 'sentinel-first' };
   await using app = await start({
-    redis: { sentinel, username: 'sluice', password: 'data-first', timeout: '2s' },
+    redis: { sentinel, username: 'sluice', password: 'data-first', timeout: PATIENCE },
   });
 
   await reload(app, '-first', '-second');

@@ -8,6 +8,7 @@ import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Reply, Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
@@ -64,7 +65,7 @@ it('a large budget is exact in Redis, and is shown as money', async () => {
   await using redis = await startRedis();
   await using provider = await startProvider();
   const config = configOf(provider, { rate: '$50000/1mo' });
-  await using app = await startApp({ ...config, redis: { url: redis.url, timeout: '5s' } });
+  await using app = await startApp({ ...config, redis: { url: redis.url, timeout: PATIENCE } });
 
   const reply = await chat(app);
   assert.match(

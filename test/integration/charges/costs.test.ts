@@ -109,9 +109,6 @@ describe('costs', { concurrency: true }, () => {
     eventually(
       `${units} units of ${limit} are charged`,
       async () => (await charged(limit, to)) === units || undefined,
-      {
-        within: 2_000,
-      },
     );
 
   it('are read from a header, a field or the size of the response', async () => {

@@ -6,6 +6,7 @@ import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
@@ -41,7 +42,7 @@ describe('a key in Authorization, without plans or customers', () => {
     });
     redis = await startRedis();
     app = await startApp({
-      redis: { url: redis.url, timeout: '5s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       routes: Object.keys(KEYS).map((name) => ({
         match: { path: `/${name}` },
         respond: { status: 204 },
@@ -128,7 +129,7 @@ describe('a budget in money', () => {
       });
     });
     await using app = await startApp({
-      redis: { url: redis.url, timeout: '5s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { llm: { servers: [`http://127.0.0.1:${upstream.port}`] } },
       routes: [{ upstream: 'llm', limits: ['budget'] }],
       limits: {
@@ -185,7 +186,7 @@ describe('the usage list', () => {
     const plans = { pro: { rate: '400/1mo' }, internal: { unlimited: true } };
     await using redis = await startRedis();
     await using app = await startApp({
-      redis: { url: redis.url, timeout: '5s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       customers: key,
       routes: [{ respond: { status: 204 }, limits: ['monthly', 'patterns', 'by-method'] }],
       limits: {
@@ -239,7 +240,7 @@ describe('the usage list', () => {
     ];
     await using redis = await startRedis();
     await using app = await startApp({
-      redis: { url: redis.url, timeout: '5s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
       limits: { monthly: { key: 'header:authorization', rate: '300/1mo', overrides } },
     });

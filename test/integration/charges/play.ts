@@ -6,6 +6,7 @@ import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import { request } from '../../support/http.ts';
 import { LLM_FORMATS } from '../../support/llm-formats.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import type { Call, Ending, History } from './history.ts';
 import { INSTANCES } from './history.ts';
@@ -108,7 +109,7 @@ function configOf(limit: object, provider: Provider, redis: Redis): object {
   // The period must not end during the test.
   const firstDay = new Date().getUTCDate() < 15 ? 21 : 7;
   return {
-    redis: { url: redis.url, timeout: '10s', keyPrefix: randomUUID() },
+    redis: { url: redis.url, timeout: PATIENCE, keyPrefix: randomUUID() },
     upstreams: {
       patient: { servers },
       ...Object.fromEntries(timeouts.map(([name, timeout]) => [name, { servers, ...timeout }])),

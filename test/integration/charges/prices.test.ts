@@ -7,6 +7,7 @@ import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
@@ -62,7 +63,7 @@ describe('a budget', () => {
       strict: { ...budget, rate: '$1/1mo', reserve: 'max' },
     };
     app = await startApp({
-      redis: { url: redis.url, timeout: '5s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { provider: { servers: [provider.url] } },
       routes: Object.keys(limits).map((name) => ({
         match: { path: `/${name}/*` },

@@ -8,9 +8,9 @@ import { openPage, startBrowser, textOf } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { runSluice, startGateway } from '../../support/gateway-process.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
-const PATIENT = { within: 40_000 };
 const CONNECTIONS = 8;
 const SCRAPER = '<b>scraper</b>/1.0';
 const CONFIG = {
@@ -44,24 +44,16 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
     await using opened = await openPage(browser, `${gateway.adminUrl}/#/clients`);
     const { page, errors } = opened;
     await visit(gateway.port, 5, 'Mozilla/5.0');
-    await eventually(
-      'the usual number is known',
-      async () => {
-        const url = `${gateway.adminUrl}/v1/snapshot`;
-        const { crowd } = await read<{ crowd: { history: number[] } }>(url);
-        return crowd.history.filter((addresses) => addresses > 0).length >= 3;
-      },
-      PATIENT,
-    );
+    await eventually('the usual number is known', async () => {
+      const url = `${gateway.adminUrl}/v1/snapshot`;
+      const { crowd } = await read<{ crowd: { history: number[] } }>(url);
+      return crowd.history.filter((addresses) => addresses > 0).length >= 3;
+    });
     assert.match(await textOf(page, '#problems'), /No problems/);
 
     await visit(gateway.port, 1_000, SCRAPER);
     const notice = /Sudden crowd of clients [\d,]{3,} addresses.* usually \d.*<b>scraper<\/b>/;
-    await eventually(
-      'the notice',
-      async () => notice.test(await textOf(page, '#problems')),
-      PATIENT,
-    );
+    await eventually('the notice', async () => notice.test(await textOf(page, '#problems')));
     assert.match(await textOf(page, '#network-rows'), /10\.0\.\d+\.0\/24.*Other networks/);
     assert.deepEqual(await accessibilityErrors(page), []);
     await page.locator('#problems a').click();
@@ -72,7 +64,7 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
   it('counts each address once, over workers and over instances', async () => {
     const redis = await startRedis();
     await using _redis = { [Symbol.asyncDispose]: () => redis.stop() };
-    const config = { ...CONFIG, redis: { url: redis.url, timeout: '2s' } };
+    const config = { ...CONFIG, redis: { url: redis.url, timeout: PATIENCE } };
     await using withWorkers = await startGateway({ config: { ...config, workers: 2 } });
     await using other = await startApp(config);
     await visit(withWorkers.port, 40, SCRAPER);
@@ -84,11 +76,7 @@ describe('a crowd of clients', { timeout: 240_000 }, () => {
       [`${withWorkers.adminUrl}/v1/crowd?fleet=true`, 140, 60],
       [`${other.adminUrl}/v1/crowd?fleet=true`, 140, 60],
     ] as const) {
-      await eventually(
-        url,
-        async () => (await read<ShownCrowd>(url)).requests === requests,
-        PATIENT,
-      );
+      await eventually(url, async () => (await read<ShownCrowd>(url)).requests === requests);
       assert.ok(Math.abs((await read<ShownCrowd>(url)).addresses - addresses) <= 3, url);
     }
     const gauge = await metric(withWorkers.adminUrl, /^sluice_client_addresses /);

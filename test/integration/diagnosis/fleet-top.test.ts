@@ -25,7 +25,7 @@ interface Top {
   };
 }
 
-describe('the busiest keys of all instances', { timeout: 120_000 }, () => {
+describe('the busiest keys of all instances', () => {
   it('are exact sums; a crashed instance is missing until it expires; no Redis: 503', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
@@ -62,18 +62,12 @@ describe('the busiest keys of all instances', { timeout: 120_000 }, () => {
       return traffic.scope === 'all' && traffic.instances === 3 && busy?.length === 2;
     });
     await last.kill9();
-    await eventually('it is missed', async () => (await top()).fleet.missing.length === 1, {
-      within: 10_000,
+    await eventually('it is missed', async () => (await top()).fleet.missing.length === 1);
+    await eventually('it is gone', async () => {
+      const { fleet: now } = await top();
+      return now.instances.length === 2 && now.missing.length === 0;
     });
-    await eventually(
-      'it is gone',
-      async () => {
-        const { fleet: now } = await top();
-        return now.instances.length === 2 && now.missing.length === 0;
-      },
-      { within: 15_000 },
-    );
     await redis.kill9();
-    await eventually('503', async () => (await ask()).status === 503, { within: 10_000 });
+    await eventually('503', async () => (await ask()).status === 503);
   });
 });

@@ -3,6 +3,7 @@ import { it } from 'node:test';
 import { eventually } from '../../support/eventually.ts';
 import { startGateway } from '../../support/gateway-process.ts';
 import { request } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 interface Top {
@@ -14,7 +15,7 @@ it('shows a name that only a worker of another instance has seen', async () => {
   const config = {
     listen: '127.0.0.1:0',
     admin: { listen: '127.0.0.1:0' },
-    redis: { url: redis.url, timeout: '10s' },
+    redis: { url: redis.url, timeout: PATIENCE },
     routes: [{ respond: {}, limits: ['tenants'] }],
     limits: { tenants: { key: 'header:x-tenant', rate: '100/1h', showKey: 'header:x-tenant' } },
   };
@@ -26,5 +27,5 @@ it('shows a name that only a worker of another instance has seen', async () => {
     const response = await fetch(`${idle.adminUrl}/v1/top?limit=tenants&fleet=true`);
     return response.ok && ((await response.json()) as Top).requested[0]?.name === 'Acme Inc';
   };
-  await eventually('the other instance has the name', isNamed, { within: 30_000 });
+  await eventually('the other instance has the name', isNamed);
 });

@@ -15,7 +15,6 @@ import { request } from '../../support/http.ts';
 
 const GLOBEX = hashText('globex');
 const EVENTS = { 'content-type': 'text/event-stream' };
-const WITHIN = { within: 20_000 };
 
 /** Starts a proxy whose upstream responds, and whose time passes, only when the test says so. */
 async function start(t: TestContext, limit: object = {}, log: object = {}) {
@@ -64,11 +63,11 @@ async function start(t: TestContext, limit: object = {}, log: object = {}) {
     pass: (ms: number): void => {
       now += ms;
     },
-    ended: (count: number) => eventually('the end', () => logged().length === count, WITHIN),
+    ended: (count: number) => eventually('the end', () => logged().length === count),
   };
 }
 
-describe('the time of an upstream', { timeout: 60_000 }, () => {
+describe('the time of an upstream', () => {
   it('counts while requests are running, and only once', async (t) => {
     const { call, pass, ranking, ended, logged } = await start(t);
     const light = await call('light');
@@ -78,7 +77,7 @@ describe('the time of an upstream', { timeout: 60_000 }, () => {
 
     const reports = [await call('globex'), await call('globex')];
     pass(3_000);
-    await eventually('running time', async () => (await ranking())[0]?.[1] === 6_000, WITHIN);
+    await eventually('running time', async () => (await ranking())[0]?.[1] === 6_000);
 
     pass(1_000);
     for (const { upstream } of reports) upstream.end();
@@ -128,7 +127,7 @@ describe('the time of an upstream', { timeout: 60_000 }, () => {
     (await response).on('error', () => {});
     pass(100);
     client.destroy();
-    await eventually('the disconnect', async () => (await ranking()).length === 1, WITHIN);
+    await eventually('the disconnect', async () => (await ranking()).length === 1);
 
     pass(2_000);
     upstream.end();

@@ -9,11 +9,12 @@ import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const limits = (units: number): string =>
   'domain: shop\n' +
-  `descriptors: [{ key: client, rate_limit: { unit: hour, requests_per_unit: ${units} } }]\n`;
+  `descriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: ${units} } }]\n`;
 
 /** The status of each of `count` requests. */
 async function ask(port: number, client: string, count: number): Promise<readonly number[]> {
@@ -36,7 +37,7 @@ test('without routes, only the service listens; changed limits apply on their ow
   const otherPort = await freePort();
   await using app = await startApp({
     listen: `127.0.0.1:${proxyPort}`,
-    redis: { url: redis.url },
+    redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', http: [`127.0.0.1:${otherPort}`], config: folder },
   });
   assert.deepEqual(await ask(app.port, 'alice', 3), [200, 200, 429]);
@@ -70,7 +71,7 @@ test('an instance can also be a proxy, and replaces the Unix socket left by a cr
   renameSync(`${socket}.new`, socket);
   await new Promise((resolve) => crashed.close(resolve));
   await using app = await startApp({
-    redis: { url: redis.url },
+    redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: `unix:${socket}`, http: [`127.0.0.1:${port}`], config: folder },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app' }],

@@ -7,13 +7,14 @@ import { createCertificates } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startPrometheus } from '../../support/prometheus.ts';
 import { startRedis } from '../../support/redis.ts';
 import { startControlPlane } from '../../support/xds-control-plane.ts';
 
 const domain = (requestsPerUnit: number) => ({
   domain: 'shop',
-  descriptors: [{ key: 'client', limit: { requestsPerUnit, unit: 'HOUR' as const } }],
+  descriptors: [{ key: 'client', limit: { requestsPerUnit, unit: 'YEAR' as const } }],
 });
 
 /** Starts an xDS server, and an instance with two workers. */
@@ -28,7 +29,7 @@ async function start(t: TestContext) {
   const xds = { server: `127.0.0.1:${controlPlane.port}`, tls: { ca, cert, key } };
   const config = {
     workers: 2,
-    redis: { url: redis.url },
+    redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', xds },
   };
   return { controlPlane, app: resources.use(await startApp(config)) };
@@ -46,7 +47,7 @@ test('limits of an xDS server apply to all workers, and survive a file reload', 
   };
   assert.equal(await limits(), '');
   assert.equal((await controlPlane.publish('1', [domain(5)])).error, undefined);
-  const expected = /^shop\.client: unit=HOUR requests_per_unit=5, [^,]*, [^,]*$/;
+  const expected = /^shop\.client: unit=YEAR requests_per_unit=5, [^,]*, [^,]*$/;
   assert.match(await limits(), expected);
 
   const rejected = await controlPlane.publish('2', [domain(6), domain(7)]);
@@ -64,7 +65,7 @@ test("Envoy Gateway's dashboard shows the hits of all workers", async (t) => {
   await using prometheus = await startPrometheus({ targets: [`127.0.0.1:${app.adminPort}`] });
   const route = 'httproute/default/http-ratelimit/rule/0/match/0/ratelimit_example';
   const rule = 'rule-0-match-0';
-  const limit = { requestsPerUnit: 10, unit: 'HOUR' as const };
+  const limit = { requestsPerUnit: 10, unit: 'YEAR' as const };
   const descriptors = [
     { key: route, value: route, descriptors: [{ key: rule, value: rule, limit }] },
   ];

@@ -5,6 +5,7 @@ import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import type { Reply, Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
@@ -41,7 +42,7 @@ describe('limits', { concurrency: 4 }, () => {
       // Cost headers of other clients are ignored.
       trustedProxies: ['127.0.0.1'],
       headers,
-      redis: { url: redis.url, timeout: '2s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { app: { servers: [upstream.url] } },
       routes: listed.map((limits) => ({
         match: { path: `/${limits.join('-')}` },
@@ -51,10 +52,7 @@ describe('limits', { concurrency: 4 }, () => {
       limits: Object.fromEntries(
         Object.entries(LIMITS)
           .filter(([name]) => used.has(name))
-          .map(([name, limit]) => [
-            name,
-            { key: 'header:x-api-key', algorithm: 'fixed-window', ...limit },
-          ]),
+          .map(([name, limit]) => [name, { key: 'header:x-api-key', ...limit }]),
       ),
     };
   }

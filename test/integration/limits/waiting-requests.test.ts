@@ -77,7 +77,7 @@ async function startBusy<I extends Instance & AsyncDisposable>(
   }
 
   async function send(options: Omit<RequestOptions, 'port'> = {}): Promise<Connection> {
-    const connection = await Connection.open(port, 30_000);
+    const connection = await Connection.open(port);
     t.after(() => connection.socket.destroy());
     connection.write(formatRequest({ port, ...options }));
     return connection;

@@ -8,6 +8,7 @@ import { startGateway } from '../../support/gateway-process.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
 import { startCollector } from '../../support/otlp-collector.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 /** Waits until the samples of a metric that start with `series` have this sum. */
@@ -25,7 +26,7 @@ function loggedRequest(gateway: Gateway, path: string) {
   return eventually(`${path} is logged`, find).then((line) => JSON.parse(line));
 }
 
-describe('waiting requests', { timeout: 120_000 }, () => {
+describe('waiting requests', () => {
   for (const workers of [1, 2]) {
     it(`are visible, and counted once, with ${workers} worker(s)`, async () => {
       const release = Promise.withResolvers<void>();
@@ -40,7 +41,7 @@ describe('waiting requests', { timeout: 120_000 }, () => {
           listen: '127.0.0.1:0',
           admin: { listen: '127.0.0.1:0' },
           workers,
-          redis: { url: redis.url, timeout: '5s' },
+          redis: { url: redis.url, timeout: PATIENCE },
           tracing: { endpoint: collector.url, sample: 1 },
           upstreams: { app: { servers: [upstream.url] } },
           routes: [{ upstream: 'app', limits: ['app'] }],

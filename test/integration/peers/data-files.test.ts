@@ -8,6 +8,7 @@ import { blockCommand } from '../../../src/cli/block.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { freePort } from '../../support/free-port.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const NEWER_RECORDS = '["sluice records 2",1]\n';
@@ -95,7 +96,7 @@ describe('the data directory', () => {
     writeFileSync(join(data, 'records-0'), NEWER_RECORDS);
     writeFileSync(join(data, 'local-0'), NEWER_COUNTERS);
 
-    await using app = await start({ redis: { url: redis.url, timeout: '2s' } });
+    await using app = await start({ redis: { url: redis.url, timeout: PATIENCE } });
     assert.equal(await block(app), '{"reason":"leak"}');
     await app.stop();
     assert.equal(dataWarnings(app).length, 2);
@@ -132,7 +133,7 @@ describe('the data directory', () => {
 
     await using redis = await startRedis();
     const { peers } = await peersOfOne();
-    for (const settings of [{ peers }, { redis: { url: redis.url } }]) {
+    for (const settings of [{ peers }, { redis: { url: redis.url, timeout: PATIENCE } }]) {
       await using app = await start(settings);
       const limits = dataWarnings(app).map(({ limit }) => limit);
       assert.deepEqual(limits, ['monthly']);

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { eventually } from '../../support/eventually.ts';
 import { startGateway } from '../../support/gateway-process.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { callAdmin, startPeerFleet } from './peers-fleet.ts';
@@ -15,9 +16,7 @@ const WARNING = /records: a peer has no Redis/;
 const has = async (instance: PeerInstance, path: string): Promise<boolean> =>
   (await callAdmin(instance, 'GET', path)).ok;
 
-it('adding Redis to peers carries their records over, and warns of quotas', {
-  timeout: 120_000,
-}, async (t) => {
+it('adding Redis to peers carries their records over, and warns of quotas', async (t) => {
   const redis = await startRedis();
   t.after(() => redis.stop());
   const upstream = 'http://127.0.0.1:9';
@@ -31,7 +30,7 @@ it('adding Redis to peers carries their records over, and warns of quotas', {
   await fleet.together();
   const [a, b] = fleet.instances;
   assert.ok(a && b);
-  const more = { redis: { url: redis.url, timeout: '5s' } };
+  const more = { redis: { url: redis.url, timeout: PATIENCE } };
   for (const path of [BEFORE, DELETED]) assert.ok((await callAdmin(b, 'PUT', path, {})).ok);
 
   await a.gateway.stop();
@@ -61,7 +60,7 @@ it('adding Redis to peers carries their records over, and warns of quotas', {
   const statusOf = async (path: string) => (await fetch(alone.adminUrl + path)).status;
   for (const path of [BEFORE, DURING]) {
     const isStored = async () => (await statusOf(path)) === 200;
-    await eventually('Redis has the block', isStored, { within: 30_000 });
+    await eventually('Redis has the block', isStored);
   }
   assert.equal(await statusOf(DELETED), 404);
 });

@@ -13,6 +13,7 @@ import { freePort } from '../../support/free-port.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
 import type { Network } from '../../support/network.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 
 export type PeerSharingName = ReplicatedSharing | LeaderSharingName;
 
@@ -137,7 +138,7 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
     const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> =>
       startGateway({
         config: { ...config, peers: { ...config.peers, ...peers }, ...more },
-        readyWithin: options.readyWithin ?? 30_000,
+        readyWithin: options.readyWithin ?? PATIENCE_MS,
         ...(place === undefined ? {} : { netns: place.netns }),
       });
     let gateway = await launch();
@@ -175,7 +176,7 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
               of.every((each) => each === instance || alive.includes(each.peerAddress))
             );
           },
-          { within: 30_000, every: 50 },
+          { every: 50 },
         );
       }
     },

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { startEtcd } from '../../support/etcd.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -15,7 +16,7 @@ import { startRedis } from '../../support/redis.ts';
 import type { PeerFleet, PeerFleetOptions, PeerInstance } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 
-const LIMIT = { rate: '4/1h', algorithm: 'fixed-window' };
+const LIMIT = { rate: `4/${ENDLESS}`, algorithm: 'fixed-window' };
 const KEY = { 'x-api-key': 'k' };
 
 const statusOf = async ({ gateway }: PeerInstance, path = '/shared'): Promise<number> =>
@@ -116,17 +117,13 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
       readFileSync(cluster.list, 'utf8').replace(c.peerAddress, '# moved'),
     );
     await c.gateway.kill9();
-    await eventually(
-      'it is gone for both',
-      async () => {
-        const reports = await Promise.all([a, b].map(peersOf));
-        return reports.every(({ visibleShare, peers }) => {
-          const moved = peers.find(({ address }) => address === c.peerAddress);
-          return visibleShare === 1 && (moved === undefined || moved.state === 'gone');
-        });
-      },
-      { within: 15_000 },
-    );
+    await eventually('it is gone for both', async () => {
+      const reports = await Promise.all([a, b].map(peersOf));
+      return reports.every(({ visibleShare, peers }) => {
+        const moved = peers.find(({ address }) => address === c.peerAddress);
+        return visibleShare === 1 && (moved === undefined || moved.state === 'gone');
+      });
+    });
   });
 
   it('with different secrets ignore and count each other’s messages', async () => {

@@ -94,9 +94,7 @@ it('a rotation of the secret loses no request, count, customer or block', {
       for (const instance of fleet.instances) {
         await reloadWith(instance, secret);
         const { rounds } = load;
-        await eventually('a round of requests ends', () => load.rounds > rounds, {
-          within: 30_000,
-        });
+        await eventually('a round of requests ends', () => load.rounds > rounds);
       }
     }
   }

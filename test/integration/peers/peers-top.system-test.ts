@@ -25,12 +25,12 @@ async function top({ gateway }: PeerInstance, limit: string): Promise<Top> {
   return (await reply.json()) as Top;
 }
 
-describe('the busiest keys of instances without Redis', { timeout: 120_000 }, () => {
+describe('the busiest keys of instances without Redis', () => {
   it('are exact sums, sent on request; frozen instances are missing, stopped are not', async () => {
     await using upstream = await startUpstream();
     await using fleet = await startPeerFleet({
       sharing: 'mesh',
-      limit: { rate: '10/1h', algorithm: 'fixed-window' },
+      limit: { rate: '10/1h' },
       upstream: upstream.url,
       instances: 3,
     });
@@ -86,9 +86,6 @@ describe('the busiest keys of instances without Redis', { timeout: 120_000 }, ()
     await eventually(
       'it is not missed',
       async () => (await top(first, 'alone')).fleet.missing.length === 0,
-      {
-        within: 20_000,
-      },
     );
   });
 });

@@ -141,7 +141,7 @@ const nginxConfig = (folder: string, port: number): string => `
     server { listen 127.0.0.1:${port}; root ${folder}; }
   }`;
 
-describe('through Sluice', { timeout: 120_000 }, () => {
+describe('through Sluice', () => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-applications-'));
   const servers = new AsyncDisposableStack();
   let app: RunningApp;
@@ -166,7 +166,6 @@ describe('through Sluice', { timeout: 120_000 }, () => {
         PYTHONDONTWRITEBYTECODE: '1',
       },
       ready: () => respondsOk(`${url}/small`),
-      withinMs: 30_000,
     });
     servers.use(server);
     return url;

@@ -73,7 +73,6 @@ async function startNginx(): Promise<
     args: ['-p', dir, '-c', join(dir, 'nginx.conf'), '-e', join(dir, 'error.log')],
     dir,
     ready: () => respondsOk(`http://127.0.0.1:${http1}/`),
-    withinMs: 10_000,
   });
   return { http1, http2, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }

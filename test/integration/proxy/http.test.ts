@@ -21,7 +21,7 @@ function config(upstream: Upstream, rate: string, more: object = {}): object {
     admin: { listen: '127.0.0.1:0' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ match: { path: '/*' }, upstream: 'app', limits: ['l'] }],
-    limits: { l: { key: 'header:x-api-key|ip', rate, algorithm: 'fixed-window' } },
+    limits: { l: { key: 'header:x-api-key|ip', rate } },
     ...more,
   };
 }
@@ -196,11 +196,10 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
         },
         routes,
         limits: {
-          l: { key: 'header:x-api-key', rate: '4/1h', algorithm: 'fixed-window' },
+          l: { key: 'header:x-api-key', rate: '4/1h' },
           tried: {
             key: 'header:x-api-key',
             rate: '3/1h',
-            algorithm: 'fixed-window',
             mode: 'shadow',
           },
         },

@@ -34,7 +34,7 @@ function requestTwice(page: Page, url: string): Promise<unknown[]> {
   }, url);
 }
 
-describe('a browser over HTTPS', { timeout: 120_000 }, () => {
+describe('a browser over HTTPS', () => {
   let certificates: Certificates;
   let app: Upstream;
   let browser: Browser;

@@ -24,7 +24,7 @@ it('clients behind HAProxy have their own limits, with both PROXY protocol versi
         { match: { path: '/orders' }, upstream: 'app', limits: ['per-client'] },
         { upstream: 'app' },
       ],
-      limits: { 'per-client': { key: 'ip', rate: '2/1d', algorithm: 'fixed-window' } },
+      limits: { 'per-client': { key: 'ip', rate: '2/1d' } },
     },
   });
   const { port } = gateway;
@@ -45,10 +45,7 @@ it('clients behind HAProxy have their own limits, with both PROXY protocol versi
     return response.statusCode === 200 ? body : String(response.statusCode);
   };
   for (const [i, { name }] of servers.entries()) {
-    await eventually('the server is up', async () => (await haproxy.stats(name)).up, {
-      within: 20_000,
-      every: 50,
-    });
+    await eventually('the server is up', async () => (await haproxy.stats(name)).up, { every: 50 });
     for (const client of [`127.0.1.${i}`, `127.0.2.${i}`]) {
       const results = [
         await request(name, client),

@@ -45,7 +45,6 @@ describe('Unix sockets', () => {
       args: ['--bind', `unix:${app}`, 'app:application'],
       dir,
       ready: async () => (await request({ socketPath: app })).status === 200,
-      withinMs: 30_000,
       // SIGKILL would leave its worker running.
       stopSignal: 'SIGQUIT',
     });
@@ -84,7 +83,6 @@ describe('Unix sockets', () => {
       dir: temp,
       ready: async () =>
         (await request({ port, host: '127.0.0.1', localAddress: '127.0.0.9' })).status === 200,
-      withinMs: 30_000,
     });
     for (const localAddress of ['127.0.0.2', '127.0.0.2', '127.0.0.2', '127.0.0.3']) {
       const { status, text } = await request({ port, host: '127.0.0.1', localAddress });

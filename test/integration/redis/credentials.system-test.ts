@@ -6,6 +6,7 @@ import { it } from 'node:test';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startGateway } from '../../support/gateway-process.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const DOMAIN = {
@@ -27,15 +28,12 @@ it('all processes use a new password, and a new worker starts despite a rejected
     config: {
       admin: { listen: '127.0.0.1:0' },
       workers: 2,
-      redis: { url: redis.url, username: 'sluice', passwordFile, timeout: '2s' },
+      redis: { url: redis.url, username: 'sluice', passwordFile, timeout: PATIENCE },
       rateLimitService: { listen: '127.0.0.1:0', http: [http], config: limits, onFailure: 'deny' },
     },
-    readyWithin: 60_000,
   });
   const logged = (text: string, times: number) =>
-    eventually(`${times} lines have "${text}"`, () => gateway.stdout().split(text).length > times, {
-      within: 60_000,
-    });
+    eventually(`${times} lines have "${text}"`, () => gateway.stdout().split(text).length > times);
   const allAreConnected = () =>
     eventually('three processes are connected', async () => {
       const clients = await redis.cli('CLIENT', 'LIST');

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { startUpstream } from '../../support/http.ts';
@@ -51,7 +52,7 @@ describe('three instances on one Redis', () => {
   }
 
   for (const limit of [
-    { algorithm: 'fixed-window', rate: '100/1h' },
+    { algorithm: 'fixed-window', rate: `100/${ENDLESS}` },
     { algorithm: 'sliding-window', rate: '100/1h' },
     { algorithm: 'sliding-window', rate: '100/1h', buckets: 13 },
   ]) {
@@ -116,7 +117,7 @@ describe('three instances on one Redis', () => {
   });
 
   it('keep their counts over a restart of Redis, and deny requests until it is back', async () => {
-    const limit = { algorithm: 'fixed-window', rate: '100/1d', onFailure: 'deny' };
+    const limit = { algorithm: 'fixed-window', rate: `100/${ENDLESS}`, onFailure: 'deny' };
     await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
     const answers = await fleet.offer(20, 'restarted');
     assert.equal(count(answers, 200), 60);

@@ -1,6 +1,7 @@
 /** `lease: auto` through whole instances. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { startUpstream } from '../../support/http.ts';
@@ -22,7 +23,7 @@ describe('instances with leases', () => {
   });
 
   it('together stay within the limit, partly from memory, and charge Redis correctly', async () => {
-    const limit = { rate: '2000/1h', algorithm: 'fixed-window', lease: 'auto' };
+    const limit = { rate: `2000/${ENDLESS}`, algorithm: 'fixed-window', lease: 'auto' };
     await using fleet = await startFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
@@ -45,7 +46,7 @@ describe('instances with leases', () => {
     assert.ok(leased > 0);
     await offer(500);
     assert.ok(allowed <= 2_000);
-    // A denial is cached for the hour, even if the other instance has returned its units since.
+    // A denial is cached for the window, even if the other instance has returned its units since.
     assert.ok(allowed >= 2_000 - 2 * 250, `${allowed}`);
     await eventually('every leased unit was used or returned', async () => {
       const [acquired, used, returned] = await Promise.all(

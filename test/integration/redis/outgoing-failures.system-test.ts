@@ -249,7 +249,7 @@ async function assertSurvives(dependency: Dependency, fault: Fault): Promise<voi
     limits: { l: { key: 'ip', rate: '100000/1h' } },
     ...config,
   });
-  const slowly = { every: 250, within: 60_000 };
+  const slowly = { every: 250 };
   await eventually('it works', () => isWorking(app, dependency, front), slowly);
 
   const { connections = 1, statuses = [200] } = dependency;

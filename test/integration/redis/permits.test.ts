@@ -5,6 +5,7 @@ import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { Connection, formatRequest, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const MAX = 6;
@@ -21,7 +22,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
     listen: '127.0.0.1:0',
     admin: { listen: '127.0.0.1:0' },
     log: { level: 'error' },
-    redis: { url: redis.url, timeout: '5s', instances: 3 },
+    redis: { url: redis.url, timeout: PATIENCE, instances: 3 },
     upstreams: { app: { servers: [upstream.url] } },
     routes: ['local', 'deny'].map((name) => ({
       match: { path: `/${name}` },
@@ -41,7 +42,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
   const offer = async (path: keyof typeof inFlight): Promise<number> => {
     let denied = 0;
     for (const { port } of gateways) {
-      const client = started.use(await Connection.open(port, 60_000));
+      const client = started.use(await Connection.open(port));
       const before = inFlight[path];
       let answered = false;
       client.write(formatRequest({ port, path }));
@@ -78,7 +79,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
       assert.deepEqual([await offer('/local'), await offer('/deny')], [3, 3]);
       return (await decidedByRedis()).every((count, i) => count > (before[i] ?? 0));
     },
-    { within: 15_000, every: 50 },
+    { every: 50 },
   );
   assert.deepEqual(inFlight, { '/local': MAX, '/deny': MAX });
 });

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -10,7 +11,7 @@ import { startRedisCluster } from '../../support/redis-cluster.ts';
 
 const LIMIT = 20;
 
-describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
+describe('instances on a cluster', { concurrency: 2 }, () => {
   it('clients get only 200 and 429; limits hold before and after a primary’s crash', async () => {
     await using cluster = await startRedisCluster();
     await using upstream = await startUpstream();
@@ -28,7 +29,7 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
       limits: {
         'per-key': {
           key: 'header:x-key',
-          rate: `${LIMIT}/1d`,
+          rate: `${LIMIT}/${ENDLESS}`,
           algorithm: 'fixed-window',
           sharing: 'redis',
         },
@@ -50,12 +51,12 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
         const keys = Array.from({ length: 6 }, (_, i) => `a${attempts}-${i}`);
         return (await Promise.all(keys.map(countAllowed))).every((each) => each === LIMIT);
       };
-      await eventually('exact over all shards', exact, { within: 20_000, every: 50 });
+      await eventually('exact over all shards', exact, { every: 50 });
       await (await cluster.primaryOf('any')).kill9();
       // Without its shard, each instance allows its share, half of the limit. A key may be counted
       // both in Redis and in memory.
       assert.ok((await countAllowed('during')) <= 2 * LIMIT);
-      await eventually('exact again', exact, { within: 30_000, every: 50 });
+      await eventually('exact again', exact, { every: 50 });
     } finally {
       await Promise.all(gateways.map((gateway) => gateway.stop()));
     }
@@ -77,8 +78,8 @@ describe('instances on a cluster', { timeout: 60_000, concurrency: 2 }, () => {
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['whole', 'per-key'] }],
       limits: {
-        whole: { ...shared, key: 'global', rate: '1000000/1d' },
-        'per-key': { ...shared, key: 'header:x-key', rate: `${LIMIT}/1d` },
+        whole: { ...shared, key: 'global', rate: `1000000/${ENDLESS}` },
+        'per-key': { ...shared, key: 'header:x-key', rate: `${LIMIT}/${ENDLESS}` },
       },
     };
     const gateways = await Promise.all([startGateway({ config }), startGateway({ config })]);

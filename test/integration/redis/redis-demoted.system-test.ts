@@ -29,10 +29,7 @@ const TIMEOUT_MS = 250;
 const PATIENT = { replicas: 0 };
 const POLICY = forever(200);
 
-describe('a cluster or sentinel setup that cannot count', {
-  timeout: 60_000,
-  concurrency: 2,
-}, () => {
+describe('a cluster or sentinel setup that cannot count', { concurrency: 2 }, () => {
   it('wrong password: is logged, requests are decided, and counting resumes if fixed', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     await cluster.onPrimaries('ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all');
@@ -72,17 +69,13 @@ describe('a cluster or sentinel setup that cannot count', {
     const load = startLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
     await sleep(300);
     const orderedAt = performance.now();
-    await eventually(
-      'another is primary',
-      async () => {
-        // Sentinels reject a failover while one is in progress, and abort it if the machine is too
-        // busy.
-        await sentinel.sentinels[0]?.cli('SENTINEL', 'FAILOVER', sentinel.name).catch(() => {});
-        await sleep(1_000);
-        return (await sentinel.primary()) !== old;
-      },
-      { within: 40_000 },
-    );
+    await eventually('another is primary', async () => {
+      // Sentinels reject a failover while one is in progress, and abort it if the machine is too
+      // busy.
+      await sentinel.sentinels[0]?.cli('SENTINEL', 'FAILOVER', sentinel.name).catch(() => {});
+      await sleep(1_000);
+      return (await sentinel.primary()) !== old;
+    });
     await untilDecided([gateway]);
     await sleep(300);
     await load.stop();

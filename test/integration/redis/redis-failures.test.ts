@@ -7,6 +7,7 @@ import { describe, it } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { startDelayProxy } from '../../support/delay-proxy.ts';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
@@ -233,7 +234,7 @@ describe('Redis fails and recovers', () => {
   it('Redis loses its data: clients do not get a new quota', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
-    const limit = { rate: '2/1h', algorithm: 'fixed-window' };
+    const limit = { rate: `2/${ENDLESS}`, algorithm: 'fixed-window' };
     await using gateway = await startApp(config(redis.url, upstream.url, limit));
     const status = async (): Promise<number> => (await request({ port: gateway.port })).status;
     assert.deepEqual(
@@ -255,14 +256,13 @@ describe('Redis is 20 ms away', () => {
     await using redis = await startRedis();
     await using far = await startDelayProxy(redis.port, 10);
     await using upstream = await startUpstream();
-    const limit = { algorithm: 'fixed-window', rate: '60/1h' };
+    const limit = { algorithm: 'fixed-window', rate: `60/${ENDLESS}` };
     const redisUrl = `redis://127.0.0.1:${far.port}`;
     await using fleet = await startFleet({
       redisUrl,
       upstream: upstream.url,
       limit,
       gateways: 2,
-      redisTimeout: '5s',
     });
     const answers = [...(await fleet.offer(50, 'far')), ...(await fleet.offer(20, 'far'))];
     assert.deepEqual([count(answers, 200), count(answers, 429)], [60, 80]);

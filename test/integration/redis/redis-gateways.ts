@@ -22,17 +22,15 @@ import type { CounterScripts } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
+import { ENDLESS_MS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS } from '../../support/redis.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
 import type { RedisSentinel } from '../../support/redis-sentinel.ts';
 
-/** Windows of 10,000 days, aligned to Unix time, so that none ends during a test. */
-const AGE = 10_000 * 86_400_000;
-
 /** A fixed window that never ends, so that all charges stay readable. */
 export function forever(limit: number): Policy {
-  return { algorithm: 'fixed-window', limit, windowMs: AGE };
+  return { algorithm: 'fixed-window', limit, windowMs: ENDLESS_MS };
 }
 
 /** Nothing is allowed without Redis, so that its counters can be compared with the decisions. */
@@ -346,7 +344,7 @@ export async function untilDecided(
       }
       return true;
     },
-    { within: 30_000, every: 20 },
+    { every: 20 },
   );
 }
 

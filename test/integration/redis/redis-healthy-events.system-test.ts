@@ -15,7 +15,6 @@ import { startRedisCluster } from '../../support/redis-cluster.ts';
 
 const LIMIT = 1_000;
 const FLEET_KEY = redisKeys('sluice').fleetMarks;
-const PATIENTLY = { within: 20_000 };
 const STALL_MS = 3_000;
 const SIGNS_OF_LOSS = /^sluice_(store_rollbacks|usage_losses|\w*restored\w*)_total.* [1-9]/m;
 
@@ -58,7 +57,7 @@ async function assertHarmless(redis: object, event: () => Promise<unknown>): Pro
   const apps = [first, second];
   const untilComplete = async (units: number): Promise<void> => {
     for (const app of apps) {
-      await eventually(`${units} units are billed`, () => hasCompleteUsage(app, units), PATIENTLY);
+      await eventually(`${units} units are billed`, () => hasCompleteUsage(app, units));
     }
   };
 
@@ -69,7 +68,7 @@ async function assertHarmless(redis: object, event: () => Promise<unknown>): Pro
   await untilComplete(4);
   for (const app of apps) await spend(app);
   await untilComplete(6);
-  await eventually('6 units are counted', async () => (await countedUnits(first)) === 6, PATIENTLY);
+  await eventually('6 units are counted', async () => (await countedUnits(first)) === 6);
 
   for (const app of apps) {
     const metrics = await request({ port: app.adminPort, path: '/metrics' });
@@ -87,7 +86,7 @@ async function hasRole(node: Redis, role: 'master' | 'slave'): Promise<boolean> 
   return (await node.cli('ROLE')).startsWith(role);
 }
 
-describe('no loss is suspected', { timeout: 120_000 }, () => {
+describe('no loss is suspected', () => {
   it('after BGSAVE', async () => {
     await using redis = await startRedis();
     await assertHarmless({ url: redis.url }, () => redis.cli('BGSAVE'));
@@ -127,7 +126,7 @@ describe('no loss is suspected', { timeout: 120_000 }, () => {
     await assertHarmless(clusterSettings(cluster), async () => {
       for (const replica of replicas) {
         await replica.cli('CLUSTER', 'FAILOVER');
-        await eventually('the replica is promoted', () => hasRole(replica, 'master'), PATIENTLY);
+        await eventually('the replica is promoted', () => hasRole(replica, 'master'));
       }
     });
   });

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../../support/app.ts';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -70,7 +71,7 @@ describe('instances on one Redis', () => {
   });
 
   it('a key reset through one instance is reset on all of them within two seconds', async () => {
-    const limit = { rate: '3/1h', algorithm: 'fixed-window' };
+    const limit = { rate: '3/1h' };
     await using fleet = await startFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
@@ -102,7 +103,7 @@ describe('instances on one Redis', () => {
   it('every key has the prefix and a TTL', async () => {
     const hashes: string[] = [];
     for (const limit of [
-      { algorithm: 'fixed-window', rate: ['5/1h', '7/1d'] },
+      { algorithm: 'fixed-window', rate: [`5/${ENDLESS}`, '7/20000d'] },
       { algorithm: 'sliding-window', rate: '5/1h', buckets: 12 },
       { algorithm: 'token-bucket', rate: '5/1h' },
       { algorithm: 'concurrency', max: 5 },
@@ -124,14 +125,15 @@ describe('instances on one Redis', () => {
     for (const key of keys) {
       assert.match(key, /^fleet:/);
       const ttl = Number(await redis.cli('PTTL', key));
-      const days = /^fleet:recovery:|:marks/.test(key) ? 30 : 1;
+      const usualDays = /^fleet:recovery:|:marks/.test(key) ? 30 : 1;
+      const days = key.endsWith(hashText('fixed-window')) ? 20_000 : usualDays;
       // -2: the key has expired.
       assert.ok(ttl === -2 || (ttl > 0 && ttl <= days * 24 * 3_600_000), `${key} ${ttl}`);
     }
   });
 
   it('cached denials cost few round trips', async () => {
-    const limit = { rate: '5/1h', algorithm: 'fixed-window' };
+    const limit = { rate: '5/1h' };
     await using fleet = await startFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
@@ -164,7 +166,7 @@ describe('a failure', () => {
   it('Redis stays down: with onFailure local, each of three instances allows a third', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
-    const limit = { rate: '300/1h', algorithm: 'fixed-window', onFailure: 'local' };
+    const limit = { rate: `300/${ENDLESS}`, algorithm: 'fixed-window', onFailure: 'local' };
     await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
     await eventually(
       'all are live',
@@ -192,7 +194,7 @@ describe('a failure', () => {
   it('Redis is down at the start: redis.instances divides the limit until it is up', async () => {
     await using upstream = await startUpstream();
     const port = await freePort();
-    const limit = { rate: '300/1h', algorithm: 'fixed-window', onFailure: 'local' };
+    const limit = { rate: `300/${ENDLESS}`, algorithm: 'fixed-window', onFailure: 'local' };
     const redisUrl = `redis://127.0.0.1:${port}`;
     await using fleet = await startFleet({
       redisUrl,
@@ -216,7 +218,6 @@ describe('a failure', () => {
     let attempts = 0;
     // Its share was 100. More than that must come from Redis.
     await eventually('exact', async () => (await allowedByOne(`after${attempts++}`)) === 300, {
-      within: 15_000,
       every: 50,
     });
     await eventually(

@@ -44,7 +44,7 @@ async function setScene(cluster: RedisCluster): Promise<Scene> {
   return { fleet, doomed, lost, well: [first, second] };
 }
 
-describe('one of three shards frozen', { timeout: 60_000, concurrency: 2 }, () => {
+describe('one of three shards frozen', { concurrency: 2 }, () => {
   it('requests on several shards are checked on available ones; denials are refunded', async () => {
     // Without replicas, there is no failover during the test.
     await using cluster = await startRedisCluster({ replicas: 0 });

@@ -11,6 +11,7 @@ import { eventually } from '../../support/eventually.ts';
 import type { CommandResult } from '../../support/gateway-process.ts';
 import { runSluice, startGateway } from '../../support/gateway-process.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
@@ -22,7 +23,7 @@ const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
   listen: '127.0.0.1:0',
   admin: { listen: '127.0.0.1:0' },
   log: { access: 'off' },
-  redis: { timeout: '2s', keyPrefix: 'team', ...redis },
+  redis: { timeout: PATIENCE, keyPrefix: 'team', ...redis },
   upstreams: { app: { servers: [upstream] } },
   routes: [{ upstream: 'app', limits: ['l'] }],
   limits: { l: { key: 'ip', rate: '100000/1h' } },

@@ -28,7 +28,7 @@ import {
 
 const TIMEOUT_MS = 1_000;
 const POLICY = forever(10_000);
-const SOON = { within: 20_000, every: 50 } as const;
+const SOON = { every: 50 } as const;
 
 /** A planned failover. The cluster abandons one that is requested while another is in progress. */
 async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
@@ -39,12 +39,12 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
       await replica.cli('CLUSTER', 'FAILOVER');
       return eventually('it has taken over', isPrimary, { within: 2_000, every: 20 });
     },
-    { within: 20_000, every: 200 },
+    { every: 200 },
   );
   await cluster.ready();
 }
 
-describe('replaced nodes of a cluster', { timeout: 120_000, concurrency: 2 }, () => {
+describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
   it('in turn by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
     // A primary whose mark is late counts as failed, so the timeout must outlast any stall.

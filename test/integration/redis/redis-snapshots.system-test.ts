@@ -11,7 +11,6 @@ import { COUNTERS, checkOf, forever, gatewayOn, reserveIn } from './redis-gatewa
 
 const LIMIT = 100;
 const OPTIONS = { timeoutMs: 2_000 };
-const WAIT = { within: 30_000 };
 const QUOTA = checkOf('quota', forever(LIMIT));
 
 function instanceOn({ port }: Redis): Promise<TestGateway> {
@@ -28,11 +27,11 @@ async function used({ strategy }: TestGateway, check: Check = QUOTA): Promise<nu
 
 async function untilUsed(instance: TestGateway, units: number, check = QUOTA): Promise<void> {
   const isReached = async (): Promise<boolean> => (await used(instance, check)) === units;
-  await eventually(`${check.counter} has ${units} units`, isReached, WAIT);
+  await eventually(`${check.counter} has ${units} units`, isReached);
 }
 
 async function untilLogged({ logs }: TestGateway, text: string): Promise<void> {
-  await eventually(text, () => logs.some((line) => line.includes(text)), WAIT);
+  await eventually(text, () => logs.some((line) => line.includes(text)));
 }
 
 async function crash(redis: Redis): Promise<void> {
@@ -44,7 +43,7 @@ async function crash(redis: Redis): Promise<void> {
 async function checkMark({ strategy, connection }: TestGateway): Promise<void> {
   const node = connection.nodeOf(0);
   assert.ok(node !== undefined);
-  await eventually('the node has answered', () => strategy.marks.check(node), WAIT);
+  await eventually('the node has answered', () => strategy.marks.check(node));
 }
 
 describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
@@ -90,14 +89,10 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     const marks = (): Promise<string> =>
       redis.cli('ZRANGE', 'team:{fleet}:marks', '0', '0', 'WITHSCORES');
     const refundedAt = Date.now();
-    await eventually(
-      'both instances have renewed their marks',
-      async () => {
-        for (const { strategy } of [a, b]) strategy.marks.checkAll();
-        return Number((await marks()).split('\n')[1]) > refundedAt;
-      },
-      WAIT,
-    );
+    await eventually('both instances have renewed their marks', async () => {
+      for (const { strategy } of [a, b]) strategy.marks.checkAll();
+      return Number((await marks()).split('\n')[1]) > refundedAt;
+    });
 
     const later = checkOf('later', QUOTA.policy);
     await redis.cli('SAVE');
@@ -153,7 +148,7 @@ describe('a replica that replaces its primary', () => {
     await replica.cli('REPLICAOF', '127.0.0.1', String(primary.port));
     const isInSync = async (redis: Redis): Promise<boolean> =>
       (await redis.cli('INFO', 'replication')).includes('master_link_status:up');
-    await eventually('the replica has the counter', () => isInSync(replica), WAIT);
+    await eventually('the replica has the counter', () => isInSync(replica));
     await replica.cli('REPLICAOF', 'NO', 'ONE');
     await spend(a, 10);
     await checkMark(a);
@@ -161,7 +156,7 @@ describe('a replica that replaces its primary', () => {
     // The address of the instance now leads to the data of the replica.
     await replica.cli('CONFIG', 'SET', 'repl-diskless-sync-delay', '0');
     await primary.cli('REPLICAOF', '127.0.0.1', String(replica.port));
-    await eventually('the primary has gone back', () => isInSync(primary), WAIT);
+    await eventually('the primary has gone back', () => isInSync(primary));
     await primary.cli('REPLICAOF', 'NO', 'ONE');
     await checkMark(a);
     await untilUsed(a, 12);

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { readAclRule } from '../../docs/redis-acl-rule.ts';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -37,7 +38,7 @@ function configOf(team: string, cluster: RedisCluster, upstream: string): object
     limits: {
       'per-key': {
         key: 'header:x-key',
-        rate: [`${LIMIT}/1d`, `${LIMIT + 10}/30d`],
+        rate: [`${LIMIT}/${ENDLESS}`, `${LIMIT + 10}/20000d`],
         algorithm: 'fixed-window',
         onFailure: 'deny',
       },
@@ -47,7 +48,7 @@ function configOf(team: string, cluster: RedisCluster, upstream: string): object
   };
 }
 
-describe('two teams on one cluster', { timeout: 60_000 }, () => {
+describe('two teams on one cluster', () => {
   let cluster: RedisCluster;
   let upstream: Upstream;
   let gateways: readonly (readonly Gateway[])[] = [];

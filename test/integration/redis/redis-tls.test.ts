@@ -10,6 +10,7 @@ import { freePort } from '../../support/free-port.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 import { startClusterNode } from '../../support/redis-cluster.ts';
@@ -45,10 +46,10 @@ describe('Redis over TLS', () => {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       log: { access: 'off' },
-      redis: { timeout: '2s', ...redis },
+      redis: { timeout: PATIENCE, ...redis },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['l'] }],
-      limits: { l: { key: 'ip', rate: '3/1h', algorithm: 'fixed-window' } },
+      limits: { l: { key: 'ip', rate: '3/1h' } },
     });
 
   /** Two instances together allow three of six requests, without a fallback. */

@@ -16,6 +16,7 @@ import { startGateway } from '../../support/gateway-process.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { ask } from '../fleet.ts';
 
@@ -71,7 +72,7 @@ describe('a changed configuration', () => {
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['l'] }],
       limits: {
-        l: { key: 'header:x-api-key', algorithm: 'fixed-window', sharing: 'local', ...limit },
+        l: { key: 'header:x-api-key', sharing: 'local', ...limit },
       },
       ...more,
     };
@@ -226,17 +227,14 @@ describe('a changed configuration', () => {
       config(
         {},
         {
-          redis: { url: redis.url, timeout: '5s' },
+          redis: { url: redis.url, timeout: PATIENCE },
           routes: sharings.map((name) => ({
             match: { path: `/${name}` },
             upstream: 'app',
             limits: [name],
           })),
           limits: Object.fromEntries(
-            sharings.map((sharing) => [
-              sharing,
-              { key: 'header:x-api-key', algorithm: 'fixed-window', sharing, ...limit },
-            ]),
+            sharings.map((sharing) => [sharing, { key: 'header:x-api-key', sharing, ...limit }]),
           ),
           ...more,
         },

@@ -15,6 +15,7 @@ import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
 import type { Collector, ReceivedSpan } from '../../support/otlp-collector.ts';
 import { startCollector } from '../../support/otlp-collector.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
@@ -55,7 +56,7 @@ describe('tracing', { concurrency: 4 }, () => {
     gateway = await startApp({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
-      redis: { url: `redis://127.0.0.1:${redis.port}`, timeout: '2s' },
+      redis: { url: `redis://127.0.0.1:${redis.port}`, timeout: PATIENCE },
       tracing: {
         endpoint: collector.url,
         serviceName: 'edge',
@@ -81,11 +82,10 @@ describe('tracing', { concurrency: 4 }, () => {
       ],
       limits: {
         shared: { key: 'header:x-api-key', rate: '1000/1h', sharing: 'redis' },
-        own: { key: 'header:x-api-key', rate: '2/1h', algorithm: 'fixed-window', sharing: 'local' },
+        own: { key: 'header:x-api-key', rate: '2/1h', sharing: 'local' },
         tried: {
           key: 'header:x-api-key',
           rate: '1/1h',
-          algorithm: 'fixed-window',
           sharing: 'local',
           mode: 'shadow',
         },
@@ -108,7 +108,7 @@ describe('tracing', { concurrency: 4 }, () => {
     });
   /** The spans of a trace by name, once it has this number of them. */
   const traced = async (traceId: string, count: number): Promise<readonly ReceivedSpan[]> => {
-    await eventually(`${count} spans`, () => spansOf(traceId).length >= count, { within: 10_000 });
+    await eventually(`${count} spans`, () => spansOf(traceId).length >= count);
     const spans = spansOf(traceId);
     assert.equal(spans.length, count, JSON.stringify(spans.map(({ name }) => name)));
     return spans;

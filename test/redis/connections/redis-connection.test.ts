@@ -12,6 +12,7 @@ import {
   gatewayOn,
 } from '../../integration/redis/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { requireServer } from '../../support/servers.ts';
 
@@ -20,7 +21,10 @@ const ONE = checkOf('one', forever(1_000));
 describe('the connection to Redis', () => {
   it('keeps the order of calls, also after a restart of Redis', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: PATIENCE_MS },
+    );
     await assertOrdered(gateway);
     await redis.restart();
     await eventually(

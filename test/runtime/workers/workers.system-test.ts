@@ -9,6 +9,7 @@ import { startGateway } from '../../support/gateway-process.ts';
 import type { Upstream } from '../../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { requireServer } from '../../support/servers.ts';
 
@@ -51,7 +52,7 @@ describe('two workers', { concurrency: 3 }, () => {
       await using redis = sharing === 'redis' ? await startRedis() : undefined;
       const peers = { listen: `127.0.0.1:${await freePort()}`, discovery: { dns: 'localhost' } };
       const extra = {
-        ...(redis && { redis: { url: redis.url, timeout: '5s' } }),
+        ...(redis && { redis: { url: redis.url, timeout: PATIENCE } }),
         ...(sharing === 'mesh' && { peers }),
         limits: { 'per-client': { key: 'ip', rate: '100/1h', sharing } },
       };
@@ -79,7 +80,7 @@ describe('two workers', { concurrency: 3 }, () => {
     await using redis = await startRedis();
     await redis.kill9();
     const extra = {
-      redis: { url: redis.url },
+      redis: { url: redis.url, timeout: PATIENCE },
       customers: 'header:x-api-key',
       routes: [{ upstream: 'shop', requireCustomer: true }],
       limits: {},
@@ -234,7 +235,7 @@ describe('two workers', { concurrency: 3 }, () => {
     await using redis = await startRedis();
     const limits = { 'per-client': { key: 'ip', rate: '100/1h', sharing: 'redis' } };
     await using gateway = await startGateway({
-      config: config({ redis: { url: redis.url }, limits }),
+      config: config({ redis: { url: redis.url, timeout: PATIENCE }, limits }),
     });
     const [victim = 0] = workersOf(gateway);
     // Open connections stay authenticated.

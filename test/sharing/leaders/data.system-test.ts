@@ -7,11 +7,12 @@ import { test } from 'node:test';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { InstanceSharing } from '../../../src/sharing/instance-sharing.ts';
 import { check } from '../../conformance/strategy.ts';
+import { ENDLESS_MS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { createSharing } from '../peers/create-sharing.ts';
 
-const DAILY: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: 86_400_000 };
+const QUOTA: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: ENDLESS_MS };
 
 test('a daily quota survives restarts of all instances, and then of one', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
@@ -34,7 +35,7 @@ test('a daily quota survives restarts of all instances, and then of one', async 
     return strategy;
   };
   const checks = Array.from({ length: 50 }, (_, i) =>
-    check(DAILY, { counter: `daily:f:${i}`, cost: 300 }),
+    check(QUOTA, { counter: `daily:f:${i}`, cost: 300 }),
   );
   const shows = async (sharing: InstanceSharing, expected: readonly number[]): Promise<void> => {
     let remaining: readonly number[] = [];

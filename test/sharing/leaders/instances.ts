@@ -12,6 +12,7 @@ import { LeaderSharing } from '../../../src/sharing/leaders/leader-sharing.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import { network } from '../../cluster/transport/networks.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 
 export interface LeaderInstance {
   readonly address: string;
@@ -27,14 +28,14 @@ export interface LeaderInstance {
 }
 
 interface Options {
-  /** Default 500: test files share the CPU. */
+  /** `peers.timeout`. Set it only if a fallback is the subject. */
   readonly timeoutMs?: number;
   readonly telemetry?: Telemetry;
 }
 
 export async function startLeader(
   peers: readonly LeaderInstance[],
-  { timeoutMs = 500, telemetry = silentTelemetry }: Options = {},
+  { timeoutMs = PATIENCE_MS, telemetry = silentTelemetry }: Options = {},
 ): Promise<LeaderInstance> {
   const { transport, address } = await network('tcp').create();
   await transport.start();

@@ -76,7 +76,8 @@ describe('limits that leaders decide on', () => {
   });
 
   it('keep their counters when an instance crashes', async (t) => {
-    const all = await startLeaders(3);
+    // A call that is on its way to the crashed instance waits for this timeout.
+    const all = await startLeaders(3, { timeoutMs: 5_000 });
     const [a, b, c] = all as [LeaderInstance, LeaderInstance, LeaderInstance];
     t.after(() => Promise.all([a.crash(), c.crash()]));
     const counters = Array.from({ length: 20 }, (_, i) => counterOn(b, `crash${i}-`));
@@ -127,7 +128,10 @@ describe('limits that leaders decide on', () => {
   it('count a charge as uncertain if its leader never replies', async (t) => {
     const reasons: string[] = [];
     const uncertainCharges = (reason: string): void => void reasons.push(reason);
-    const all = await startLeaders(2, { telemetry: { ...silentTelemetry, uncertainCharges } });
+    const all = await startLeaders(2, {
+      timeoutMs: 500,
+      telemetry: { ...silentTelemetry, uncertainCharges },
+    });
     t.after(() => Promise.all(all.map((each) => each.crash())));
     const [a, b] = all as [LeaderInstance, LeaderInstance];
 

@@ -8,6 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import { readPage } from '../../docs/markdown.ts';
 import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
+import { ENDLESS_MS } from '../../support/endless-window.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const DAY_MS = 86_400_000;
@@ -24,12 +26,12 @@ function documentedBound(): { bytes: number; inFlight: number } {
   return { bytes: Number(found.replace(',', '')), inFlight: Number(more) };
 }
 
-describe('the memory of one counter', { timeout: 60_000 }, () => {
+describe('the memory of one counter', () => {
   it('stays within the documented maximum for every key, algorithm and count', async (t) => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },
-      { timeoutMs: 5_000 },
+      { timeoutMs: PATIENCE_MS },
     );
     const { bytes, inFlight } = documentedBound();
     const policies: readonly Policy[] = [
@@ -70,9 +72,9 @@ describe('the memory of one counter', { timeout: 60_000 }, () => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },
-      { timeoutMs: 5_000 },
+      { timeoutMs: PATIENCE_MS },
     );
-    const one: Policy = { algorithm: 'fixed-window', limit: 1, windowMs: DAY_MS };
+    const one: Policy = { algorithm: 'fixed-window', limit: 1, windowMs: ENDLESS_MS };
     const guard = checkOf('guard', one);
     for (const policy of [
       { ...one, limit: 9 },

@@ -60,9 +60,7 @@ test('reads the slot map although connecting to a node is slow', async () => {
   await using slowLink = await startDelayProxy(node.port, 300);
   const addresses = [{ host: '127.0.0.1', port: slowLink.port }];
   await using gateway = await gatewayOn(addresses, { timeoutMs: TIMEOUT_MS });
-  await eventually('it knows the nodes', () => gateway.connection.nodeOf(0) !== undefined, {
-    within: 15_000,
-  });
+  await eventually('it knows the nodes', () => gateway.connection.nodeOf(0) !== undefined);
 });
 
 test('explains that a node accepts no more clients', async () => {

@@ -32,5 +32,5 @@ test('a failover ends the handshake with a frozen primary at once', async () => 
   // With this timeout, the silence of the handshake would last for a minute.
   await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: 10_000 });
   const check = checkOf('one', forever(1_000));
-  await eventually('the new primary counts', () => reserveIn(gateway, check), { within: 30_000 });
+  await eventually('the new primary counts', () => reserveIn(gateway, check));
 });

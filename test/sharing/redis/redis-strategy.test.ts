@@ -10,13 +10,17 @@ import { check, strategyConformance, WINDOWED } from '../../conformance/strategy
 import type { GatewayOptions, TestGateway } from '../../integration/redis/redis-gateways.ts';
 import { forever, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const PERMIT: Policy = { algorithm: 'concurrency', limit: 1, permitTtlMs: 60_000 };
 
 function instanceOn({ port }: Redis, options: GatewayOptions = {}): Promise<TestGateway> {
-  return gatewayOn({ host: '127.0.0.1', port, database: 0 }, { timeoutMs: 2_000, ...options });
+  return gatewayOn(
+    { host: '127.0.0.1', port, database: 0 },
+    { timeoutMs: PATIENCE_MS, ...options },
+  );
 }
 
 strategyConformance(
@@ -133,7 +137,7 @@ describe('the redis strategy', { concurrency: false }, () => {
       await assert.rejects(decide(), { code: 'SLUICE_STORE_CIRCUIT_OPEN' });
     assert.equal(instance.errors.get('timeout'), timeouts);
     redis.thaw();
-    assert.equal((await eventually('it counts again', decide, { within: 10_000 })).allowed, true);
+    assert.equal((await eventually('it counts again', decide)).allowed, true);
   });
 
   it('fails at once if the connection is refused, and connects later', async () => {
@@ -142,9 +146,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     await using instance = await instanceOn(gone);
     await assert.rejects(reserveIn(instance, check(forever(1))), { name: 'SluiceError' });
     await gone.restart();
-    await eventually('Redis is found', () => reserveIn(instance, check(forever(1))), {
-      within: 10_000,
-    });
+    await eventually('Redis is found', () => reserveIn(instance, check(forever(1))));
   });
 
   it('detects at startup that Redis is a read-only replica, before the first request', async () => {

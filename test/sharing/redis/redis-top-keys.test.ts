@@ -14,6 +14,7 @@ import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
 import { marksOn } from '../../redis/marked-redis.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
 
@@ -21,7 +22,7 @@ const NONE = new SpaceSaving(1).summary();
 const keys = redisKeys('team');
 const common = {
   access: NO_CREDENTIALS,
-  timeoutMs: 2_000,
+  timeoutMs: PATIENCE_MS,
   clock: systemClock,
   logger: silentLogger,
 };
@@ -64,7 +65,7 @@ async function join(
   return { fleetTop, heartbeat };
 }
 
-describe('the busiest keys of a fleet', { timeout: 60_000, concurrency: 3 }, () => {
+describe('the busiest keys of a fleet', { concurrency: 3 }, () => {
   it('are added up over all instances, and only stored when requested', async () => {
     await using redis = await startRedis();
     const runner = new RedisConnection({
