@@ -45,21 +45,14 @@ export class Replication {
 
   /** Sends the changes since the last call to the backups, and all counters to new backups. */
   sendChanges(): void {
-    const { partitions, ledger, protocol } = this.#options;
-    for (const { number, state, createdAt } of partitions.all) {
+    for (const partition of this.#options.partitions.all) {
+      const { number, state } = partition;
       if (state.name !== 'leading') continue;
-      const to = this.#wantedBackup(number);
-      if (to === undefined) continue;
-      if (state.backup?.address !== to) {
-        void this.#copyAllTo(to);
-        continue;
-      }
+      const wanted = this.#wantedBackup(number);
+      const needsCopy = wanted !== undefined && wanted !== state.backup?.address;
 
-      const counters = ledger.takeChanged(number);
-      if (counters.length === 0) continue;
-      const sequence = state.backup.nextSequence++;
-      const message = { partition: number, sequence, createdAt, isComplete: true, counters };
-      protocol.send(to, 'replicate', message);
+      this.#sendToBackup(partition, state);
+      if (needsCopy) void this.#copyAllTo(wanted);
     }
   }
 
@@ -79,6 +72,22 @@ export class Replication {
       if (state.name !== 'following' || unreturnedAt !== undefined) continue;
       if (term?.backup !== self && !ranking.of(number).includes(self)) partition.createdAt = 0;
     }
+  }
+
+  /**
+   * Sends the changes of one partition, also to a backup that is no longer the wanted one. Its
+   * answers to pings still let the leader decide (`confirmation.ts`), and a successor uses its
+   * copy.
+   */
+  #sendToBackup({ number, createdAt }: Partition, { backup }: Leading): void {
+    if (backup === undefined) return;
+    const { ledger, protocol } = this.#options;
+    const counters = ledger.takeChanged(number);
+    if (counters.length === 0) return;
+
+    const sequence = backup.nextSequence++;
+    const message = { partition: number, sequence, createdAt, isComplete: true, counters };
+    protocol.send(backup.address, 'replicate', message);
   }
 
   /** Returns the highest other candidate that this instance can reach. */

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { checkFleet } from '../../../tools/lab/simulation/check-fleet.ts';
 import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
+import { isAllowed } from '../../../tools/lab/simulation/check-quota.ts';
 import { drawPartition } from '../../../tools/lab/simulation/draw-fleet.ts';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
@@ -134,6 +135,29 @@ describe('a leader whose link to its backup breaks, and which chooses another ba
     assert.equal(failures.length, 2, 'the seed still draws a link that breaks in both directions');
 
     assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
+describe('a leader that hears no peer, but still reaches its backup', () => {
+  it('copies the charges of its last moments before it stops leading', async () => {
+    const request = { do: 'request', client: 16 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      seed: 812_279_008,
+      epoch: 1_704_888_000_000,
+      limits: { a: { sharing: 'leader', onFailure: 'deny', rate: '6/1d' } },
+      events: [
+        { at: 5_697, do: 'one-way partition', from: [0, 1], to: [2], ms: 20_000 },
+        // Instance 2 takes both links for broken before the last of these, and withdraws at 13 s.
+        ...[10_555, 11_154, 12_601].map((at) => ({ ...request, at, on: 2 })),
+        ...[16_461, 19_771, 21_024, 21_236].map((at) => ({ ...request, at, on: 1 })),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.deepEqual(checkFleet(history, played), []);
+    assert.equal(played.requests.filter(isAllowed).length, 6);
   });
 });
 

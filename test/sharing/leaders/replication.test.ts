@@ -12,9 +12,11 @@ class Pair extends Bench {
   readonly state = this.leader.lead();
   readonly replication = this.#replicationOn(this.leader);
   isConfirmed = true;
+  /** The peer whose link the leader takes for broken, whether or not messages still arrive. */
+  cutOffPeer: string | undefined;
 
-  constructor() {
-    super(2);
+  constructor(instances = 2) {
+    super(instances);
     this.#replicationOn(this.backup);
   }
 
@@ -32,7 +34,7 @@ class Pair extends Bench {
       ...context,
       onNewBackup() {},
       onCopyComplete() {},
-      isCutOffFrom: () => false,
+      isCutOffFrom: (peer) => peer === this.cutOffPeer,
       isConfirmed: () => this.isConfirmed,
     });
   }
@@ -84,6 +86,27 @@ describe('a backup', () => {
 
     pair.replication.restarted(pair.backup.address);
     assert.equal(pair.state.backup, undefined);
+  });
+
+  it('still gets changes if its link seems broken, and no peer can replace it', async () => {
+    const pair = new Pair();
+    await pair.tick();
+
+    pair.cutOffPeer = pair.backup.address;
+    pair.leader.charge(5);
+    await pair.tick();
+    assert.equal(pair.backup.used(), 5);
+  });
+
+  it('still gets changes until the copy to the next backup begins', async () => {
+    const pair = new Pair(3);
+    await pair.tick();
+
+    pair.cutOffPeer = pair.backup.address;
+    pair.leader.charge(5);
+    pair.isConfirmed = false;
+    await pair.tick();
+    assert.equal(pair.backup.used(), 5);
   });
 
   it('is not chosen by a leader that may be cut off', async () => {
