@@ -77,11 +77,23 @@ export class Simulation {
   }
 
   /**
+   * Sends a check to all instances at once, every `everyMs`, so that their demand is exactly equal.
+   * All broadcast every {@link INTERVAL}.
+   */
+  runInLockstep(check: Check, ms: number, everyMs: number): void {
+    for (let t = 0; t < ms; t++) {
+      if (t % everyMs === 0) for (const instance of this.instances) instance.check(check);
+      this.clock.advance(1);
+      if (t % INTERVAL === INTERVAL - 1) this.broadcast();
+    }
+  }
+
+  /**
    * Sends `perSecond` checks a second to each instance, at random times. All broadcast every
    * {@link INTERVAL}.
    */
-  run(check: Check, ms: number, perSecond: (instance: number) => number, seed = 1): void {
-    const random = seededRandom(seed);
+  run(check: Check, ms: number, perSecond: (instance: number) => number): void {
+    const random = seededRandom(1);
     for (let t = 0; t < ms; t++) {
       this.instances.forEach((instance, i) => {
         const expected = perSecond(i) / 1_000;
