@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [random, redis, leader, random-leaders, fleets, partitions, modules, soak]
+        part: [random, system, redis, leader, random-leaders, fleets, partitions, modules, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests install Debian packages as root, and need privileges for network namespaces and
@@ -33,13 +33,14 @@ jobs:
       - run: npm ci --no-audit --no-fund
       - name: Run the long tests
         env:
-          SEED: ${{ inputs.seed }}
+          SLUICE_SEED: ${{ inputs.seed }}
           PART: ${{ matrix.part }}
-        run: |
-          export SLUICE_SEED="${SEED:-$(shuf -i 1-1000000000 -n 1)}"
-          echo "Repeat this run with: SLUICE_SEED=$SLUICE_SEED npm run test:long:$PART" |
-            tee -a "$GITHUB_STEP_SUMMARY"
-          npm run "test:long:$PART"
+        # Naming the shell sets pipefail, so that tee does not hide a failure.
+        run: npm run test:long -- "$PART" | tee long.log
+        shell: bash
+      - name: Show the seed on the page of the run
+        if: ${{ !cancelled() }}
+        run: grep '^Repeat this run' long.log >> "$GITHUB_STEP_SUMMARY"
 
   fuzz:
     runs-on: ubuntu-24.04

@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { anyCharacter } from '../support/any-character.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../support/random-runs.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const sources = [...validExamples(), ...invalidFixtures()]
@@ -185,6 +185,6 @@ test('a value of any type in any place results in a configuration or in errors',
   );
   const all = texts.flat();
   const step = Math.max(1, Math.floor(all.length / randomRuns(all.length)));
-  for (let i = Math.floor(Math.random() * step); i < all.length; i += step) check(all[i] ?? '');
+  for (let i = Math.abs(chosenSeed) % step; i < all.length; i += step) check(all[i] ?? '');
   check(SMALL);
 });

@@ -4,24 +4,17 @@ import { globSync, readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { parse } from 'yaml';
 import manifest from '../../package.json' with { type: 'json' };
+import { PARTS } from '../long.ts';
 import { serversFor } from '../support/servers.ts';
 
-const PREFIX = 'test:long:';
-const PARTS = Object.entries(manifest.scripts).filter(([name]) => name.startsWith(PREFIX));
-
-/** Returns the files that match the quoted patterns of a script. */
-function filesOf(script: string): string[] {
-  return globSync(Array.from(script.matchAll(/'(.+?)'/g), ([, pattern = '']) => pattern));
-}
-
 it('npm run test:long installs the programs with which its tests partition networks', () => {
-  assert.match(manifest.scripts['pretest:at-full-size'], /prepare\.ts --long$/);
+  assert.match(manifest.scripts['pretest:long'], /prepare\.ts --long$/);
   for (const name of ['ip', 'nft'] as const) assert.ok(serversFor('long').includes(name), name);
 });
 
 it('each file of npm run test:long belongs to exactly one of its parts', () => {
-  const all = filesOf(manifest.scripts['test:long']);
-  const ofParts = PARTS.flatMap(([, script]) => filesOf(script));
+  const all = globSync(['test/**/*.long-test.ts', 'test/**/*.test.ts', PARTS.system]);
+  const ofParts = Object.values(PARTS).flatMap((pattern) => globSync(pattern));
 
   assert.ok(all.some((file) => file.endsWith('.long-test.ts')));
   assert.deepEqual(ofParts.sort(), all.sort());
@@ -29,7 +22,6 @@ it('each file of npm run test:long belongs to exactly one of its parts', () => {
 
 it('the nightly workflow runs each part', () => {
   const { jobs } = parse(readFileSync('.github/workflows/nightly.yaml', 'utf8'));
-  const names = PARTS.map(([name]) => name.slice(PREFIX.length));
 
-  assert.deepEqual(jobs.long.strategy.matrix.part, names);
+  assert.deepEqual(jobs.long.strategy.matrix.part, Object.keys(PARTS));
 });

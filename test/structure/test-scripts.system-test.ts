@@ -13,6 +13,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
+import { writeGroups } from '../support/groups.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
@@ -34,8 +35,12 @@ async function run(
   symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
   writeFileSync(join(project.path, 'package.json'), '{ "type": "module" }');
   writeFileSync(join(project.path, 'test/example.test.ts'), IMPORTS + source);
+  writeGroups(project.path);
 
-  const command = scripts.test.replace(/--test-timeout=\d+/, '--test-timeout=5000');
+  const command = scripts.test
+    .replace(/--test-timeout=\d+/, '--test-timeout=5000')
+    // Other tests are using the bundle.
+    .replace(/--test-global-setup=\S+/, '');
   const runner = spawn('/bin/sh', ['-c', `${command} 2>&1`], {
     cwd: project.path,
     env: { PATH: dirname(process.execPath), SLUICE_TEST_CLEANUP_MS: '3000', ...env },
@@ -99,6 +104,12 @@ describe('npm test', { concurrency: 2 }, () => {
     assert.match(output, /✖ a bad test.*\n +Error: wrong\n +at .*example\.test\.ts:\d+/);
     assert.match(output, /pass 1\n.*fail 1\n/);
     assert.doesNotMatch(output, /a good test/);
+  });
+
+  it('prints a line for each folder that has finished, and no warning', async () => {
+    const { status, output } = await run(`it('a', () => {});`);
+    assert.equal(status, 0, output);
+    assert.match(output, /^✔ test \([\d.]+ s\)\nℹ tests 1\n/);
   });
 
   it('skips only the tests that need a missing server, and says how to install it', async () => {

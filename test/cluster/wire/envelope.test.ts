@@ -159,7 +159,7 @@ describe('an envelope is rejected', () => {
 
   it('without exceptions or side effects for random inputs', () => {
     const { a, b } = pair();
-    const random = seededRandom(chosenSeed ?? 4);
+    const random = seededRandom(chosenSeed);
     const counts = new Map<string, number>();
     const template = a.seal('message', 1, PAYLOAD).bytes;
     for (let i = 0; i < randomRuns(100_000); i++) {

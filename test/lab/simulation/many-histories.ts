@@ -1,7 +1,6 @@
 /** Plays many random histories in the simulator, and checks the guarantees in each. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -12,7 +11,6 @@ import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 const SEEDS = randomRuns(2_000);
 /** One process plays this many seeds, so that all cores are used, and failures show early. */
 const BATCH = 250;
-const FIRST_SEED = chosenSeed ?? randomInt(1_000_000_000);
 
 // These scenarios choose their strategy themselves, and are only drawn without `--sharing`.
 const OF_FLEETS = ['fleets', 'data', 'peer-records'];
@@ -36,7 +34,7 @@ export function playManyHistories(part: keyof typeof PARTS): void {
   const concurrency = availableParallelism();
   describe(`${part}: random histories of failures violate no guarantee`, { concurrency }, () => {
     for (let played = 0; played < SEEDS; played += BATCH) {
-      const first = FIRST_SEED + played;
+      const first = chosenSeed + played;
       const count = Math.min(BATCH, SEEDS - played);
 
       it(`${count} seeds from ${first} on`, async ({ signal }) => {

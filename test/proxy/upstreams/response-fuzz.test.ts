@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 import { fuzzHttp1, fuzzHttp2 } from './response-fuzz.ts';
 
-const runs = { seed: chosenSeed ?? 4, numRuns: randomRuns(1_000) };
+const runs = { seed: chosenSeed, numRuns: randomRuns(1_000) };
 
 test('clients get their own response or an error, whatever an HTTP/1.1 upstream sends', (t) =>
   fuzzHttp1(t, runs));

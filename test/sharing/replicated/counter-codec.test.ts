@@ -209,7 +209,7 @@ describe('an invalid counter message', () => {
   });
 
   it('is decoded or causes a WireError, in limited memory, if random or mutated', () => {
-    const seed = chosenSeed ?? 1;
+    const seed = chosenSeed;
     const next = numbers(seed);
     const samples = fc
       .sample(messages, { numRuns: 300, seed })

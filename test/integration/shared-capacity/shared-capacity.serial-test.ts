@@ -25,8 +25,6 @@ import { MODEL, startApplication } from './application.ts';
 import type { Credential } from './moves.ts';
 import { headersOf, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
 
-const SEED = chosenSeed ?? 1;
-
 const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
 const SCRAPERS = 'docs/guides/stop-scrapers.md';
 const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
@@ -112,7 +110,7 @@ async function startSite(
   assert.deepEqual(results, ['POST 200', 'POST 200', 'POST 200']);
 
   const credential = { header, key: HOSTILE_KEY };
-  const adversary = stack.use(new Adversary(gateway.port, seededRandom(SEED), credential));
+  const adversary = stack.use(new Adversary(gateway.port, seededRandom(chosenSeed), credential));
   const owned = stack.move();
   const dispose = () => owned.disposeAsync();
   return { gateway, books, adversary, results, visit, [Symbol.asyncDispose]: dispose };
@@ -222,7 +220,7 @@ async function attackBudget(site: Site, ownLimit: string, unitsPerToken: number)
   assertLightClientsServed(site);
 }
 
-describe(`one hostile client, with seed ${SEED}`, { concurrency: 2 }, () => {
+describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () => {
   it('does not take the application from other tenants', async () => {
     const recipe = recipeOf('Share the application between all tenants', TENANT);
     // Without verified keys, a client can have any number of identities.

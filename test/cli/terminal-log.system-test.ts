@@ -21,9 +21,7 @@ async function lineOfRequest(workers: number, format: string): Promise<string> {
   const terminal = inTerminal(['run', file], 24, 80, { SLUICE_LOG_FORMAT: format });
   const find = (pattern: RegExp) => pattern.exec(terminal.output())?.[1];
   try {
-    const port = await eventually('Sluice listens', () => find(/listening on \S+:(\d+),/), {
-      within: 60_000,
-    });
+    const port = await eventually('Sluice listens', () => find(/listening on \S+:(\d+),/));
     await request({ port: Number(port), path: '/orders' });
     return await eventually('the request is logged', () => find(/^(.*\/orders.*)\r/m));
   } finally {

@@ -64,7 +64,7 @@ async function untilExact(gateways: readonly TestGateway[], attempt: () => strin
         (each) => each.filter(({ allowed }) => allowed).length === GATEWAYS - 1,
       );
     },
-    { within: 30_000, every: 50 },
+    { every: 50 },
   );
 }
 
@@ -81,7 +81,7 @@ async function runLoadDuringFailure(
 ): Promise<Outcome> {
   const policy = forever(LIMIT);
   const load = startLoad({ gateways, policy, counter: zipf('during', 2), perSecond: 600 });
-  await eventually('500 checks have ended', () => load.seen.length > 500, { within: 20_000 });
+  await eventually('500 checks have ended', () => load.seen.length > 500);
   const killedAt = performance.now();
   await fail();
   // The failure must be detected first: right after a freeze, no check has timed out yet.
@@ -149,7 +149,7 @@ const FAILURES: readonly (readonly [name: string, fail: (redis: Redis) => Promis
   ['hangs', async (redis) => redis.freeze()],
 ];
 
-describe('a primary under the load of four instances', { timeout: 90_000, concurrency: 2 }, () => {
+describe('a primary under the load of four instances', { concurrency: 2 }, () => {
   for (const [name, fail] of FAILURES) {
     it(`of a cluster ${name}: limits hold meanwhile, and exact counting resumes`, async (t) => {
       await using cluster = await startRedisCluster();

@@ -67,7 +67,7 @@ async function assertCounts(
     assert.ok(allowed <= policy.limit, `${name}: ${allowed}`);
 }
 
-describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
+describe('shards of a cluster', { concurrency: 2 }, () => {
   it('a frozen shard: only its circuit breaker opens, and only its keys fail checks', async () => {
     await using cluster = await startRedisCluster(PATIENT);
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 1_000 });
@@ -148,10 +148,8 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
     const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
     const from = performance.now();
     await lost.kill9();
-    await eventually(
-      'the others reject commands, too',
-      () => gateways.every(({ logs }) => logs.some((line) => line.includes('CLUSTERDOWN'))),
-      { within: 20_000 },
+    await eventually('the others reject commands, too', () =>
+      gateways.every(({ logs }) => logs.some((line) => line.includes('CLUSTERDOWN'))),
     );
     await lost.restart();
     const healedAt = performance.now();
@@ -258,10 +256,7 @@ describe('shards of a cluster', { timeout: 90_000, concurrency: 2 }, () => {
         return proxies.every(({ port }) => slots.includes(String(port)));
       };
       for (const node of cluster.nodes) {
-        await eventually('the new addresses have spread', () => heard(node), {
-          within: 20_000,
-          every: 50,
-        });
+        await eventually('the new addresses have spread', () => heard(node), { every: 50 });
       }
       const far = proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
       await using fleet = await fleetOn(3, far, { timeoutMs: 2_000 });

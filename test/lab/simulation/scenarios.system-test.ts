@@ -23,6 +23,6 @@ describe('a scenario', () => {
     const history = drawData(1);
     assert.ok(history);
     await playHistory(history);
-    assert.ok((await readdir(import.meta.dirname)).includes('scenarios.test.ts'));
+    assert.ok((await readdir(import.meta.dirname)).includes('scenarios.system-test.ts'));
   });
 });

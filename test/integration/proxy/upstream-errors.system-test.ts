@@ -41,7 +41,7 @@ const CAUSES: Readonly<Record<string, { readonly error: string; readonly cause: 
   slow: { error: 'upstream_timeout', cause: /^no response header within 300ms$/ },
 };
 
-describe('a failed upstream', { timeout: 120_000 }, () => {
+describe('a failed upstream', () => {
   const servers: Server[] = [];
   let certificates: Certificates;
   let browser: Browser;

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
@@ -14,17 +15,17 @@ import type { BalancedServer, Haproxy } from '../../support/haproxy.ts';
 import { startHaproxy } from '../../support/haproxy.ts';
 import { startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE, PATIENCE_MS } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { RollingLoad, Service } from './rolling-load.ts';
 
 /** Key `early` is exhausted before the changes, key `late` after them. */
 const EARLY = 15;
 const LATE = 600;
-const DAY_MS = 86_400_000;
 const PER_SECOND = 100;
 const INTERVAL_MS = 50;
 const CHECK_EVERY_MS = 100;
-const WAIT = { within: 20_000, every: 20 } as const;
+const WAIT = { every: 20 } as const;
 
 interface Slot extends BalancedServer {
   readonly peerPort: number;
@@ -35,8 +36,8 @@ async function makeSlot(name: string): Promise<Slot> {
 }
 
 function configOf(slot: Slot, redisUrl: string, upstreams: readonly string[]): object {
-  const limit = { key: 'header:x-api-key', algorithm: 'fixed-window', rate: `${EARLY}/1d` };
-  const overrides = [{ key: 'late', rate: `${LATE}/1d` }];
+  const limit = { key: 'header:x-api-key', algorithm: 'fixed-window', rate: `${EARLY}/${ENDLESS}` };
+  const overrides = [{ key: 'late', rate: `${LATE}/${ENDLESS}` }];
   return {
     listen: `127.0.0.1:${slot.port}`,
     admin: { listen: `127.0.0.1:${slot.adminPort}` },
@@ -45,7 +46,7 @@ function configOf(slot: Slot, redisUrl: string, upstreams: readonly string[]): o
     // connections.
     shutdownDelay: '1500ms',
     shutdownTimeout: '4s',
-    redis: { url: redisUrl, timeout: '2s' },
+    redis: { url: redisUrl, timeout: PATIENCE },
     peers: {
       listen: `127.0.0.1:${slot.peerPort}`,
       interval: `${INTERVAL_MS}ms`,
@@ -93,10 +94,7 @@ class Fleet {
   }
 
   async add(slot: Slot): Promise<void> {
-    this.#running.set(
-      slot,
-      await startGateway({ config: this.#config(slot), readyWithin: 20_000 }),
-    );
+    this.#running.set(slot, await startGateway({ config: this.#config(slot) }));
     await eventually(
       `${slot.name} is up`,
       async () => (await this.#haproxy.stats(slot.name)).up,
@@ -164,10 +162,7 @@ class Fleet {
 }
 
 describe('behind HAProxy, under load', () => {
-  it('a reload, a rolling restart and scaling lose no request and no count', {
-    timeout: 120_000,
-  }, async (t) => {
-    const startedAt = Date.now();
+  it('a reload, a rolling restart and scaling lose no request and no count', async (t) => {
     await using redis = await startRedis();
     const service = new Service();
     await using first = await startUpstream(service.handle);
@@ -237,14 +232,12 @@ describe('behind HAProxy, under load', () => {
     };
     assert.deepEqual(fleet.counted, clientSaw);
 
-    // Windows of a day begin at midnight, so a test that runs then sees two.
-    const windows = Math.floor(Date.now() / DAY_MS) - Math.floor(startedAt / DAY_MS) + 1;
     for (const [key, limit] of [
       ['early', EARLY],
       ['late', LATE],
     ] as const) {
       const exact = load.countAllowed('/exact', key);
-      if (windows === 1) assert.equal(exact, limit, `redis, ${key}`);
+      assert.equal(exact, limit, `redis, ${key}`);
       const meshed = load.countAllowed('/meshed', key);
       // How far `mesh` can exceed its limit is proven in virtual time.
       t.diagnostic(`${key}: redis ${exact}, mesh ${meshed} of ${limit}`);
@@ -256,7 +249,7 @@ describe('behind HAProxy, under load', () => {
 
 /** Sends requests until the limit is reached, and some more. */
 async function useUp(load: RollingLoad, path: string): Promise<void> {
-  const deadline = performance.now() + WAIT.within;
+  const deadline = performance.now() + PATIENCE_MS;
   for (let more = 0; more < 20 && performance.now() < deadline; ) {
     if (load.countAllowed(path, 'late') >= LATE) more++;
     await load.ask(path, 'late');

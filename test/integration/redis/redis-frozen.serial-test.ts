@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { ENDLESS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startUpstream } from '../../support/http.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -93,7 +94,7 @@ describe('Redis frozen under load', { concurrency: false }, () => {
       await using fleet = await startFleet({
         redisUrl: redis.url,
         upstream: upstream.url,
-        limit: { rate: '10/1h', onFailure: 'allow', algorithm: 'fixed-window' },
+        limit: { rate: `10/${ENDLESS}`, onFailure: 'allow', algorithm: 'fixed-window' },
         redisTimeout: '50ms',
         gateways: 2,
       });

@@ -76,9 +76,7 @@ describe('the lab', () => {
     assert.equal(JSON.parse(readFileSync(json, 'utf8')).length, 6);
   });
 
-  it('compares the sharing strategies, with the same results for the same seed', {
-    timeout: 60_000,
-  }, async () => {
+  it('compares the sharing strategies, with the same results for the same seed', async () => {
     const json = join(folder, 'results.json');
     const svg = join(folder, 'messages.svg');
     const args = [

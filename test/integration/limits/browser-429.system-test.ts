@@ -44,7 +44,7 @@ function callApi(
   );
 }
 
-describe('a browser', { timeout: 60_000 }, () => {
+describe('a browser', () => {
   let app: Upstream;
   let api: Upstream;
   let gateway: RunningApp;

@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { runSluice, startGateway } from '../support/gateway-process.ts';
+import { FROM_SOURCES, runSluice, startGateway } from '../support/gateway-process.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'sluice-startup-'));
 after(() => rmSync(dir, { recursive: true }));
@@ -66,7 +66,7 @@ describe('loaded packages', { concurrency: 2 }, () => {
       '[::1]:0',
     ];
     const loaded = await loadedBy('run', async (env) => {
-      const gateway = await startGateway({ args, env });
+      const gateway = await startGateway({ args, env, program: FROM_SOURCES });
       assert.equal(await gateway.stop(), 0);
     });
     assertAbsent(loaded, [
@@ -85,7 +85,9 @@ describe('loaded packages', { concurrency: 2 }, () => {
       file,
       'upstreams: { app: { servers: ["http://127.0.0.1:1"] } }\nroutes: [{ upstream: app }]\n',
     );
-    const loaded = await loadedBy('check', (env) => runSluice(['check', file], { env }));
+    const loaded = await loadedBy('check', (env) =>
+      runSluice(['check', file], { env, program: FROM_SOURCES }),
+    );
     assertAbsent(loaded, ['fastify', 'pino', 'ioredis', '@prometheus-io/client', 'fetch']);
   });
 });

@@ -2,7 +2,7 @@
  * Random histories with the replicated strategies. Instances may exceed the limit by what
  * docs/concepts/sharing.md permits, and agree in the end.
  *
- *     SLUICE_SEED=17 npx node --test test/lab/peers.test.ts     starts with this history
+ *     SLUICE_SEED=17 npx node --test test/lab/peers.system-test.ts     starts with this history
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

@@ -9,7 +9,7 @@ import { request } from '../support/http.ts';
 
 const TOKEN = 'a-token-long-enough';
 
-describe('sluice block', { timeout: 60_000 }, () => {
+describe('sluice block', () => {
   it('denies all requests of a client until it is unblocked', async () => {
     await using app = await startApp({
       admin: { listen: '127.0.0.1:0', tokens: { oncall: TOKEN } },

@@ -15,6 +15,7 @@ import { freePort } from '../support/free-port.ts';
 import { runSluice } from '../support/gateway-process.ts';
 import type { Upstream } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
+import { PATIENCE } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 import type { Terminal } from '../support/terminal.ts';
@@ -25,7 +26,7 @@ const env = { SLUICE_ADMIN_TOKEN: TOKEN };
 
 const ALICE = hashText('alice');
 
-describe('sluice top', { timeout: 120_000 }, () => {
+describe('sluice top', () => {
   let redis: Redis;
   let upstream: Upstream;
   let gateway: RunningApp;
@@ -35,7 +36,7 @@ describe('sluice top', { timeout: 120_000 }, () => {
     const config = {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0', token: TOKEN },
-      redis: { url: redis.url, timeout: '2s' },
+      redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['per-client', 'by-path'] }],
       limits: {
@@ -112,17 +113,13 @@ describe('sluice top', { timeout: 120_000 }, () => {
     const child = spawnOwned(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     const out = collected(child.stdout);
     const err = collected(child.stderr);
-    await eventually('twice', () => out().split('per-client: ').length > 2, { within: 20_000 });
+    await eventually('twice', () => out().split('per-client: ').length > 2);
     await going.stop();
-    await eventually(
-      'it reports the error',
-      () => /^sluice: http:\S+ cannot be reached: [^\n]+\n/.test(err()),
-      {
-        within: 20_000,
-      },
+    await eventually('it reports the error', () =>
+      /^sluice: http:\S+ cannot be reached: [^\n]+\n/.test(err()),
     );
     child.kill('SIGINT');
-    await eventually('it ends', () => child.exitCode === 0, { within: 20_000 });
+    await eventually('it ends', () => child.exitCode === 0);
   });
 
   const endings: readonly (readonly [how: string, stop: (child: Terminal) => void])[] = [
@@ -135,11 +132,9 @@ describe('sluice top', { timeout: 120_000 }, () => {
       const admin = `127.0.0.1:${gateway.adminPort}`;
       const terminal = inTerminal(['top', '--admin', admin, '--interval', '200ms'], 12, 60, env);
       try {
-        await eventually('two frames', () => terminal.output().split('\x1b[?2026h').length > 2, {
-          within: 20_000,
-        });
+        await eventually('two frames', () => terminal.output().split('\x1b[?2026h').length > 2);
         stop(terminal);
-        await eventually('the end', () => terminal.code() === 0, { within: 20_000 });
+        await eventually('the end', () => terminal.code() === 0);
         const output = terminal.output();
         assert.ok(output.startsWith('\x1b[?1049h\x1b[?25l'), 'another screen, no cursor');
         assert.ok(output.endsWith('\x1b[?25h\x1b[?1049l'), 'cursor and screen as before');
@@ -156,10 +151,7 @@ describe('sluice top', { timeout: 120_000 }, () => {
   }
 });
 
-describe('sluice top with an error: one line on stderr', {
-  concurrency: 3,
-  timeout: 60_000,
-}, () => {
+describe('sluice top with an error: one line on stderr', { concurrency: 3 }, () => {
   const fails = async (
     args: readonly string[],
     code: number,

@@ -70,16 +70,12 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
   });
 
   const allKnow = (sharing: PeerSharingName, remaining: number): Promise<unknown> =>
-    eventually(
-      `all instances know that ${remaining} remain`,
-      async () => {
-        const known = await Promise.all(
-          cluster.instances.map((instance) => remainingAt(instance, sharing)),
-        );
-        return known.every((each) => each === remaining);
-      },
-      { within: 30_000 },
-    );
+    eventually(`all instances know that ${remaining} remain`, async () => {
+      const known = await Promise.all(
+        cluster.instances.map((instance) => remainingAt(instance, sharing)),
+      );
+      return known.every((each) => each === remaining);
+    });
 
   for (const sharing of PEER_SHARINGS) {
     it(`share a limit with ${sharing}`, async () => {
@@ -90,9 +86,7 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
         const instance = cluster.instances[remaining % INSTANCES] as PeerInstance;
         // An instance may have to wait for its share of the last units, but charges nothing while
         // it waits.
-        await eventually('it is allowed', async () => (await statusOf(instance, sharing)) === 200, {
-          within: 30_000,
-        });
+        await eventually('it is allowed', async () => (await statusOf(instance, sharing)) === 200);
       }
       await allKnow(sharing, 0);
       for (const instance of cluster.instances)
@@ -119,18 +113,14 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
     const [crashed] = cluster.instances as [PeerInstance];
     const others = cluster.instances.filter((instance) => instance !== crashed);
     await crashed.gateway.kill9();
-    await eventually(
-      'the others know that it has ended',
-      async () => {
-        const reports = await Promise.all(others.map(peersOf));
-        return reports.every(
-          ({ visibleShare, peers }) =>
-            visibleShare === 1 &&
-            peers.some(({ address, state }) => address === crashed.peerAddress && state === 'gone'),
-        );
-      },
-      { within: 30_000 },
-    );
+    await eventually('the others know that it has ended', async () => {
+      const reports = await Promise.all(others.map(peersOf));
+      return reports.every(
+        ({ visibleShare, peers }) =>
+          visibleShare === 1 &&
+          peers.some(({ address, state }) => address === crashed.peerAddress && state === 'gone'),
+      );
+    });
     for (const sharing of PEER_SHARINGS) {
       for (const instance of others) assert.equal(await statusOf(instance, sharing), 429, sharing);
     }

@@ -76,24 +76,18 @@ describe('a slow upstream', { timeout: 240_000 }, () => {
       const read = async (path: string) => (await fetch(new URL(path, gateway.adminUrl))).text();
 
       for (let i = 0; i < 60; i++) await send(`light-${i % 4}`, '/');
-      await eventually(
-        'latency in the history',
-        async () => {
-          const { history }: Snapshot = JSON.parse(await read('/v1/snapshot'));
-          return history.latency.p50.some((seconds) => seconds !== null);
-        },
-        { within: 60_000 },
-      );
+      await eventually('latency in the history', async () => {
+        const { history }: Snapshot = JSON.parse(await read('/v1/snapshot'));
+        return history.latency.p50.some((seconds) => seconds !== null);
+      });
       assert.match(await read('/metrics'), /^sluice_upstream_slow\{upstream="app"\} 0$/m);
 
       const responses = Array.from({ length: REPORTS }, () => send('globex', '/report'));
       try {
         await using watched = await openPage(browser, `${gateway.adminUrl}/#/fleet`);
         const status = () => textOf(watched.page, '#status');
-        await eventually(
-          'the problem',
-          async () => /app is much slower than usual.* 12 unanswered requests/.test(await status()),
-          { within: 60_000 },
+        await eventually('the problem', async () =>
+          /app is much slower than usual.* 12 unanswered requests/.test(await status()),
         );
         assert.match(await status(), /Affected routes: api/);
         await eventually('the client', async () => {

@@ -1,0 +1,57 @@
+/**
+ * Lets the test files of one folder share a process, which loads and compiles Sluice only once.
+ *
+ * `node --test` starts a process for each file, so `npm test` passes it one generated file for each
+ * folder. The option `--test-isolation=none` cannot do this: it uses one core, and applies the
+ * top-level hooks of each file to the tests of all files. Here, each file is a suite of its own.
+ *
+ * A file that changes its process for good, such as with a module hook, must be a system test.
+ */
+import { globSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join, sep } from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+/** The folder of the generated files, which the script `test` of package.json runs. */
+const GROUPS = '.cache/test-groups';
+
+/** These folders would keep one core busy long after the others, so each subfolder is a group. */
+const LARGE_FOLDERS = ['integration', 'sharing'];
+
+/** Writes a file for each group of the `*.test.ts` files below the folder `project`. */
+export function writeGroups(project: string): void {
+  const folder = join(project, GROUPS);
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+
+  const files = globSync('test/**/*.test.ts', { cwd: project }).sort();
+  for (const [name, members] of Map.groupBy(files, groupOf)) {
+    const source =
+      `import { describeGroup } from ${JSON.stringify(import.meta.url)};\n` +
+      `describeGroup(${JSON.stringify(name)}, ${JSON.stringify(members)});\n`;
+    writeFileSync(join(folder, `${name.replaceAll('/', '-')}.mjs`), source);
+  }
+}
+
+/** Returns the name of the group of a file, such as `test/limiter`. */
+function groupOf(file: string): string {
+  const folders = file.split(sep).slice(0, -1);
+  const depth = LARGE_FOLDERS.includes(folders[1] ?? '') ? 3 : 2;
+  return folders.slice(0, depth).join('/');
+}
+
+/** Declares a suite with the tests of `files`, whose paths start at the working directory. */
+export function describeGroup(name: string, files: readonly string[]): void {
+  // This is the `describe` that `skipTestsWithoutServers` may have wrapped.
+  const { describe } = process.getBuiltinModule('node:test');
+
+  describe(name, async () => {
+    // Files load one after the other, so that their order does not depend on the speed of the disk.
+    for (const file of files) {
+      const loaded = Promise.withResolvers<void>();
+      describe(file, async () => {
+        await import(pathToFileURL(file).href).finally(loaded.resolve);
+      });
+      await loaded.promise;
+    }
+  });
+}
