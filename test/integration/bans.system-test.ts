@@ -51,7 +51,7 @@ async function peerSettings(): Promise<object[]> {
   const addresses = ports.map((port) => `127.0.0.1:${port}`);
   const discovery = { hosts: addresses };
   return addresses.map((listen) => ({
-    peers: { listen, secret: 'a secret of these tests', discovery },
+    peers: { listen, secret: 'a secret of these tests', discovery, timeout: PATIENCE },
   }));
 }
 

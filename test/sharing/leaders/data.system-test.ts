@@ -14,7 +14,7 @@ import { createSharing } from '../peers/create-sharing.ts';
 
 const QUOTA: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: ENDLESS_MS };
 
-test('a daily quota survives restarts of all instances, and then of one', async (t) => {
+test('a quota survives restarts of all instances, and then of one', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const ports = [await freePort(), await freePort()];
@@ -35,7 +35,7 @@ test('a daily quota survives restarts of all instances, and then of one', async 
     return strategy;
   };
   const checks = Array.from({ length: 50 }, (_, i) =>
-    check(QUOTA, { counter: `daily:f:${i}`, cost: 300 }),
+    check(QUOTA, { counter: `quota:f:${i}`, cost: 300 }),
   );
   const shows = async (sharing: InstanceSharing, expected: readonly number[]): Promise<void> => {
     let remaining: readonly number[] = [];
