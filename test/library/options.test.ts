@@ -8,7 +8,7 @@ import { Redis } from 'ioredis';
 import { fileSettings } from '../../src/config/schema.ts';
 import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
-import type { LimiterOptions, Logger } from '../../src/library/types/index.d.ts';
+import type { Logger } from '../../src/library/types/index.d.ts';
 import { readPage } from '../docs/markdown.ts';
 
 const REDIS = 'redis://127.0.0.1:6379';
@@ -16,7 +16,7 @@ const REDIS = 'redis://127.0.0.1:6379';
 /** Options as written in JavaScript, where no compiler checks them. */
 function errorOf(options: object): string {
   try {
-    readOptions(options, {});
+    warningsOf(options);
   } catch (error) {
     assert.ok(error instanceof TypeError);
     return error.message;
@@ -24,11 +24,11 @@ function errorOf(options: object): string {
   return '';
 }
 
-function warningsOf(options: LimiterOptions): readonly string[] {
+function warningsOf(options: object): readonly string[] {
   const lines: string[] = [];
   const log = (_fields: object, message: string): unknown => lines.push(message);
   readOptions(
-    { ...options, logger: { debug: log, info: log, warn: log, error: log } satisfies Logger },
+    { logger: { debug: log, info: log, warn: log, error: log } satisfies Logger, ...options },
     {},
   );
   return lines;

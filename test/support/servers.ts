@@ -114,15 +114,15 @@ const TEST_SERVERS: readonly ServerName[] = [
   'faketime',
   'etcd',
   'etcdctl',
-  'chromium',
-  'helm',
 ];
 
 /** The programs with which `network.ts` creates network namespaces and partitions. */
 const NETWORK_TOOLS: readonly ServerName[] = ['nft', 'ip'];
 
-/** Additional servers for `npm run test:system`. */
+/** Additional servers for `npm run test:system` and `npm run test:serial`. */
 const SYSTEM_SERVERS: readonly ServerName[] = [
+  'chromium',
+  'helm',
   'caddy',
   'php',
   'symfony',
