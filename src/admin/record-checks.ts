@@ -5,6 +5,7 @@ import { formatPart, formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
+import { untranslated } from '../core/network/translated-address.ts';
 import { formatRate } from '../core/units.ts';
 import { isReadFrom, parseClient } from '../customers/client-id.ts';
 import type {
@@ -95,7 +96,7 @@ export function checkOverride(
   const written = key.replace(/^ip=/, '');
   const isByAddress = parts.flat().some(({ kind }) => kind === 'ip');
   const address = isByAddress ? canonicalIp(written.replace(/\/\d+$/, '')) : undefined;
-  const counted = address ? countedAddress(address, ipv6Prefix, ipv4Prefix) : written;
+  const counted = address ? countedAddress(untranslated(address), ipv6Prefix, ipv4Prefix) : written;
   if (counted !== written)
     throw invalid(`this limit counts the address as ${counted}`, 'use that as the key');
 

@@ -11,6 +11,7 @@ import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { IPV4_BITS, IPV6_BITS, ipv4Bits } from '../core/network/ip-address.ts';
+import { untranslated } from '../core/network/translated-address.ts';
 import { canonicalAuthorization, possibleKeys } from '../request/authorization.ts';
 import {
   CREDENTIALS,
@@ -54,7 +55,7 @@ function addressId(addressOrBlock: string): string {
   const [address = '', length = ''] = addressOrBlock.split('/');
   const wholeLength = address.includes(':') ? IPV6_BITS : IPV4_BITS;
   const isSingle = length === '' || length === String(wholeLength);
-  return `ip=${isSingle ? address : networkOf(address, Number(length))}`;
+  return `ip=${isSingle ? untranslated(address) : networkOf(address, Number(length))}`;
 }
 
 /** Returns the start of all IDs from a source, such as `jwt:sub=`. */

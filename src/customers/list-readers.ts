@@ -58,7 +58,8 @@ function exemptionReader(kind: string, read: ClientReader): ClientReader {
   // Proxies pass on the User-Agent of their clients, so it identifies only their own health checks.
   if (kind === 'header:user-agent') {
     return (request) => {
-      const isFromProxy = request.isPeerTrusted && request.clientIp === request.peerIp;
+      const { isPeerTrusted, peerIp, clientIp, receivedIp = clientIp } = request;
+      const isFromProxy = isPeerTrusted && receivedIp === peerIp;
       return isFromProxy ? read(request) : [];
     };
   }

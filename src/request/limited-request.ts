@@ -26,6 +26,8 @@ export interface LimitedRequest {
    * IPv4-mapped IPv6 address.
    */
   readonly clientIp: string;
+  /** The address of the client as `trustedProxies` compares it: a translated one is still IPv6. */
+  readonly receivedIp?: string;
   /** Finds the country and the autonomous system of `clientIp`. */
   readonly geoIp?: GeoIp | undefined;
   /** The address of the connection. It differs from `clientIp` if a proxy has named its client. */

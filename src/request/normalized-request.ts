@@ -1,5 +1,6 @@
 import type { GeoIp } from '../core/network/geoip.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
+import { TRANSLATOR_PREFIX, untranslated } from '../core/network/translated-address.ts';
 import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
 import type { BodyFraming, HttpVersion } from '../http/http-message.ts';
@@ -58,6 +59,7 @@ export class NormalizedRequest implements LimitedRequest {
   readonly version: HttpVersion;
   readonly head: RequestHead;
   readonly clientIp: string;
+  readonly receivedIp: string;
   readonly certificate: string | undefined;
   /** Whether the connection comes from a trusted proxy. */
   isPeerTrusted = false;
@@ -105,7 +107,8 @@ export class NormalizedRequest implements LimitedRequest {
     this.method = method;
     this.version = version;
     this.head = head;
-    this.clientIp = clientIp;
+    this.receivedIp = clientIp;
+    this.clientIp = clientIp.startsWith(TRANSLATOR_PREFIX) ? untranslated(clientIp) : clientIp;
     this.certificate = certificate;
     this.error = this.#normalize(target);
   }

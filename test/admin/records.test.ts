@@ -159,6 +159,7 @@ describe('records', () => {
     for (const [key, counted] of [
       ['203.0.113.0%2F24', '203.0.113.0'],
       ['2001:db8::1', '2001:db8::/56'],
+      ['64:ff9b::808:808', '8.8.8.8'],
     ] as const) {
       const wrong = await api.send('PUT', path.replace('203.0.113.7', key), { deny: true });
       assert.equal(problemOf(wrong).detail, `this limit counts the address as ${counted}`);

@@ -5,6 +5,7 @@ import type { KeySource, LimitConfig } from '../../config/config.ts';
 import { formatKind } from '../../config/key-sources.ts';
 import { countedAddress } from '../../core/network/counted-address.ts';
 import { canonicalIp, IPV4_BITS } from '../../core/network/ip-address.ts';
+import { untranslated } from '../../core/network/translated-address.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { isAuthorization, isCredential, withoutBearer } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
@@ -154,7 +155,7 @@ export class KeyReader {
     if (source.kind === 'ip') {
       const clientIp = canonicalIp(value);
       // Anything but an address, such as the name of a user, may be personal.
-      return clientIp === undefined ? hashText(value) : this.countedAddress(clientIp);
+      return clientIp === undefined ? hashText(value) : this.countedAddress(untranslated(clientIp));
     }
 
     const canonical = isAuthorization(source) ? canonicalAuthorization(value) : value;

@@ -149,6 +149,22 @@ describe('the PROXY protocol', () => {
     }
   });
 
+  test('counts connections behind a translator by their IPv4 addresses', async (t) => {
+    const { port } = await setup(t, { server: { maxConnectionsPerClient: 1 } });
+    const clients: RawClient[] = [];
+    for (const client of ['64:ff9b::808:404', '64:ff9b::808:808', '64:ff9b::808:808']) {
+      const raw = await RawClient.open(t, port, BALANCER);
+      await forwardedFor(raw, `PROXY TCP6 ${client} 2001:db8::1 1 2\r\n${GET}`);
+      clients.push(raw);
+    }
+
+    await clients[1]?.closed();
+    assert.deepEqual(
+      clients.map(({ ended }) => ended),
+      [false, true, false],
+    );
+  });
+
   test('counts connections by the announced client', async (t) => {
     const { port } = await setup(t, { server: { maxConnectionsPerClient: 2 } });
     const open = async (client: string): Promise<RawClient> => {

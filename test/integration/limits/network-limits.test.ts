@@ -66,6 +66,14 @@ it('takes overrides of the admin API only for networks', async () => {
   assert.deepEqual(await statuses(app, '/networks', addresses), [200, 200, 429]);
 });
 
+it('counts and blocks clients behind a translator by their IPv4 addresses', async () => {
+  await using app = await start();
+  const clients = ['64:ff9b::198.51.100.1', '64:ff9b::c633:6402', '198.51.100.1'];
+
+  assert.deepEqual(await statuses(app, '/', clients), [200, 200, 429]);
+  assert.deepEqual(await statuses(app, '/', ['64:ff9b::203.0.113.9']), [403]);
+});
+
 it('counts networks in the library', async (t) => {
   const limiter = createLimiter({ rate: '1/1h', ipv4Prefix: 24 });
   t.after(() => limiter.close());
