@@ -7,11 +7,12 @@
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
-import { ownResponse } from '../http/problems/http-errors.ts';
+import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
 import { UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest } from '../limiter/responses/problem.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
+import { hasControlCharacter } from '../request/normalize-path.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
@@ -162,9 +163,11 @@ export class RequestCheck<R extends object> {
     const normalized = normalizeDescribed(described, trustedProxies);
     normalized.geoIp = this.#context.geoIp;
     if (keys === undefined) {
-      untrustedProxies.observe(normalized.clientIp, normalized.head.forwardedFor);
+      untrustedProxies.observe(normalized.receivedIp, normalized.head.forwardedFor);
     }
 
+    // No route declares `paths: exact` here, and the framework may trim control characters.
+    if (hasControlCharacter(normalized.spellings.match)) normalized.error ??= HTTP_ERRORS.path;
     // Limits would not apply to a request that they cannot read.
     if (this.#readsTarget && normalized.error) return { ...UNLIMITED, response: normalized.error };
     return this.#decideOrWait(normalized, limits, { keys, planName }, exchange);

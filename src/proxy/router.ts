@@ -9,6 +9,7 @@
  *
  * Each host pattern has a radix tree of paths, because thousands of routes often share a prefix.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { RouteConfig } from '../config/config.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import type { Ordered } from '../core/text/pattern-index.ts';
@@ -89,16 +90,13 @@ export class Router {
 
   /**
    * Returns the first route that matches, or `ambiguous` if the upstream could interpret the path
-   * as one that has another route.
+   * as one that has another route. If {@link canCombine} allows it, the route gets the limits of
+   * that other route instead.
    */
   match(method: string, host: string, path: NormalPath): Route | undefined | 'ambiguous' {
     const { match, decoded, loose } = path;
     if (loose === undefined) return this.#first(method, host, match, match);
     const route = this.#first(method, host, match, loose.match);
-
-    // An upstream that reads `%2F` or `%5C` as a slash would serve the path of another route.
-    if (decoded !== match && this.#first(method, host, decoded, loose.decoded) !== route)
-      return 'ambiguous';
 
     // Servlet containers drop the segment `;a`. Others let it fill the `{id}` of another route.
     if (match.includes('/;')) {
@@ -108,8 +106,14 @@ export class Router {
 
     if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
 
-    // Frameworks disagree about backslashes, and about some `;parameters`.
-    return loose.ambiguous && route?.match.paths !== 'exact' ? 'ambiguous' : route;
+    // Frameworks disagree about backslashes, control characters, and some `;parameters`.
+    if (loose.ambiguous && route?.match.paths !== 'exact') return 'ambiguous';
+
+    // An upstream that reads `%2F` or `%5C` as a slash would serve the path of another route.
+    const second = decoded === match ? route : this.#first(method, host, decoded, loose.decoded);
+    if (second === route) return route;
+    if (!route || !second || !canCombine(route, second)) return 'ambiguous';
+    return { ...route, limits: route.limits.and(second.limits, false) };
   }
 
   /**
@@ -208,6 +212,16 @@ class ExactPattern {
   readonly routes = new FirstByMethod<IndexedRoute>();
   /** The routes with this spelling, in either mode. */
   readonly all = new FirstByMethod<IndexedRoute>();
+}
+
+/** Whether two routes have `paths: exact`, and differ only in which limits they list. */
+function canCombine(route: Route, other: Route): boolean {
+  // The effect of `replacePrefix` depends on the pattern.
+  if (route.match.paths !== 'exact' || route.replacePrefix !== undefined) return false;
+
+  const { name, match, limits } = route;
+  const hasSameSettings = isDeepStrictEqual(route, { ...other, name, match, limits });
+  return hasSameSettings && limits.combinesWith(other.limits);
 }
 
 /** Whether the pattern of the route is `path`, `path*` or `path/*`, without `{id}`. */

@@ -41,6 +41,9 @@ export interface LoosePath {
   readonly ambiguous: boolean;
 }
 
+/** A NUL ends a string in C, and `$` of many regular expressions matches before a line feed. */
+const NUL = 0;
+const LINE_FEED = '\n'.charCodeAt(0);
 const SPACE = ' '.charCodeAt(0);
 const HASH = '#'.charCodeAt(0);
 const PERCENT = '%'.charCodeAt(0);
@@ -61,9 +64,9 @@ const SPELLING = PATH_PLAIN.map((plain, code) =>
  * Computes the spellings of a received path.
  *
  * @param path begins with `/` and has no query; or `*`
- * @returns undefined if the path is invalid or ambiguous: it has a control character (escaped or
- *   not), an invalid escape, a `#`, or escaped slashes next to dot segments that upstreams resolve
- *   differently
+ * @returns undefined if the path is invalid or ambiguous: it has an unescaped control character,
+ *   `%00`, `%0A`, an invalid escape, a `#`, or escaped slashes next to dot segments that upstreams
+ *   resolve differently
  */
 export function normalizePath(path: string): NormalPath | undefined {
   const spelling = spellingOf(path);
@@ -90,6 +93,14 @@ export function pathFor(
   return { forward: path.loose.forward, match: path.match, decoded: path.loose.decoded };
 }
 
+/**
+ * Whether the spelling `match` of a path has an escaped control character. Frameworks that trim
+ * segments read `/login%09` as `/login`.
+ */
+export function hasControlCharacter(match: string): boolean {
+  return /%(?:[01]|7F)/.test(match);
+}
+
 function withLoose(forward: string, match: string, decoded: string): NormalPath {
   const looseMatch = loosePath(match);
   const loose = {
@@ -97,7 +108,10 @@ function withLoose(forward: string, match: string, decoded: string): NormalPath 
     match: looseMatch,
     decoded: decoded === match ? looseMatch : loosePath(decoded),
     ambiguous:
-      forward.includes('\\') || hasAmbiguousParameters(match) || hasAmbiguousParameters(decoded),
+      forward.includes('\\') ||
+      hasControlCharacter(match) ||
+      hasAmbiguousParameters(match) ||
+      hasAmbiguousParameters(decoded),
   };
   return { forward, match, decoded, loose };
 }
@@ -145,7 +159,7 @@ function decodeUnreserved(path: string): string | undefined {
     const c = path.charCodeAt(i);
     if (c === PERCENT) {
       const byte = escapedByte(path, i);
-      if (byte < SPACE || byte === DELETE) return undefined;
+      if (byte < 0 || byte === NUL || byte === LINE_FEED) return undefined;
       out += UNRESERVED[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + ESCAPE_LENGTH);
       i += ESCAPE_LENGTH - 1;
     } else if (c <= SPACE || c === DELETE || c === HASH || c > MAX_BYTE) {

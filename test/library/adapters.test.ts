@@ -398,6 +398,7 @@ describe('adapters', () => {
       express().use(createLimiter({ rate: '1/1m', key: 'path' }).express(), hello),
     );
     assert.equal((await app.get('/login#1')).status, 400);
+    assert.equal((await app.get('/login%09')).status, 400);
   });
 
   it('report limits that they cannot apply when they are created', () => {

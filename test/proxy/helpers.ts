@@ -61,6 +61,7 @@ export function limitSet(
     decideOnHeader: decide,
     decideWith: async (request) => decide(request),
     and: (other) => other,
+    combinesWith: () => true,
     without() {
       return this;
     },

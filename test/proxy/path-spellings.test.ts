@@ -3,13 +3,15 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
-import type { KeySource } from '../../src/config/config.ts';
+import type { KeySource, RouteLimit } from '../../src/config/config.ts';
+import type { PathMode } from '../../src/core/text/patterns.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import type { Explanation, RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
+import { normalizePath } from '../../src/request/normalize-path.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import { LOGIN_SPELLINGS } from '../support/path-spellings.ts';
 import type { Echoed } from './helpers.ts';
@@ -203,6 +205,73 @@ describe('the limits of a route also apply without its format or front controlle
     assert.equal(await statusOf('POST', '/users.css'), 429);
     assert.equal(await statusOf('GET', '/users.json'), 429);
   });
+});
+
+test('escaped control characters are forwarded and logged only with paths: exact', async (t) => {
+  const { origin } = await startUpstream(t, echo);
+  const exact = await startGateway(t, { routes: routes([], 'exact'), servers: [origin] });
+  const loose = await startGateway(t, { routes: routes([]), servers: [origin] });
+  for (const [i, target] of ['/Icon%0D', '/login%09', '/a%7F.json'].entries()) {
+    const { url } = JSON.parse((await send(t, exact.port, target)).body) as Echoed;
+    assert.deepEqual([url, (await exact.event(i)).path], [target, target]);
+    assert.equal((await send(t, loose.port, target)).status, 400, target);
+  }
+});
+
+describe('a path with an escaped slash that has two routes', () => {
+  const TARGET = '/projects/group%2Fname/issues.css';
+  const { compiled } = bench([
+    limit({ name: 'a' }),
+    limit({ name: 'b' }),
+    limit({ name: 'session', key: [[{ kind: 'cookie', name: 'sid' }]], whenMissing: 'deny' }),
+    limit({ name: 'by-route', key: [[{ kind: 'route' }]] }),
+    limit({ name: 'by-param', key: [[{ kind: 'ip' }, { kind: 'param', name: 'id' }]] }),
+  ]);
+  const listing = (...limits: readonly RouteLimit[]) => ({ limits: compiled.set(limits) });
+
+  function routerOf(first: Partial<Route>, second: Partial<Route>, paths: PathMode = 'exact') {
+    const match = { path: '/projects/{id}/issues.css', paths };
+    const limits = listing({ name: 'a' });
+    const issues = route({ name: 'issues', ...limits, ...first, match });
+    return new Router([issues, route({ ...limits, ...second, match: { paths } })], []);
+  }
+
+  async function statusOf(router: Router): Promise<number | undefined> {
+    return (await decideForProxy(router, original({ uri: TARGET }))).response?.status;
+  }
+
+  test('counts toward the limits of both with paths: exact', async () => {
+    const router = routerOf({}, listing({ name: 'b' }, { name: 'a' }));
+    const request = { method: 'GET', url: `http://h${TARGET}`, headers: {}, clientIp: undefined };
+    const found = explainRequest(router, request);
+    assert.deepEqual(
+      [found.route, ...found.limits.map((each) => each.limit)],
+      ['issues', 'a', 'b'],
+    );
+    assert.equal(await statusOf(router), undefined);
+  });
+
+  test('needs a required key even if it names an asset', async () => {
+    assert.equal(await statusOf(routerOf({}, listing({ name: 'session' }))), 429);
+  });
+
+  const otherwise = { ...route(), limits: [] };
+  const REFUSED: Readonly<Record<string, Router>> = {
+    'loose paths': routerOf({}, {}, 'loose'),
+    'another upstream': routerOf({}, { upstream: 'other' }),
+    'another setting': routerOf({}, { requireCustomer: true }),
+    replacePrefix: routerOf({ replacePrefix: '/' }, { replacePrefix: '/' }),
+    'another cost': routerOf({}, listing({ name: 'a', cost: { request: 100 } })),
+    otherwise: routerOf({}, listing({ name: 'b', otherwise })),
+    'a limit by route': routerOf({}, listing({ name: 'by-route' })),
+    'a limit by param': routerOf(listing({ name: 'by-param' }), {}),
+  };
+  for (const [reason, router] of Object.entries(REFUSED)) {
+    test(`is ambiguous with ${reason}`, () => {
+      const path = normalizePath(TARGET);
+      assert.equal(path && router.match('GET', 'h', path), 'ambiguous');
+    });
+  }
 });
 
 test('paths that differ only in spelling are one key of a limit', async (t) => {

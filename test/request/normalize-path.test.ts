@@ -42,12 +42,18 @@ test('otherwise, the forwarded path keeps its spelling', () => {
   assert.equal(normalizePath('/a\u00e9')?.forward, '/a%E9');
 });
 
-test('control characters, broken escapes and fragments are rejected', () => {
+test('other escaped control characters stay escaped, and are ambiguous in loose mode', () => {
+  for (const path of ['/%01', '/a%09b', '/Icon%0d', '/%1F', '/%7f']) {
+    const normal = normalizePath(path);
+    assert.deepEqual([normal?.forward, normal?.loose?.ambiguous], [path, true]);
+  }
+  assert.equal(normalizePath('/%250D%20')?.loose?.ambiguous, false);
+});
+
+test('NUL, line feeds, raw control characters, broken escapes and fragments are rejected', () => {
   for (const path of [
     '/%00',
     '/%0a',
-    '/%1F',
-    '/%7f',
     '/\u0001',
     '/%',
     '/%2',
