@@ -434,7 +434,7 @@ const peersSettings = section(
       '`gossip`: number of peers that receive each broadcast.',
     ),
     timeout: duration(
-      { min: 1, max: 60_000, default: '50ms' },
+      { min: 1, max: 60_000, default: '250ms' },
       '`leader`, `random-leaders`: maximum time that a decision waits for a peer. ' +
         '`onFailure` applies if exceeded.',
     ),

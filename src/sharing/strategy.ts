@@ -154,6 +154,12 @@ export function decideWithoutCounters(checks: readonly Check[], failure: unknown
   };
 }
 
+/**
+ * The longest retry time of a denial that only a failure has caused, such as one by the share of an
+ * instance. The failure may end at any moment, and the rest of the quota is then available again.
+ */
+export const FAILURE_RETRY_MS = 3_000;
+
 /** The decision of `onFailure: deny`. */
 export const UNAVAILABLE: Decision = {
   allowed: false,

@@ -41,7 +41,7 @@ test('the minimal peers block: loopback, no secret, defaults for the rest', () =
     transport: 'tcp',
     intervalMs: 100,
     fanout: 3,
-    timeoutMs: 50,
+    timeoutMs: 250,
     forgetAfterMs: 600_000,
     discovery: {
       hosts: undefined,

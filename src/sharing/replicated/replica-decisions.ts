@@ -9,7 +9,7 @@ import type { TokenBucketPolicy, TokenBucketState } from '../../algorithms/token
 import { tokenBucket } from '../../algorithms/token-bucket.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Check, CounterView, Decision, Reservation } from '../strategy.ts';
-import { needsOf } from '../strategy.ts';
+import { FAILURE_RETRY_MS, needsOf } from '../strategy.ts';
 import type { Propagation, Rank, TokenLevel } from './fair-share.ts';
 import { demandPeriod, FairShare, isSelected, untilNextSelection } from './fair-share.ts';
 import type { Replica } from './replica.ts';
@@ -399,13 +399,13 @@ function scaled<P extends WindowedPolicy>(policy: P, share: number): P {
   ) as P;
 }
 
-/** Combines two decisions on a check, so that the check must satisfy both limits. */
-function stricter(a: Numbers, b: Numbers): Numbers {
+/** Combines the decisions by the whole limit and by the share of the visible instances. */
+function stricter(whole: Numbers, share: Numbers): Numbers {
   return {
-    allowed: a.allowed && b.allowed,
-    remaining: Math.min(a.remaining, b.remaining),
-    retryAfterMs: Math.max(a.retryAfterMs, b.retryAfterMs),
-    resetMs: Math.max(a.resetMs, b.resetMs),
+    allowed: whole.allowed && share.allowed,
+    remaining: Math.min(whole.remaining, share.remaining),
+    retryAfterMs: Math.max(whole.retryAfterMs, Math.min(share.retryAfterMs, FAILURE_RETRY_MS)),
+    resetMs: Math.max(whole.resetMs, share.resetMs),
   };
 }
 

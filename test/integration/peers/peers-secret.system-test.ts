@@ -75,7 +75,7 @@ it('a rotation of the secret loses no request, count, customer or block', {
     limit: { rate: `${LIMIT}/1d`, algorithm: 'sliding-window', plans: { pro: { rate: '5/1d' } } },
     upstream: upstream.url,
     instances: 3,
-    // On a busy machine, leaders sometimes need more than the default of 50 ms.
+    // On a busy machine, leaders sometimes need more than the default of 250 ms.
     peers: { secret: OLD, timeout: '5s' },
     more: { customers: 'header:x-api-key', shutdownDelay: 0 },
   });

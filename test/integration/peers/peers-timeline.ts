@@ -134,7 +134,7 @@ function failureBounds(sharing: PeerSharingName): FailureBounds {
     return { packetLoss: bound(sharing, 2 * INTERVAL_MS), networkPartition: bound(sharing) };
   }
 
-  // TCP repeats a lost packet after 200 ms, which exceeds `peers.timeout`.
+  // TCP repeats a lost packet after 200 ms or more, which can exceed `peers.timeout`.
   const packetLoss = LIMIT_AND_SHARES;
   if (sharing === 'random-leaders') return { packetLoss, networkPartition: 2 * LIMIT };
   return { packetLoss, networkPartition: LIMIT + (INSTANCES / 2) * SHARE };

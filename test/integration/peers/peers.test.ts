@@ -46,7 +46,7 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       limit: {},
       upstream: upstream.url,
       instances: INSTANCES,
-      // On a busy machine, leaders sometimes need more than the default of 50 ms, after which
+      // On a busy machine, leaders sometimes need more than the default of 250 ms, after which
       // `onFailure` decides.
       peers: { timeout: '5s' },
       more: {

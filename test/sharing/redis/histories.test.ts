@@ -140,9 +140,10 @@ describe('while Redis is unavailable', () => {
     assert.equal(remaining(await play({ rate: '28/3s' }, events)), 24);
   });
 
-  it('each unit is sent, even if others of the same outage have expired', async () => {
-    const events = [outage(3_800, 2_000), request(5_650, 0), request(7_490, 0), read(8_700)];
-    assert.equal(remaining(await play({ rate: '21/2s' }, events)), 20);
+  it('its units are charged to a sliding window only if that is an hour or longer', async () => {
+    const events = [outage(3_800, 2_000), request(4_500, 0), request(5_650, 0), read(9_000)];
+    assert.equal(remaining(await play({ rate: '21/59m' }, events)), 21);
+    assert.equal(remaining(await play({ rate: '21/1h' }, events)), 19);
   });
 
   it('an instance knows the charges since its denial in an earlier outage', async () => {
@@ -174,7 +175,7 @@ describe('while Redis is unavailable', () => {
       request(4_300, 0),
       read(9_000),
     ];
-    assert.equal(remaining(await play({ rate: '12/10s' }, events)), 4);
+    assert.equal(remaining(await play({ rate: '12/1h' }, events)), 4);
   });
 
   it('each instance allows its share of permits, however many it has held', async () => {

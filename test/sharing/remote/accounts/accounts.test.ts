@@ -9,6 +9,7 @@ import { seededRandom } from '../../../../src/core/random.ts';
 import { NotExecutedError } from '../../../../src/core/store-errors.ts';
 import { silentTelemetry } from '../../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../../src/core/virtual-clock.ts';
+import { slidingPolicy } from '../../../../src/limiter/bans/ban.ts';
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
@@ -18,6 +19,7 @@ import { RedisData } from '../../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../../conformance/strategy.ts';
 
 const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
 const WINDOW: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: MINUTE };
 
 class Scene {
@@ -450,6 +452,44 @@ describe('while Redis is down', () => {
     }
   });
 
+  it('a denial asks for a retry in a few seconds, unless the whole quota is spent', async () => {
+    for (const used of [50, 99, 100]) {
+      const scene = new Scene();
+      const strategy = await scene.start(2);
+      const c = check({ ...WINDOW, limit: 100 });
+      await scene.reserve(strategy, { ...c, cost: used });
+      scene.isDown = true;
+      const own = await allowed(scene, strategy, c);
+      const [denial] = (await scene.reserve(strategy, c)).decisions;
+      assert.equal(denial?.retryAfterMs, used + own < 100 ? 3_000 : MINUTE, `${used} + ${own}`);
+    }
+  });
+
+  it('a ban is denied until its end, and is charged afterwards', async () => {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const ban = check(slidingPolicy(1, 10 * MINUTE));
+    scene.isDown = true;
+    await scene.reserve(strategy, ban);
+    const [denial] = (await scene.reserve(strategy, ban)).decisions;
+    assert.ok(denial && denial.retryAfterMs >= 10 * MINUTE);
+
+    scene.isDown = false;
+    await scene.pass(5_000);
+    assert.equal((await other.peek(ban)).remaining, 0);
+  });
+
+  it('a client at 80% of its limit is not denied, neither then nor afterwards', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const c = check({ algorithm: 'sliding-window', limit: 50, windowMs: 10_000, buckets: 36 });
+    for (let ms = 0; ms < 25_000; ms += 250) {
+      scene.isDown = ms < 10_000;
+      assert.ok((await scene.reserve(strategy, c)).allowed, `after ${ms} ms`);
+      await scene.pass(250);
+    }
+  });
+
   it('charges more units of a request later, although another is refunded', async () => {
     const scene = new Scene();
     const strategy = await scene.start(2);
@@ -524,7 +564,7 @@ describe('a reservation that was allowed without Redis', () => {
   const SLIDING: Policy = {
     algorithm: 'sliding-window',
     limit: LIMIT,
-    windowMs: MINUTE,
+    windowMs: HOUR,
     buckets: 31,
   };
 
@@ -624,10 +664,23 @@ describe('a reservation that was allowed without Redis', () => {
     const { scene, reserve, settle, charged } = await fleet(SLIDING);
     scene.isDown = true;
     const decision = await reserve(100);
-    await scene.pass(4_000);
+    scene.clock.advance(4 * MINUTE);
     assert.equal(await charged(), 100);
     settle(decision, 100, 10);
     assert.equal(await charged(), 10);
+  });
+
+  it('is not charged to a short sliding window, and takes no units of other requests', async () => {
+    const { scene, other, reserve, settle, charged } = await fleet({
+      ...SLIDING,
+      windowMs: MINUTE,
+    });
+    await reserve(30, other);
+    scene.isDown = true;
+    const decision = await reserve(100);
+    assert.equal(await charged(), 30);
+    settle(decision, 100, 10);
+    assert.equal(await charged(), 30);
   });
 
   it('is not charged after its window, and takes no units of later requests', async () => {
@@ -635,9 +688,9 @@ describe('a reservation that was allowed without Redis', () => {
       const { scene, reserve, settle, charged } = await fleet(SLIDING);
       scene.isDown = true;
       const old = await reserve(100);
-      scene.clock.advance(40_000);
+      scene.clock.advance(40 * MINUTE);
       await reserve(30);
-      scene.clock.advance(25_000);
+      scene.clock.advance(25 * MINUTE);
       if (!endsInOutage) assert.equal(await charged(), 30);
       settle(old, 100, 10);
       assert.equal(await charged(), 30);
