@@ -24,11 +24,15 @@ export function writeGroups(project: string): void {
   mkdirSync(folder, { recursive: true });
 
   const files = globSync('test/**/*.test.ts', { cwd: project }).sort();
-  for (const [name, members] of Map.groupBy(files, groupOf)) {
+  // The runner starts files in the order of their names. If small groups come last, no core idles.
+  const groups = [...Map.groupBy(files, groupOf)].sort(([, a], [, b]) => b.length - a.length);
+
+  for (const [index, [name, members]] of groups.entries()) {
+    const fileName = `${String(index).padStart(3, '0')}-${name.replaceAll('/', '-')}.mjs`;
     const source =
       `import { describeGroup } from ${JSON.stringify(import.meta.url)};\n` +
       `describeGroup(${JSON.stringify(name)}, ${JSON.stringify(members)});\n`;
-    writeFileSync(join(folder, `${name.replaceAll('/', '-')}.mjs`), source);
+    writeFileSync(join(folder, fileName), source);
   }
 }
 
