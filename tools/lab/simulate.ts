@@ -108,7 +108,8 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
     events: events.sort((a, b) => a.at - b.at),
     ...(usesPeers(sharing) && {
       peers: {
-        settings: { interval, ...timeouts?.peers },
+        // An undefined timeout selects the default of Sluice instead of the simulator's.
+        settings: { interval, ...(timeouts && { timeout: timeouts.peers.timeout }) },
         loss,
         counted: [fromMs, fromMs + durationMs],
       },

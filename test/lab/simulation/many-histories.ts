@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { SCENARIOS } from '../../../tools/lab/simulation/scenarios.ts';
+import { SCENARIO_NAMES } from '../../../tools/lab/simulation/scenarios.ts';
 import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
 
 /** The number of seeds for each part. A seed takes about a second of CPU time. */
@@ -15,7 +15,7 @@ const BATCH = 250;
 // These scenarios choose their strategy themselves, and are only drawn without `--sharing`.
 const OF_FLEETS = ['fleets', 'data', 'peer-records'];
 const OF_PARTITIONS = ['partitions'];
-const OTHERS = SCENARIOS.map(({ name }) => name).filter(
+const OTHERS = SCENARIO_NAMES.filter(
   (name) => !OF_FLEETS.includes(name) && !OF_PARTITIONS.includes(name),
 );
 

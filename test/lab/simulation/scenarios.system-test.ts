@@ -6,15 +6,19 @@ import { drawData } from '../../../tools/lab/simulation/data-scenario.ts';
 import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 import { SCENARIOS } from '../../../tools/lab/simulation/scenarios.ts';
 
-const SEEDS = 5;
+const SEEDS = [1, 2, 3, 4, 5];
 
 describe('a scenario', () => {
-  for (const { name, draw, check } of SCENARIOS) {
+  for (const [name, scenarios] of Map.groupBy(SCENARIOS, (scenario) => scenario.name)) {
     it(`${name} violates no guarantee`, async () => {
-      for (let seed = 1; seed <= SEEDS; seed++) {
-        const history = draw(seed, {});
-        assert.ok(history);
-        assert.deepEqual(check(history, await playHistory(history)), [], `seed ${seed}`);
+      for (const { draw, check } of scenarios) {
+        const histories = SEEDS.flatMap((seed) => draw(seed, {}) ?? []);
+        assert.notEqual(histories.length, 0);
+
+        for (const history of histories) {
+          const violations = check(history, await playHistory(history));
+          assert.deepEqual(violations, [], `seed ${history.seed}`);
+        }
       }
     });
   }

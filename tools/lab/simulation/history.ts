@@ -25,7 +25,7 @@ export interface History {
   readonly hasData?: boolean;
   /** Needed if a limit uses a replicated strategy. */
   readonly peers?: {
-    /** As in the configuration file. */
+    /** As in the configuration file, but the default of `timeout` is `TIMEOUT_MS`. */
     readonly settings: object;
     /** The part of the datagrams that are lost. */
     readonly loss: number;
@@ -118,7 +118,7 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }
 );
 
-/** How long a simulated instance waits for Redis. */
+/** How long a simulated instance waits for Redis or a leader. */
 export const TIMEOUT_MS = 50;
 
 /**
@@ -140,7 +140,12 @@ export function configOf(
       redis: { url: 'redis://127.0.0.1', instances, ...redis },
     }),
     ...(peers && {
-      peers: { listen: '127.0.0.1:7946', discovery: { dns: 'sluice.internal' }, ...peers.settings },
+      peers: {
+        listen: '127.0.0.1:7946',
+        discovery: { dns: 'sluice.internal' },
+        timeout: `${TIMEOUT_MS}ms`,
+        ...peers.settings,
+      },
       etcd: { endpoints: ['http://127.0.0.1:2379'] },
     }),
     upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },

@@ -8,7 +8,7 @@ import type { DrawOptions } from './draw-history.ts';
 import type { History } from './history.ts';
 import { playHistory } from './play-history.ts';
 import type { Scenario, SeedsReport } from './scenarios.ts';
-import { SCENARIOS } from './scenarios.ts';
+import { SCENARIO_NAMES, SCENARIOS } from './scenarios.ts';
 import { shrinkHistory } from './shrink-history.ts';
 
 interface Options extends DrawOptions {
@@ -36,11 +36,7 @@ const options = new Command('simulate')
   )
   .option('--seed <number>', 'the first seed', Number, 1)
   .option('--count <number>', 'number of seeds, each with a history of each scenario', Number, 100)
-  .addOption(
-    new Option('--scenario <names...>', 'only these scenarios').choices(
-      SCENARIOS.map(({ name }) => name),
-    ),
-  )
+  .addOption(new Option('--scenario <names...>', 'only these scenarios').choices(SCENARIO_NAMES))
   .option('--bail', 'stop at the first seed with a violation')
   .option('--json', 'print only the seeds with violations, as JSON')
   .option(

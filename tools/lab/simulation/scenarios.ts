@@ -12,6 +12,7 @@ import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
+import { checkSteadyClient, withOnlySteadyClient, withSteadyClient } from './steady-client.ts';
 import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
 
 /** A way to draw histories, and to judge them. */
@@ -31,16 +32,46 @@ export interface SeedsReport {
   readonly failed: readonly number[];
 }
 
-/** The scenarios in the order in which a seed plays them. */
+/** The scenarios in the order in which a seed plays them. A name can stand for two histories. */
 export const SCENARIOS: readonly Scenario[] = [
-  { name: 'quotas', draw: drawQuota, check: checkQuota },
-  { name: 'records', draw: drawRecords, check: checkRecords },
-  { name: 'rates', draw: drawHistory, check: checkHistory },
-  { name: 'refunds', draw: drawRefunds, check: checkRefunds },
-  { name: 'data', draw: drawData, check: checkData },
-  { name: 'peer-records', draw: drawPeerRecords, check: checkRecords },
-  { name: 'fleets', draw: drawFleet, check: checkFleet },
-  { name: 'partitions', draw: drawPartition, check: checkFleet },
-  { name: 'waiting', draw: drawWaiting, check: checkWaiting },
-  { name: 'bans', draw: drawBans, check: checkBans },
+  ...andSteadyClientAlone({ name: 'quotas', draw: drawQuota, check: checkQuota }),
+  ...andSteadyClientAlone({ name: 'records', draw: drawRecords, check: checkRecords }),
+  ...andSteadyClientAlone({ name: 'rates', draw: drawHistory, check: checkHistory }),
+  ...andSteadyClientAlone({ name: 'refunds', draw: drawRefunds, check: checkRefunds }),
+  joinedBySteadyClient({ name: 'data', draw: drawData, check: checkData }),
+  joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
+  joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),
+  joinedBySteadyClient({ name: 'partitions', draw: drawPartition, check: checkFleet }),
+  ...andSteadyClientAlone({ name: 'waiting', draw: drawWaiting, check: checkWaiting }),
+  ...andSteadyClientAlone({ name: 'bans', draw: drawBans, check: checkBans }),
 ];
+
+/** The names of the scenarios, each once. */
+export const SCENARIO_NAMES: readonly string[] = [...new Set(SCENARIOS.map(({ name }) => name))];
+
+/**
+ * Returns the scenario, and a second one in which the steady client meets the same disturbances
+ * alone. Among the other clients, its many requests would hide the bugs of idle instances.
+ */
+function andSteadyClientAlone(scenario: Scenario): readonly Scenario[] {
+  const draw: Scenario['draw'] = (seed, options) => {
+    const history = scenario.draw(seed, options);
+    return history && withOnlySteadyClient(history);
+  };
+  return [scenario, { name: scenario.name, draw, check: checkSteadyClient }];
+}
+
+/**
+ * Adds the steady client to the histories of a scenario between peers. It sends only a few requests
+ * there, and a second history would repeat all messages of the peers.
+ */
+function joinedBySteadyClient({ name, draw, check }: Scenario): Scenario {
+  return {
+    name,
+    draw: (seed, options) => {
+      const history = draw(seed, options);
+      return history && withSteadyClient(history);
+    },
+    check: (history, played) => [...check(history, played), ...checkSteadyClient(history, played)],
+  };
+}

@@ -1,0 +1,132 @@
+/**
+ * Checks that a client within its limit is not turned away: a client that sends evenly at 80% of
+ * its limit, over all instances, is not denied once the failures have ended and the recovery is
+ * over. The exceptions are those of docs/concepts/guarantees.md.
+ */
+import type { LimitConfig } from '../../../src/config/config.ts';
+import { mayLoseCharges } from './check-history.ts';
+import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
+import { configOf } from './history.ts';
+import type { PlayedHistory } from './play-history.ts';
+
+/** The part of its limit that the client uses. */
+const LOAD = 0.8;
+/** The published part of a limit that instances may hold as leases without using it. */
+const LEASED_PART = 0.25;
+/** No scenario draws a client with this number. */
+const CLIENT = 1_000;
+const START_MS = 1_000;
+/** The published time until all instances treat clients as before a failure. */
+const RECOVERY_MS = 3_000;
+/** Requests against a large quota are at least this far apart, which keeps a history short. */
+const QUOTA_GAP_MS = 100;
+/** In this time after its `wait`, a request is decided. */
+const DECISION_MS = 500;
+
+/** Returns the history with the steady client in addition to the other clients. */
+export function withSteadyClient(history: History): History {
+  const events = [...history.events, ...steadyRequestsOf(history)];
+  return { ...history, events: events.sort((a, b) => a.at - b.at) };
+}
+
+/**
+ * Returns the history with the steady client instead of the other clients, or undefined if none of
+ * its limits has a rate.
+ */
+export function withOnlySteadyClient(history: History): History | undefined {
+  const requests = steadyRequestsOf(history);
+  if (requests.length === 0) return undefined;
+
+  // An eviction or a reset would otherwise hit a counter that does not exist.
+  const disturbances = history.events
+    .filter(isDisturbance)
+    .map((event) => ('client' in event ? { ...event, client: CLIENT } : event));
+  return {
+    ...history,
+    events: [...disturbances, ...requests].sort((a, b) => a.at - b.at),
+    restMs: Math.max(...limitsOf(history).map(({ waitMs }) => waitMs)) + DECISION_MS,
+  };
+}
+
+/** Returns requests at 80% of the lowest rate of a history, to one instance after the other. */
+function steadyRequestsOf(history: History): readonly RequestEvent[] {
+  const rates = limitsOf(history).flatMap(({ rates, lease }) => {
+    const load = lease === 'auto' ? LOAD * (1 - LEASED_PART) : LOAD;
+    return rates.map(({ count, windowMs }) => ({ units: load * count, windowMs }));
+  });
+  if (rates.length === 0) return [];
+
+  // Units that are counted wrongly in a failure have their effect within one window.
+  const longestMs = Math.max(...rates.map(({ windowMs }) => windowMs));
+  const calmAt = calmAtOf(history);
+  const lastAt = Math.max(history.events.at(-1)?.at ?? 0, calmAt);
+  const endsAt = Math.min(lastAt, calmAt + longestMs);
+
+  // If a window outlasts the history, the client uses 80% of the whole quota within the history.
+  const gaps = rates.map(({ units, windowMs }) => {
+    if (windowMs <= lastAt) return windowMs / units;
+    return Math.min(windowMs / units, Math.max(QUOTA_GAP_MS, (endsAt - START_MS) / units));
+  });
+  const gapMs = Math.max(...gaps);
+
+  // The requests are counted back from the end, so that even a small quota has one after a failure.
+  return Array.from(
+    { length: Math.max(1, Math.floor((endsAt - START_MS) / gapMs)) },
+    (_, i): RequestEvent => {
+      return { at: endsAt - i * gapMs, do: 'request', on: i % history.instances, client: CLIENT };
+    },
+  );
+}
+
+/** Returns the violated guarantees, one sentence for each. */
+export function checkSteadyClient(history: History, played: PlayedHistory): readonly string[] {
+  const violations = [...played.problems];
+  const requests = played.requests.filter(({ client }) => client === CLIENT);
+  const calmAt = calmAtOf(history);
+  for (const limit of played.configs[0]?.config.limits.values() ?? []) {
+    if (limit.algorithm === 'concurrency') continue;
+
+    const from = calmAt + overcountedMsOf(limit, history);
+    const denials = requests.filter(({ sentAt, decision }) => {
+      if (decision === undefined || sentAt < from) return false;
+      return decision.denied.includes(limit.name) || decision.shadowDenied.includes(limit.name);
+    });
+    const [first] = denials;
+    if (first === undefined) continue;
+
+    violations.push(
+      `${limit.name} (${limit.algorithm}): a client at 80% of its limit is denied ` +
+        `${denials.length} times from ${first.sentAt.toFixed(0)} on`,
+    );
+  }
+  return violations;
+}
+
+/**
+ * Returns for how long after the recovery a counter may be too high. An instance restores lost
+ * units with the time at which it has learned of them, so they leave a sliding window late.
+ */
+function overcountedMsOf({ algorithm, rates }: LimitConfig, history: History): number {
+  if (algorithm !== 'sliding-window' || !mayLoseCharges(history)) return 0;
+  return Math.max(...rates.map(({ windowMs }) => windowMs));
+}
+
+function isDisturbance(event: HistoryEvent): event is Disturbance {
+  return !['request', 'read', 'read usage', 'block'].includes(event.do);
+}
+
+/** Returns the limits of a history, with each version that a reload activates. */
+function limitsOf(history: History): readonly LimitConfig[] {
+  const reloaded = history.events.flatMap((event) => (event.do === 'reload' ? [event.limits] : []));
+  return [history.limits, ...reloaded].flatMap((limits) => [
+    ...configOf(history, limits).limits.values(),
+  ]);
+}
+
+/** Returns the time at which all failures have ended, and the recovery is over. */
+function calmAtOf({ events }: History): number {
+  const ends = events.filter(isDisturbance).map((event) => {
+    return event.at + ('ms' in event ? event.ms : 0);
+  });
+  return Math.max(START_MS, ...ends) + RECOVERY_MS;
+}
