@@ -98,10 +98,12 @@ describe('the lab with a log', () => {
     assert.deepEqual(stdout.match(/^\w+(?= +4 {2})/gm), ['redis', 'redis', 'mesh']);
   });
 
-  it('uses the default timeouts, and does not recommend a strategy that exceeds them', async () => {
+  it('does not recommend a strategy that exceeds its timeout', async () => {
+    const discovery = { dns: 'peers.invalid' };
+    const peers = { listen: '127.0.0.1:7946', discovery, timeout: '50ms' };
     const { stdout } = await runWith(
       { api: { key: 'ip', rate: '1000/1m' } },
-      { blocks: { redis: undefined }, flags: SLOW_NETWORK },
+      { blocks: { redis: undefined, peers }, flags: SLOW_NETWORK },
     );
 
     assert.match(stdout, /^redis .* 8\d(\.\d)? ms +–\nrandom-leaders /m);
