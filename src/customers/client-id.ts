@@ -55,7 +55,13 @@ function addressId(addressOrBlock: string): string {
   const [address = '', length = ''] = addressOrBlock.split('/');
   const wholeLength = address.includes(':') ? IPV6_BITS : IPV4_BITS;
   const isSingle = length === '' || length === String(wholeLength);
-  return `ip=${isSingle ? untranslated(address) : networkOf(address, Number(length))}`;
+  const client = untranslated(address);
+  if (isSingle) return `ip=${client}`;
+
+  // A block behind a translator stands for the block of the IPv4 addresses in its last 32 bits.
+  const ipv4Length = Number(length) - (IPV6_BITS - IPV4_BITS);
+  const isTranslated = client !== address && ipv4Length > 0;
+  return `ip=${isTranslated ? networkOf(client, ipv4Length) : networkOf(address, Number(length))}`;
 }
 
 /** Returns the start of all IDs from a source, such as `jwt:sub=`. */

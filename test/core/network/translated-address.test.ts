@@ -35,4 +35,5 @@ test('trustedProxies compares a translated address before it is converted', () =
 test('a given key and a block name a translated client by its IPv4 address', () => {
   assert.equal(new KeyReader([[{ kind: 'ip' }]], 56).textOf(['64:ff9b::808:808']), '8.8.8.8');
   assert.deepEqual(parseClient('64:ff9b::808:808'), { value: 'ip=8.8.8.8' });
+  assert.deepEqual(parseClient('64:ff9b::808:800/120'), { value: 'ip=8.8.8.0/24' });
 });
