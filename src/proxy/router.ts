@@ -90,8 +90,8 @@ export class Router {
 
   /**
    * Returns the first route that matches, or `ambiguous` if the upstream could interpret the path
-   * as one that has another route. If {@link canCombine} allows it, the route gets the limits of
-   * that other route instead.
+   * as one that has another route. If {@link canCombine} allows it, it returns the first route
+   * with the limits of both.
    */
   match(method: string, host: string, path: NormalPath): Route | undefined | 'ambiguous' {
     const { match, decoded, loose } = path;

@@ -26,7 +26,7 @@ export interface LimitedRequest {
    * IPv4-mapped IPv6 address.
    */
   readonly clientIp: string;
-  /** The address of the client as `trustedProxies` compares it: a translated one is still IPv6. */
+  /** The address of the client as `trustedProxies` compares it: behind NAT64, still IPv6. */
   readonly receivedIp?: string;
   /** Finds the country and the autonomous system of `clientIp`. */
   readonly geoIp?: GeoIp | undefined;

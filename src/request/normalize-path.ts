@@ -41,7 +41,10 @@ export interface LoosePath {
   readonly ambiguous: boolean;
 }
 
-/** A NUL ends a string in C, and `$` of many regular expressions matches before a line feed. */
+/**
+ * These two characters are always refused: a NUL ends a string in C, and `$` of many regular
+ * expressions matches before a line feed.
+ */
 const NUL = 0;
 const LINE_FEED = '\n'.charCodeAt(0);
 const SPACE = ' '.charCodeAt(0);
