@@ -78,7 +78,7 @@ export class LimitGaps {
     const { match, except } = this.#limit;
     const missing = [...match, ...except]
       .flatMap(({ part }) => part)
-      .flatMap((source) => this.#missingFor(source, entry) ?? []);
+      .flatMap((source) => missingFor(source, entry, this.#isHostKnown) ?? []);
     for (const name of missing) this.#missing.add(name);
     return missing.length > 0;
   }
@@ -94,7 +94,7 @@ export class LimitGaps {
   ): { isPresent: boolean; isUnknown: boolean } {
     let isUnknown = false;
     for (const source of alternatives) {
-      const missing = this.#missingFor(source, entry);
+      const missing = missingFor(source, entry, this.#isHostKnown);
       if (missing !== undefined) {
         this.#missing.add(missing);
         isUnknown = true;
@@ -115,32 +115,36 @@ export class LimitGaps {
     const isFromBodyField = typeof cost.request === 'object' && 'body' in cost.request;
     return cost.request === 'bytes' || isFromBodyField ? 'request bodies' : undefined;
   }
+}
 
-  /** Names a source of a key if the log lacks it, and returns undefined otherwise. */
-  #missingFor(source: KeySource, entry: LogEntry): string | undefined {
-    switch (source.kind) {
-      case 'header':
-        return knowsHeader(entry, source.name) ? undefined : `header ${source.name}`;
-      case 'cookie':
-        return knowsHeader(entry, 'cookie') ? undefined : `cookie ${source.name}`;
-      case 'query':
-        return entry.hasQuery ? undefined : `query ${source.name}`;
-      case 'host':
-        return entry.host !== undefined || this.#isHostKnown ? undefined : 'host';
-      case 'ip':
-      case 'asn':
-      case 'country':
-        return entry.client === undefined ? 'client addresses' : undefined;
-      case 'certificate':
-        return 'client certificates';
-      case 'body':
-        return 'request bodies';
-      case 'jwt':
-      case 'customer':
-        return 'tokens';
-      default:
-        return undefined;
-    }
+/** Names a source of a key if the log lacks it, and returns undefined otherwise. */
+export function missingFor(
+  source: KeySource,
+  entry: LogEntry,
+  isHostKnown: boolean,
+): string | undefined {
+  switch (source.kind) {
+    case 'header':
+      return knowsHeader(entry, source.name) ? undefined : `header ${source.name}`;
+    case 'cookie':
+      return knowsHeader(entry, 'cookie') ? undefined : `cookie ${source.name}`;
+    case 'query':
+      return entry.hasQuery ? undefined : `query ${source.name}`;
+    case 'host':
+      return entry.host !== undefined || isHostKnown ? undefined : 'host';
+    case 'ip':
+    case 'asn':
+    case 'country':
+      return entry.client === undefined ? 'client addresses' : undefined;
+    case 'certificate':
+      return 'client certificates';
+    case 'body':
+      return 'request bodies';
+    case 'jwt':
+    case 'customer':
+      return 'tokens';
+    default:
+      return undefined;
   }
 }
 

@@ -74,12 +74,13 @@ function disorderText({ outOfOrder, late, latestMs }: ReplayResult['order']): st
 }
 
 function configLines(result: ConfigResult, isFirst: boolean): string[] {
-  const { config, requests, denied, unrouted, malformed, routes, limits } = result;
+  const { config, requests, denied, unrouted, malformed, blocked, routes, limits } = result;
   const share = showPart(denied / requests);
   return withoutFalse([
     `${config}: ${showWhole(denied)} of ${counted(requests, 'request')} throttled (${share})`,
     unrouted > 0 && `  ${showWhole(unrouted)} would get a 404: no route matches`,
     malformed > 0 && `  ${showWhole(malformed)} would get a 400: invalid path, host or cost`,
+    blocked > 0 && `  ${showWhole(blocked)} would get a 403: the client is blocked`,
     // The traffic is the same for both configurations.
     isFirst && busiestLine(result),
     ...timelineLines(result.timeline),
@@ -263,10 +264,13 @@ function fleetLines(
 function noteLines(result: ReplayResult): string[] {
   const { withoutHost, behindOneProxy, against } = result;
   const results = against === undefined ? [result.result] : [result.result, against];
-  const notes = results.flatMap(({ config, gaps, routesByHost, evicted }) => {
+  const notes = results.flatMap(({ config, gaps, missingForLists, routesByHost, evicted }) => {
     const prefix = results.length === 1 ? '' : `${config}: `;
     return withoutFalse([
       ...gaps.map(gapText),
+      missingForLists.length > 0 &&
+        'entries of block or exempt were skipped: ' +
+          `the log does not contain ${missingForLists.join(', ')}`,
       withoutHost > 0 &&
         routesByHost.length > 0 &&
         `the log does not contain the host of ${counted(withoutHost, 'request')}, ` +

@@ -113,7 +113,7 @@ class ConfigReplay {
   }
 
   report() {
-    const { gaps, evicted } = this.instance;
+    const { gaps, missingForLists, evicted } = this.instance;
     const { limits, ...totals } = this.tally.report();
     return {
       config: this.#name,
@@ -124,6 +124,8 @@ class ConfigReplay {
         bans: this.instance.bansOf(each.limit),
       })),
       gaps,
+      /** What entries of `block` and `exempt` depend on, but the log does not contain. */
+      missingForLists,
       /** Routes that match by host. */
       routesByHost: this.#config.routes
         .filter(({ match }) => match.host !== undefined)

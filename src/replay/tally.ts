@@ -29,6 +29,8 @@ export class Tally {
     unrouted: 0,
     /** The gateway would respond with 400. */
     malformed: 0,
+    /** The setting `block` lists the client: 403. */
+    blocked: 0,
   };
 
   constructor({ routes, limits }: Config) {
@@ -44,13 +46,15 @@ export class Tally {
    * Counts a decision.
    * @param at Unix milliseconds, which must not be less than in the previous call
    */
-  add(at: number, { route, isMalformed, denied, shadowDenied, checked }: ReplayDecision): void {
+  add(at: number, decision: ReplayDecision): void {
+    const { route, isMalformed, isBlocked, denied, shadowDenied, checked } = decision;
     const isDenied = denied.length > 0;
     this.#counts.requests += 1;
     this.#second.add(at);
     this.#minute.add(at);
     this.#timeline.add(at, isDenied);
     if (isDenied) this.#counts.denied += 1;
+    if (isBlocked) this.#counts.blocked += 1;
     if (isMalformed) this.#counts.malformed += 1;
     else if (route === undefined) this.#counts.unrouted += 1;
     const counts = this.#routes.get(route);

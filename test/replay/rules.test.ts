@@ -1,4 +1,7 @@
-/** A replay applies conditions, bans and `otherwise`, and reports what the log lacks for them. */
+/**
+ * A replay applies conditions, bans, `otherwise`, `block` and `exempt`, and reports what the log
+ * lacks for them.
+ */
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,7 +25,11 @@ function lines(count: number, { minute = 0, client = '192.0.2.1', agent = 'Firef
 function replayed(limits: object, log: string[], used: unknown[] = Object.keys(limits)) {
   const upstreams = { site: { servers: ['http://127.0.0.1:1'] } };
   const routes = [{ name: 'all', upstream: 'site', limits: used }];
-  const loaded = loadConfig(JSON.stringify({ upstreams, routes, limits }), 'sluice.yaml', {});
+  return replayedWith({ upstreams, routes, limits }, log);
+}
+
+function replayedWith(settings: object, log: string[]) {
+  const loaded = loadConfig(JSON.stringify(settings), 'sluice.yaml', {});
   assert.ok('config' in loaded, JSON.stringify(loaded));
 
   const file = join(dir, 'access.log');
@@ -113,4 +120,37 @@ describe('a replay of rules', () => {
       assert.match(replayText(report), /keyed was skipped for 4 requests/);
     });
   }
+});
+
+describe('a replay of blocked and exempt clients', () => {
+  const routes = [{ respond: { status: 200 }, limits: ['app'] }];
+  const app = { key: 'ip', rate: '2/1m' };
+
+  for (const wait of [undefined, '1s']) {
+    it(`counts neither of them under a limit ${wait ? 'with' : 'without'} wait`, async () => {
+      const lists = { exempt: ['192.0.2.2'], block: ['198.51.100.0/24'] };
+      const report = await replayedWith({ ...lists, routes, limits: { app: { ...app, wait } } }, [
+        ...lines(3),
+        ...lines(10, { client: '192.0.2.2' }),
+        ...lines(4, { client: '198.51.100.7' }),
+      ]);
+
+      assert.deepEqual(countsOf(report), [['app', 3, 1]]);
+      const text = replayText(report);
+      assert.match(text, /^ {2}4 would get a 403: the client is blocked$/m);
+      assert.doesNotMatch(text, /note:/);
+    });
+  }
+
+  it('reports the entries that the log cannot show', async () => {
+    const lists = { exempt: ['header:x-api-key=monitor'], block: ['header:user-agent=BadBot'] };
+    const log = [...lines(3), ...lines(1, { agent: 'BadBot' })];
+    const report = await replayedWith({ ...lists, routes, limits: { app } }, log);
+
+    assert.equal(report.result.blocked, 1);
+    assert.match(
+      replayText(report),
+      /^note: entries of block or exempt were skipped: the log does not contain header x-api-key$/m,
+    );
+  });
 });
