@@ -33,34 +33,69 @@ export interface ClientPattern {
   readonly value: string;
 }
 
+type NamedKind = Extract<KeySource, { readonly name: string }>['kind'];
+type PlainKind = Exclude<KeySource['kind'], NamedKind>;
+
+/** What the checks of the configuration, the limiter and the library know about a source. */
+interface SourceTraits {
+  /**
+   * Where the value is read. `target` is the host, the path and the query, and `header` the rest of
+   * the header. `route` is known after routing, and `caller` after the caller is identified.
+   */
+  readonly from: 'nowhere' | 'connection' | 'target' | 'header' | 'route' | 'body' | 'caller';
+  /**
+   * Which values a client can send without proving anything. With `free`, it can invent any value,
+   * so the value may be a credential. With `narrow`, the value selects what the client requests.
+   */
+  readonly choice: 'free' | 'narrow' | 'none';
+  /** Whether a request may lack the value. */
+  readonly isOptional: boolean;
+  /**
+   * Who has one value: a `group` of unrelated clients, an `address`, or a `client`. `record` is a
+   * client that `block` and `exempt` can name by this source.
+   */
+  readonly identifies: 'group' | 'address' | 'client' | 'record';
+}
+
+const PLAIN_SOURCES: Record<PlainKind, SourceTraits> = {
+  ip: { from: 'connection', choice: 'none', isOptional: false, identifies: 'address' },
+  asn: { from: 'connection', choice: 'none', isOptional: false, identifies: 'group' },
+  country: { from: 'connection', choice: 'none', isOptional: false, identifies: 'group' },
+  path: { from: 'target', choice: 'narrow', isOptional: false, identifies: 'group' },
+  method: { from: 'header', choice: 'narrow', isOptional: false, identifies: 'group' },
+  host: { from: 'target', choice: 'narrow', isOptional: false, identifies: 'group' },
+  route: { from: 'route', choice: 'none', isOptional: false, identifies: 'group' },
+  certificate: { from: 'connection', choice: 'none', isOptional: true, identifies: 'record' },
+  global: { from: 'nowhere', choice: 'none', isOptional: false, identifies: 'group' },
+};
+
+const NAMED_SOURCES: Record<NamedKind, SourceTraits> = {
+  header: { from: 'header', choice: 'free', isOptional: true, identifies: 'record' },
+  cookie: { from: 'header', choice: 'free', isOptional: true, identifies: 'record' },
+  query: { from: 'target', choice: 'free', isOptional: true, identifies: 'record' },
+  param: { from: 'route', choice: 'narrow', isOptional: true, identifies: 'client' },
+  body: { from: 'body', choice: 'free', isOptional: true, identifies: 'client' },
+  jwt: { from: 'caller', choice: 'none', isOptional: true, identifies: 'record' },
+  customer: { from: 'caller', choice: 'none', isOptional: true, identifies: 'client' },
+};
+
+/**
+ * The table of all sources: those that are written without a name, and those with one. A new kind
+ * of {@link KeySource} does not compile until it has a row.
+ */
+export const KEY_SOURCES = { ...PLAIN_SOURCES, ...NAMED_SOURCES } as const;
+
+const PLAIN_KINDS = Object.keys(PLAIN_SOURCES) as PlainKind[];
+const NAMED_KINDS = Object.keys(NAMED_SOURCES) as NamedKind[];
+
 /** A token of RFC 9110, section 5.6.2, without the | that separates alternatives. */
 export const HEADER_NAME = /^[!#$%&'*+.^_`~0-9A-Za-z-]+$/;
-/** The sources by which `block` and `exempt` can name a client, beside its address. */
-const CLIENT_KINDS: ReadonlySet<string> = new Set([
-  'header',
-  'cookie',
-  'query',
-  'jwt',
-  'certificate',
-]);
 /** Visible ASCII without `|`. The name of a client's source becomes part of the ID of a record. */
 const NAME_IN_RECORD_ID = /^[!-{}~]+$/;
 
 /** A claim of one issuer, such as `jwt@partner:sub`. */
 const CLAIM_OF_ISSUER = /^jwt@([\w.-]+):\s*(\S.*)$/;
 
-const PLAIN_KINDS = [
-  'ip',
-  'asn',
-  'country',
-  'path',
-  'method',
-  'host',
-  'route',
-  'certificate',
-  'global',
-] as const;
-const NAMED_KINDS = ['header', 'cookie', 'query', 'param', 'body', 'jwt', 'customer'] as const;
 const HINT =
   'use ip, asn, country, path, method, host, route, certificate, global, ' +
   'header:<name>, cookie:<name>, query:<name>, param:<name>, body:<field>, jwt:<claim>, ' +
@@ -109,7 +144,7 @@ export function readClient(text: string): ParseResult<ClientPattern> {
 
 /** Whether a record can name a client by this source. Addresses have their own notation. */
 export function identifiesClient(source: KeySource): boolean {
-  if (!CLIENT_KINDS.has(source.kind)) return false;
+  if (KEY_SOURCES[source.kind].identifies !== 'record') return false;
   return !('name' in source) || NAME_IN_RECORD_ID.test(source.name);
 }
 
@@ -144,7 +179,7 @@ function readPlainSource(text: string): KeySource | string {
   return looksLikeHeader ? `did you mean "header:${text}"?` : HINT;
 }
 
-function readNamedSource(kind: (typeof NAMED_KINDS)[number], name: string): KeySource | string {
+function readNamedSource(kind: NamedKind, name: string): KeySource | string {
   if (name === '') return `use ${kind}:<name>`;
 
   switch (kind) {
@@ -170,7 +205,7 @@ function readNamedSource(kind: (typeof NAMED_KINDS)[number], name: string): KeyS
 
 /** Whether a request may lack this part. */
 export function mayBeMissing(part: readonly KeySource[]): boolean {
-  return part.every((source) => 'name' in source || source.kind === 'certificate');
+  return part.every(({ kind }) => KEY_SOURCES[kind].isOptional);
 }
 
 /** Formats a source as it is written, such as `header:x-api-key`. */

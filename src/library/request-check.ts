@@ -6,6 +6,7 @@
 
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
+import { KEY_SOURCES } from '../config/key-sources.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
@@ -64,7 +65,6 @@ const KEYLESS_REQUESTS_TO_WARN = 5;
 
 const ADAPTER_OPTIONS = ['key', 'plan', 'clientIp', 'priority', 'limits', 'onDenied'];
 const NO_KEYS: KeyTexts = new Map();
-const SOURCES_IN_TARGET: ReadonlySet<string> = new Set(['host', 'path', 'query']);
 
 /** The check of one middleware. `R` is the request of the framework, which its options receive. */
 export class RequestCheck<R extends object> {
@@ -113,7 +113,7 @@ export class RequestCheck<R extends object> {
     checkedPriority(options.priority);
 
     const sources = [...keySources, ...conditionSources];
-    this.#readsTarget = sources.some(({ kind }) => SOURCES_IN_TARGET.has(kind));
+    this.#readsTarget = sources.some(({ kind }) => KEY_SOURCES[kind].from === 'target');
     this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');
   }
 
@@ -256,7 +256,8 @@ export class RequestCheck<R extends object> {
 }
 
 function isUnreadable({ kind }: KeySource): boolean {
-  return kind === 'body' || kind === 'route' || kind === 'param';
+  const { from } = KEY_SOURCES[kind];
+  return from === 'body' || from === 'route';
 }
 
 function invalidKey(detail: string): RequestDecision {

@@ -1,5 +1,6 @@
 /** Ranks the keys of limits by how well they identify the sender of a request. */
 import type { KeySource } from '../config/config.ts';
+import { KEY_SOURCES } from '../config/key-sources.ts';
 
 /**
  * How well the key of a limit identifies a client. A higher number is better. `partOfClient` is a
@@ -34,5 +35,7 @@ export function namesRoute({ kind }: KeySource): boolean {
 }
 
 function namesClient(source: KeySource): boolean {
-  return 'name' in source ? !ABOUT_REQUEST.test(source.name) : source.kind === 'certificate';
+  const { identifies } = KEY_SOURCES[source.kind];
+  if (identifies === 'group' || identifies === 'address') return false;
+  return !('name' in source && ABOUT_REQUEST.test(source.name));
 }

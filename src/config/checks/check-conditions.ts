@@ -7,7 +7,7 @@ import { effectiveRoutes } from '../alternative-routes.ts';
 import type { ConditionEntry } from '../conditions.ts';
 import { conditionEntriesOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
-import { formatPart, mayBeMissing } from '../key-sources.ts';
+import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, RouteShape } from '../schema.ts';
 import { isSecretSource } from './check-key-settings.ts';
 import type { PatternMismatch } from './check-override-keys.ts';
@@ -15,18 +15,6 @@ import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
-
-/** The sources whose value a client decides by what it sends, without proving anything. */
-const SENT_KINDS: ReadonlySet<string> = new Set([
-  'header',
-  'cookie',
-  'query',
-  'body',
-  'host',
-  'path',
-  'param',
-  'method',
-]);
 
 /** What the patterns for a source look like, if all of its values have one form. */
 const VALUE_FORMS: ReadonlyMap<string, { readonly pattern: RegExp; readonly example: string }> =
@@ -136,13 +124,18 @@ function covers(outer: ConditionEntry, inner: ConditionEntry): boolean {
   return inner.patterns.every((text) => outer.patterns.some((each) => globCovers(each, text)));
 }
 
+/** Whether a client decides the value by what it sends, without proving anything. */
+function isChosenByClient({ kind }: KeySource): boolean {
+  return KEY_SOURCES[kind].choice !== 'none';
+}
+
 /** Whether a client can make all entries hold without knowing a secret. */
 function isOpenToAll(entries: readonly ConditionEntry[], context: ValidationContext): boolean {
   return entries.every(({ part, patterns }) => {
     // An invented credential matches a pattern such as `sk-partner-*`.
     const hasWildcard = patterns.some((pattern) => pattern.includes('*'));
     return part.some(
-      (source) => SENT_KINDS.has(source.kind) && (hasWildcard || !isSecretSource(source, context)),
+      (source) => isChosenByClient(source) && (hasWildcard || !isSecretSource(source, context)),
     );
   });
 }
@@ -156,9 +149,7 @@ function evadableLimitOf(route: RouteShape, context: ValidationContext): LimitSh
     !route.requireCustomer && mayBeMissing(part);
 
   const canLeaveMatch = ({ match }: LimitShape): boolean =>
-    conditionEntriesOf(match).some(
-      ({ part }) => canOmit(part) || part.some(({ kind }) => SENT_KINDS.has(kind)),
-    );
+    conditionEntriesOf(match).some(({ part }) => canOmit(part) || part.some(isChosenByClient));
   const canEnterExcept = (limit: LimitShape): boolean => {
     const except = conditionEntriesOf(limit.except);
     if (except.length === 0 || !isOpenToAll(except, context)) return false;

@@ -7,6 +7,7 @@
 import { didYouMean } from '../../core/text/suggest.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
+import { KEY_SOURCES } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkAdmin } from './check-admin.ts';
 import { checkBan } from './check-ban.ts';
@@ -28,11 +29,6 @@ import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from
 import { checkWaiting } from './check-waiting.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
-
-/** The sources of keys that cannot choose the server of an upstream. */
-const NEVER_STICKY: ReadonlySet<string> = new Set(['body', 'jwt', 'customer']);
-/** The sources of keys in which a client can send any value. */
-const CHOSEN_BY_CLIENT: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
 /** Runs all checks, which add their findings to the errors and warnings of the context. */
 export function checkSemantics(context: ValidationContext): void {
@@ -129,12 +125,17 @@ function checkStickyKey(
 ): void {
   checkPresence(sticky, path, context);
 
-  const unsupported = sticky.find(({ kind }) => NEVER_STICKY.has(kind));
+  const unsupported = sticky.find(needsBodyOrCaller);
   if (unsupported === undefined) return;
 
   const source = unsupported.kind === 'body' ? 'a field of the body' : unsupported.kind;
   const message = `servers cannot be chosen by ${source}`;
   reporter(context, 'bad-key-part').atValue(path, message, 'use ip, a header or a cookie');
+}
+
+function needsBodyOrCaller({ kind }: KeySource): boolean {
+  const { from } = KEY_SOURCES[kind];
+  return from === 'body' || from === 'caller';
 }
 
 /** A place where a route names an upstream or a limit. */
@@ -210,7 +211,7 @@ function checkInventedKeys(context: ValidationContext): void {
 }
 
 function hasKeyChosenByClient({ key }: LimitShape): boolean {
-  return key.flat().some(({ kind }) => CHOSEN_BY_CLIENT.has(kind));
+  return key.flat().some(({ kind }) => KEY_SOURCES[kind].choice === 'free');
 }
 
 /** A key such as `header:x-real-ip` is meant to be the address of the client. */

@@ -1,7 +1,7 @@
 /** Checks the settings that refine the key of a limit: `showKey`, `ipv4Prefix` and `ipv6Prefix`. */
 import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
-import { formatSource } from '../key-sources.ts';
+import { formatSource, KEY_SOURCES } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
@@ -74,7 +74,7 @@ function admitsCustomers(source: KeySource, { file }: ValidationContext): boolea
 
 /** Returns whether a source is not verified, so that knowing its value is enough to use it. */
 function isSentByClient({ kind }: KeySource): boolean {
-  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
+  return KEY_SOURCES[kind].choice === 'free';
 }
 
 function hasNameOfCredential(source: KeySource): boolean {

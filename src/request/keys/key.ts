@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
 import type { KeySource, LimitConfig } from '../../config/config.ts';
-import { formatKind } from '../../config/key-sources.ts';
+import { formatKind, KEY_SOURCES } from '../../config/key-sources.ts';
 import { countedAddress } from '../../core/network/counted-address.ts';
 import { canonicalIp, IPV4_BITS } from '../../core/network/ip-address.ts';
 import { untranslated } from '../../core/network/translated-address.ts';
@@ -374,7 +374,7 @@ function withCanonicalScheme(text: string): string {
 
 /** Returns whether values of this source may be credentials. */
 function isSecret({ kind }: KeySource): boolean {
-  return kind === 'header' || kind === 'cookie' || kind === 'query' || kind === 'body';
+  return KEY_SOURCES[kind].choice === 'free';
 }
 
 /** Returns whether two sources have the same kind and name. Issuers of claims may differ. */
