@@ -68,8 +68,9 @@ export class UsageLosses {
   readonly #unsaved = new Map<string, number>();
   /** The times between which usage is in doubt. Only Redis keeps them, because a doubt can end. */
   #doubt: { readonly from: number; readonly to: number } | undefined;
-  /** The ID of the server's run in the last verdict. */
+  /** The `run_id` of the Redis server that last replied with the mark of this process. */
   #run = '';
+  /** The last `run_id` that this process has acknowledged in {@link vouchAfter}. */
   #vouchedRun = '';
   #stage: 'unused' | 'watching' | 'ended' = 'unused';
   #hasWarnedOfAof = false;
@@ -79,7 +80,7 @@ export class UsageLosses {
     options.marks.onFleetEvidence((evidence) => this.#judge(evidence));
   }
 
-  /** Whether Redis may lack a loss that this process knows, or waits for it to vouch. */
+  /** Whether Redis may lack a loss that this process knows, or waits for {@link vouchAfter}. */
   get hasNews(): boolean {
     return this.#unsaved.size > 0 || this.#run !== this.#vouchedRun;
   }
@@ -148,7 +149,9 @@ export class UsageLosses {
   }
 
   /**
-   * Vouches for the server of the last verdict, after `checkBatches` has added what it lacks.
+   * Acknowledges the current run of the Redis server, after a restart or a failover. It first waits
+   * for `checkBatches`, which replays the batches of this process that the server lacks. Usage is
+   * no longer in doubt when all processes have acknowledged the run.
    *
    * @throws StoreError if Redis is unavailable
    */

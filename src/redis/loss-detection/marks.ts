@@ -1,4 +1,4 @@
-/** The one detector of lost data in Redis. */
+/** Detects that a node of Redis has rolled back or lost all its data, and since when. */
 import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';

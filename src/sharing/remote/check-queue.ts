@@ -1,7 +1,7 @@
 /**
  * Sends checks to the nodes of a store, in batches and with a deadline. A check asks whether a key
- * may spend units; the store (Redis or a leader) has the counters and decides. Batches let many
- * requests share one round trip.
+ * may spend units; the store has the counters and decides. Batches let many requests share one
+ * round trip.
  */
 import assert from 'node:assert/strict';
 import { Deadlines } from '../../core/clock.ts';

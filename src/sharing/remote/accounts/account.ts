@@ -1,7 +1,7 @@
 /**
- * All that an instance knows about one counter of a store (Redis or a leader). `accounts.ts` uses
- * it to decide without a round trip or during an outage, and to restore a counter that the store
- * has lost. A policy is the algorithm and the numbers of a limit, such as 100 units per minute.
+ * All that an instance knows about one counter of a store. `accounts.ts` uses it to decide without
+ * a round trip or during an outage, and to restore a counter that the store has lost. A policy is
+ * the algorithm and the numbers of a limit, such as 100 units per minute.
  */
 import type { WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
@@ -15,15 +15,15 @@ export const ACCOUNT_BYTES = 400;
 
 /** When an operator has reset a counter. Charges from before the reset have no effect. */
 export interface Reset {
-  /** When this instance learned of the reset, by the monotonic clock. */
-  readonly heardAt: number;
+  /** When this instance received the reset, by the monotonic clock. */
+  readonly receivedAt: number;
   /** The time of the reset, by the clock of the store. */
   readonly time: number;
 }
 
 /** Most counters are never reset, and share this object. */
 export const NEVER_RESET: Reset = {
-  heardAt: Number.NEGATIVE_INFINITY,
+  receivedAt: Number.NEGATIVE_INFINITY,
   time: Number.NEGATIVE_INFINITY,
 };
 
@@ -42,10 +42,13 @@ export class Account implements CounterEntry {
   policy: WindowedPolicy;
   /** The counter after the last reply, with later corrections that the store probably has. */
   state: WindowedState | undefined = undefined;
-  /** When `state` last learned of units. It is only restored after a loss that began by then. */
-  learnedAt = 0;
-  /** The time of the last reply that `state` has followed. A later reset makes `state` invalid. */
-  believedAt = 0;
+  /**
+   * When a reply or a charge of this instance last updated `state`. After a rollback of the store
+   * to a later time, the store still has these units, so the account is not restored.
+   */
+  countUpdatedAt = 0;
+  /** When the store sent the last reply that was applied to `state`. A later reset voids it. */
+  replyAppliedAt = 0;
   /**
    * Until when the store should have the counter, by its last reply and by its clock. `state` can
    * last longer, because it also has units that the store may never have received.

@@ -1,7 +1,7 @@
 /**
  * Remembers for a short time how much of its share an instance has used for each counter. While the
- * store (Redis or a leader) is unavailable, each instance decides alone, within its share of what a
- * counter has left. Such a period is a fallback.
+ * store is unavailable, each instance decides alone, within its share of what a counter has left.
+ * Such a period is a fallback.
  */
 import type { WindowedState } from '../../../algorithms/policy.ts';
 import type { Clock } from '../../../core/clock.ts';

@@ -1,9 +1,9 @@
 /**
  * Acquires, spends and returns the leased units of all accounts.
  *
- * A lease is a number of units that this instance takes from the store (Redis or a leader) in
- * advance, so that it can allow the next requests of a busy key without a round trip. It is kept in
- * the account, which is what this instance knows about one counter.
+ * A lease is a number of units that this instance takes from the store in advance, so that it can
+ * allow the next requests of a busy key without a round trip. It is kept in the account, which is
+ * what this instance knows about one counter.
  */
 import assert from 'node:assert/strict';
 import type { WindowedPolicy } from '../../../algorithms/policy.ts';

@@ -1,6 +1,6 @@
 /**
- * Keeps the accounts up to date with the replies of the store. The store (Redis or a leader) has
- * the real counters; an account is what this instance remembers about one of them.
+ * Keeps the accounts up to date with the replies of the store. The store has the real counters; an
+ * account is what this instance remembers about one of them.
  *
  * A reply with more remaining units than the account expects can mean that the store has lost the
  * counter, for example in a restart. The account then decides instead of the reply, and is marked
@@ -105,7 +105,7 @@ export class Replies {
     if (known === undefined && reply.allowed && check.onlyReads) return undefined;
 
     const wasResetSince =
-      known !== undefined && known.reset.heardAt >= sentAt && known.reset.time >= reply.at;
+      known !== undefined && known.reset.receivedAt >= sentAt && known.reset.time >= reply.at;
     if (wasResetSince) return undefined;
 
     let state: WindowedState | undefined;
@@ -147,7 +147,7 @@ export class Replies {
     }
 
     if (expected.allowed) account.state = expected.next;
-    account.learnedAt = at;
+    account.countUpdatedAt = at;
     if (leased > 0) this.#options.queue.refund(account, leased, at);
     this.#options.table.markLost(account);
 
@@ -171,8 +171,8 @@ export class Replies {
 
     account.policy = policy;
     account.state = state;
-    account.learnedAt = at;
-    account.believedAt = at;
+    account.countUpdatedAt = at;
+    account.replyAppliedAt = at;
     account.storedUntil = remaining < algorithm.capacity(policy) ? at + resetMs : 0;
     account.isLost = false;
 
@@ -216,7 +216,7 @@ export class Replies {
     const delivery = fallbacks.deliveryOf(account, decision);
     if (delivery === undefined) return;
 
-    if (account.believedAt <= decision.at) account.refund(delivery.units, decision.at);
+    if (account.replyAppliedAt <= decision.at) account.refund(delivery.units, decision.at);
     fallbacks.putBack(account, delivery);
   }
 }
