@@ -18,16 +18,21 @@ export class KeyTextReader {
   /**
    * Returns the texts of a key. The key can come from a client, so it can have any type.
    * @param limits the names of the limits that apply
+   * @param optional the names of the limits for which an invalid key counts as no key
    * @throws TypeError if the key is invalid
    */
-  read(key: unknown, limits: readonly string[]): KeyTexts {
+  read(key: unknown, limits: readonly string[], optional: readonly string[] = []): KeyTexts {
     const texts = new Map<string, string>();
     for (const [name, value] of keysByLimit(key, limits)) {
       const reader = this.#readers.get(name);
       if (reader === undefined) throw new TypeError(`key: no limit is called ${name}`);
 
       const parts: readonly unknown[] = Array.isArray(value) ? value : [value];
-      texts.set(name, reader.textOf(parts.map((part) => textOfId(part) ?? part)));
+      try {
+        texts.set(name, reader.textOf(parts.map((part) => textOfId(part) ?? part)));
+      } catch (error) {
+        if (!(error instanceof TypeError && optional.includes(name))) throw error;
+      }
     }
     return texts;
   }

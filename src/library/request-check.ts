@@ -71,10 +71,11 @@ export class RequestCheck<R extends object> {
   readonly #context: CheckContext;
   readonly #options: AdapterOptions<R>;
   readonly #limits: readonly string[];
-  /** Whether a limit reads the host, the path or the query. */
+  /** Whether an enforced limit reads the host, the path or the query. */
   readonly #readsTarget: boolean;
   /** Whether a limit can deny requests, because it is not in shadow mode. */
   readonly #isEnforced: boolean;
+  readonly #shadowLimits: readonly string[];
   #hasSeenKey = false;
   #keylessRequests = 0;
 
@@ -112,9 +113,15 @@ export class RequestCheck<R extends object> {
     }
     checkedPriority(options.priority);
 
-    const sources = [...keySources, ...conditionSources];
+    // A limit in shadow mode changes no response, so what only it reads need not be valid.
+    const enforced = limits.filter(({ mode }) => mode !== 'shadow');
+    const sources = enforced.flatMap(({ key, match, except }) => [
+      ...(options.key ? [] : key.flat()),
+      ...[...match, ...except].flatMap(({ part }) => part),
+    ]);
     this.#readsTarget = sources.some(({ kind }) => KEY_SOURCES[kind].from === 'target');
-    this.#isEnforced = limits.some(({ mode }) => mode !== 'shadow');
+    this.#isEnforced = enforced.length > 0;
+    this.#shadowLimits = limits.filter(({ mode }) => mode === 'shadow').map(({ name }) => name);
   }
 
   /**
@@ -205,7 +212,8 @@ export class RequestCheck<R extends object> {
 
   /**
    * Reads the result of the key function. An invalid key is returned as an error instead of being
-   * thrown, because a client can cause it, for example with an object in JSON.
+   * thrown, because a client can cause it, for example with an object in JSON. Limits in shadow
+   * mode treat an invalid key as a missing key.
    */
   #readKeys(key: unknown): KeyTexts | TypeError {
     if (key === undefined || key === null) {
@@ -214,13 +222,14 @@ export class RequestCheck<R extends object> {
     }
 
     try {
-      const keys = this.#context.limiter.keyTexts.read(key, this.#limits);
-      this.#hasSeenKey = true;
+      const keys = this.#context.limiter.keyTexts.read(key, this.#limits, this.#shadowLimits);
+      if (keys.size === 0) this.#countKeylessRequest('it has returned an invalid key');
+      else this.#hasSeenKey = true;
       return keys;
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
       this.#countKeylessRequest(error.message);
-      return error;
+      return this.#isEnforced ? error : NO_KEYS;
     }
   }
 

@@ -414,6 +414,34 @@ describe('adapters', () => {
   });
 });
 
+describe('middleware with a limit in shadow mode', () => {
+  const shadow = { rate: '1/1h', mode: 'shadow' } as const;
+  const keyInHeader = ({ headers }: IncomingMessage) => JSON.parse(String(headers['x-key'])) as Key;
+  const headersOf = (...keys: unknown[]) => keys.map((key) => ({ 'X-Key': JSON.stringify(key) }));
+
+  it('accepts an invalid key', async () => {
+    const middleware = createLimiter(shadow).express({ key: keyInHeader });
+    await using app = await App.start(express().use(middleware, hello));
+    assert.deepEqual(await app.statuses(...headersOf({ id: 7 }, true, '')), [200, 200, 200]);
+  });
+
+  it('rejects only the invalid keys of enforced limits', async () => {
+    const limiter = createLimiter({ limits: { user: { rate: '1/1h' }, trial: shadow } });
+    await using app = await App.start(express().use(limiter.express({ key: keyInHeader }), hello));
+    const invalidTrial = { user: 'ada', trial: true };
+    const headers = headersOf(invalidTrial, invalidTrial, { user: true, trial: 'ada' });
+    assert.deepEqual(await app.statuses(...headers), [200, 429, 400]);
+  });
+
+  it('accepts a path that only this limit cannot read', async () => {
+    const limits = { client: { rate: '2/1h' }, trial: { ...shadow, key: 'path' } };
+    await using app = await App.start(express().use(createLimiter({ limits }).express(), hello));
+    const statuses: number[] = [];
+    for (const path of ['/sale/50%', '/a%09', '/%']) statuses.push((await app.get(path)).status);
+    assert.deepEqual(statuses, [200, 200, 429]);
+  });
+});
+
 describe('a denied request in Fastify', () => {
   it('does not run its handler if the client leaves while an onSend hook waits', async () => {
     let handled = 0;
