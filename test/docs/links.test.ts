@@ -10,6 +10,8 @@ import { allPages, parsePage, ROOT, readPage } from './markdown.ts';
 const OUTSIDE = ['sluice.yaml'];
 
 const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
+/** Matches a path from the root of the repository, such as `test/vectors/<name>.json`. */
+const PATH_IN_CODE = /`((?:src|test|tools|lua|helm|docs)\/[\w./*<>-]*)`/g;
 const PAGE_PATH = /(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g;
 
 /** The error of a link; undefined if it is valid. Does not follow links to other sites. */
@@ -65,6 +67,15 @@ describe('links in the documentation', () => {
             !sources.some((each) => each === name || each.endsWith(`/${name}`)),
         )
         .map((name) => `${path}: ${name}`),
+    );
+    assert.deepEqual(errors, []);
+  });
+
+  it('and paths in the pages for contributors exist, including folders and patterns', () => {
+    const errors = ['ARCHITECTURE.md', 'CONTRIBUTING.md'].flatMap((page) =>
+      Array.from(readPage(page).text.matchAll(PATH_IN_CODE), ([, path = '']) => path)
+        .filter((path) => globSync(path.replace(/<\w+>/, '*'), { cwd: ROOT }).length === 0)
+        .map((path) => `${page}: ${path}`),
     );
     assert.deepEqual(errors, []);
   });
