@@ -57,6 +57,18 @@ it('a ban excludes a reservation that only a route asks for', () => {
   assert.equal('errors' in result && result.errors[0]?.code, 'unfair-ban');
 });
 
+it('a ban excludes otherwise, also if only one of the routes has it', () => {
+  const file = {
+    routes: [
+      { match: { path: '/strict' }, respond: {}, limits: ['a'] },
+      { respond: {}, limits: [{ limit: 'a', otherwise: { respond: {} } }] },
+    ],
+    limits: { a: { key: 'ip', rate: '100/1m', ban: '10m' } },
+  };
+  const result = loadConfig(JSON.stringify(file), 'sluice.yaml', {});
+  assert.equal('errors' in result && result.errors[0]?.code, 'idle-ban');
+});
+
 it('mesh and gossip get the advice of a higher after', () => {
   for (const sharing of ['mesh', 'gossip']) {
     const findings = (ban: string): string[] =>

@@ -1,4 +1,4 @@
-# expect: 12:5: warning: ban has no effect: the denials of this limit take otherwise on every route (move ban to a limit without otherwise)
+# expect: 12:5: ban cannot be used on a limit whose denials take otherwise on a route (move ban to a limit without otherwise)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]
