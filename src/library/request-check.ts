@@ -10,7 +10,7 @@ import { KEY_SOURCES } from '../config/key-sources.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
-import { UNLIMITED } from '../limiter/request-decision.ts';
+import { stopped, UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest } from '../limiter/responses/problem.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import { hasControlCharacter } from '../request/normalize-path.ts';
@@ -176,7 +176,7 @@ export class RequestCheck<R extends object> {
     // No route declares `paths: exact` here, and the framework may trim control characters.
     if (hasControlCharacter(normalized.spellings.match)) normalized.error ??= HTTP_ERRORS.path;
     // Limits would not apply to a request that they cannot read.
-    if (this.#readsTarget && normalized.error) return { ...UNLIMITED, response: normalized.error };
+    if (this.#readsTarget && normalized.error) return stopped(normalized.error);
     return this.#decideOrWait(normalized, limits, { keys, planName }, exchange);
   }
 
@@ -194,7 +194,7 @@ export class RequestCheck<R extends object> {
         return signal;
       },
     });
-    return decision.response !== undefined && signal?.aborted ? undefined : decision;
+    return decision.kind === 'stop' && signal?.aborted ? undefined : decision;
   }
 
   /** Returns the client address from `clientIp`, or from a framework that knows the proxies. */
@@ -270,7 +270,7 @@ function isUnreadable({ kind }: KeySource): boolean {
 }
 
 function invalidKey(detail: string): RequestDecision {
-  return { ...UNLIMITED, response: badRequest('bad_key', detail) };
+  return stopped(badRequest('bad_key', detail));
 }
 
 /** Returns the milliseconds of `Retry-After`, or Infinity if a denial suggests no retry. */

@@ -12,12 +12,13 @@ const RETRY_SOON_MS = 1_000;
 /** A demand with the checks of its rates. */
 export interface AppliedLimit {
   readonly demand: Demand;
-  readonly rates: readonly AppliedRate[];
+  /** If the demand has no rates and its key is banned, the check of the ban takes their place. */
+  rates: readonly AppliedRate[];
   /** The units that the request has used so far. */
   units: number;
   /** It is undefined before the decision, and if another limit has denied the request first. */
   result: LimitResult | undefined;
-  /** It is only set if the limit has a ban, and the sender of the request can be banned. */
+  /** It is only set if the demand has a ban. */
   ban?: AppliedBan;
   /** Whether the key is banned. All rates then deny until the end of the ban. */
   isBanned?: boolean;

@@ -179,8 +179,8 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
         if (route !== undefined) otherwise.set(name, { route, limits: choose(route.limits) });
       }
 
-      const shown = usage.map(limitNamed);
-      return new RouteLimits(choose(used), deps, shown, requiresCustomer, priority, otherwise);
+      const options = { usageLimits: usage.map(limitNamed), requiresCustomer, priority, otherwise };
+      return new RouteLimits(choose(used), deps, options);
     },
     forKeys(names) {
       const used = names.map((name) => ({ name, cost: undefined }));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/network/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import { stopped, UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { problemOf } from '../admin/harness.ts';
 import { startCheckService } from './harness.ts';
@@ -125,9 +125,7 @@ describe('a response of the check API', () => {
         'violated-policies': ['a'],
       });
       const { running } = await watched({
-        ...UNLIMITED,
-        response: { status, detail: 'no', body },
-        headers: ['Retry-After', '3'],
+        ...stopped({ status, detail: 'no', body }, ['Retry-After', '3']),
         denied: ['a'],
       });
       await using _ = running;

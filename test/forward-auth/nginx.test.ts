@@ -38,8 +38,9 @@ async function serviceWithRoomFor(room: number, token?: string) {
         `"per-client";a=${Math.max(0, left)};w=60`,
       ];
       const common = { denied: [], shadowDenied: [], charges: undefined };
-      if (left >= 0) return { ...common, response: undefined, headers };
+      if (left >= 0) return { ...common, kind: 'pass', headers };
       return {
+        kind: 'stop',
         ...common,
         response: { status: 429, detail: '', body: DENIAL },
         headers: [...headers, 'Retry-After', '60'],

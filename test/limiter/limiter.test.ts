@@ -18,9 +18,11 @@ describe('a request under one limit', () => {
   it('passes until the limit is reached, then gets the documented 429 response', () => {
     const { set, local } = bench([limit()]);
     for (const remaining of [2, 1, 0]) {
-      const { charges: _charges, sender: _sender, ...passed } = sync(set.decide(facts()));
+      const decision = sync(set.decide(facts()));
+      assert.equal(decision.kind, 'pass');
+      const { charges: _charges, sender: _sender, ...passed } = decision;
       assert.deepEqual(passed, {
-        response: undefined,
+        kind: 'pass',
         headers: [
           'RateLimit-Policy',
           '"per-client";q=3;w=60',

@@ -214,7 +214,7 @@ describe('a monthly quota', () => {
     const { set, request } = plans(monthly);
     const sent = request('a');
     const exempt = { ...ANONYMOUS, isExempt: true };
-    assert.deepEqual((await set.decide(sent, undefined, exempt)).headers, []);
+    assert.deepEqual((await set.decide(sent, { caller: exempt })).headers, []);
   });
 
   it('counts the usage of every customer, but not denials and preflights', async () => {

@@ -108,9 +108,8 @@ describe('decisions', { concurrency: true }, () => {
     const releases = new Map<string, number>();
     const limits = limitSet((facts) => {
       releases.set(facts.path, 0);
-      const outcome = facts.path === '/denied' ? DENIED : UNLIMITED;
       return {
-        ...outcome,
+        ...UNLIMITED,
         charges: {
           settle: () => void releases.set(facts.path, (releases.get(facts.path) ?? 0) + 1),
         },
@@ -121,7 +120,7 @@ describe('decisions', { concurrency: true }, () => {
       limits,
       upstream: { retries: 0 },
     });
-    for (const path of ['/ok', '/denied', '/die'])
+    for (const path of ['/ok', '/die'])
       await exchange(t, port, `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
     for (const path of ['/half', '/hang']) {
       const raw = await RawClient.open(t, port);
@@ -135,7 +134,6 @@ describe('decisions', { concurrency: true }, () => {
     await until(() => gateway.inFlight === 0, 'all to end');
     assert.deepEqual(Object.fromEntries(releases), {
       '/ok': 1,
-      '/denied': 1,
       '/die': 1,
       '/half': 1,
       '/hang': 1,

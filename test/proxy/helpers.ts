@@ -16,7 +16,7 @@ import { seededRandom } from '../../src/core/random.ts';
 import type { RequestEvent, Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
-import type { LimitSet, RequestDecision } from '../../src/limiter/request-decision.ts';
+import type { LimitSet, RequestDecision, Stopped } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import type { Route } from '../../src/proxy/router.ts';
@@ -58,8 +58,6 @@ export function limitSet(
       return this.body;
     },
     withholdsBody: () => false,
-    decideOnHeader: decide,
-    decideWith: async (request) => decide(request),
     and: (other) => other,
     combinesWith: () => true,
     without() {
@@ -75,12 +73,12 @@ export function limitSet(
 
 export const noLimits = limitSet(() => UNLIMITED);
 
-export const DENIED: RequestDecision = {
+export const DENIED: Stopped = {
+  kind: 'stop',
   response: { status: 429, detail: 'Over the limit.', body: '{"title":"over the limit"}' },
   headers: ['RateLimit', '"test";a=0;w=60', 'Retry-After', '60'],
   denied: ['test'],
   shadowDenied: [],
-  charges: undefined,
 };
 
 export function route(

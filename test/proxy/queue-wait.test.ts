@@ -4,8 +4,14 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
-import type { LimitSet, RequestDecision, Waiting } from '../../src/limiter/request-decision.ts';
+import type {
+  DecideOptions,
+  LimitSet,
+  RequestDecision,
+  Waiting,
+} from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { isWhole, noLimits, RawClient, startGateway, startUpstream, until } from './helpers.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */
@@ -21,7 +27,7 @@ async function startWaiting(t: TestContext, connectionBytes: number) {
     limits: {
       ...noLimits,
       mayWait: true,
-      decide(_request, _trace, _caller, waiting) {
+      decide(_request: LimitedRequest, { waiting }: DecideOptions = {}) {
         signals.push(waiting?.signal);
         waiting?.onQueued?.();
         return allowed.promise;
@@ -75,10 +81,10 @@ describe('a reload that makes a waiting request start again', () => {
       body: { isRequired: true, paths: [path], keyPaths: [], needsFiles: false },
       // A request whose token has to be verified always starts again.
       identify: async () => ANONYMOUS,
-      decide(request, _trace, _caller, current) {
+      decide(request: LimitedRequest, options?: DecideOptions) {
         fields.push(request.body);
-        waiting = current;
-        return new Promise(() => {});
+        waiting = options?.waiting;
+        return new Promise<RequestDecision>(() => {});
       },
     });
     const { gateway, port, snapshot } = await startGateway(t, { limits: limitsReading('a') });

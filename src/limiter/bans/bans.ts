@@ -14,9 +14,10 @@
  *        ▲                                                                                │
  *        └──────────────────────── the counter of the ban allows ─────────────────────────┘
  *
- * A denial by the counter of the ban leads to `banned` from any state. Only that counter turns an
- * allowed request into a denied one. `starting` and `banned` explain a denial by a rate for which
- * the store has not said yet whether the key is banned, such as a cached denial.
+ * A denial by the counter of the ban leads to `banned` from any state. Only that counter denies a
+ * request that the rates allow. `starting` and `banned` explain a denial by a rate for which the
+ * store has not said yet whether the key is banned, such as a cached denial. A demand without rates
+ * has no such denial, so `starting` itself denies it.
  */
 import { BoundedCache } from '../../core/bounded-cache.ts';
 import type { Clock } from '../../core/clock.ts';
@@ -80,7 +81,8 @@ export class Bans {
       this.#states.delete(check.counter);
       return 0;
     }
-    return rates.some(isExcess) ? Math.max(0, state.endsAt - now) : 0;
+    const isDenied = rates.length === 0 ? state.kind === 'starting' : rates.some(isExcess);
+    return isDenied ? Math.max(0, state.endsAt - now) : 0;
   }
 
   /**

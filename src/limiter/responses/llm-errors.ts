@@ -43,8 +43,8 @@ const UNAVAILABLE: ErrorKind = { type: 'api_error', code: 'unavailable' };
  * @param cause is missing if the request was refused before its limits were evaluated
  */
 export function forLlmClients(decision: RequestDecision, cause?: DenialCause): RequestDecision {
+  if (decision.kind === 'pass') return decision;
   const { response, headers, denied } = decision;
-  if (response === undefined) return decision;
 
   // A 429 has no `Retry-After` if no retry can succeed.
   const canSucceed = headerValue(headers, 'retry-after') !== undefined;

@@ -6,8 +6,8 @@ import { formatMoney } from '../../core/money.ts';
 import { fieldValue, TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
-import type { RequestDecision } from '../request-decision.ts';
-import { UNLIMITED } from '../request-decision.ts';
+import type { Stopped } from '../request-decision.ts';
+import { stopped } from '../request-decision.ts';
 import { htmlPage } from './error-page.ts';
 import { PROBLEMS, retrySeconds } from './rate-limit-headers.ts';
 
@@ -151,22 +151,17 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
  * @param end when the block ends, unless it is permanent
  * @param limit the name of the limit, if one of its overrides blocks the key
  */
-export function keyBlocked(
-  end: RecordEnd | undefined,
-  limit?: string,
-): Pick<RequestDecision, 'response' | 'headers'> {
+export function keyBlocked(end: RecordEnd | undefined, limit?: string): Stopped {
   const type = { type: 'about:blank', title: 'Forbidden' };
   const members = limit === undefined ? {} : { 'violated-policies': [limit] };
   if (end === undefined) {
-    return { response: problem(403, type, 'This client is blocked.', members), headers: [] };
+    return stopped(problem(403, type, 'This client is blocked.', members));
   }
 
   const { expires, remainingMs } = end;
   const detail = `This client is blocked until ${expires}.`;
-  return {
-    response: problem(403, type, detail, { ...members, expires }),
-    headers: ['Retry-After', String(retrySeconds(remainingMs))],
-  };
+  const response = problem(403, type, detail, { ...members, expires });
+  return stopped(response, ['Retry-After', String(retrySeconds(remainingMs))]);
 }
 
 /**
@@ -174,33 +169,33 @@ export function keyBlocked(
  *
  * @param reason a sentence without quotation marks
  */
-export function invalidToken(reason: string): Pick<RequestDecision, 'response' | 'headers'> {
+export function invalidToken(reason: string): Stopped {
   const type = { type: 'about:blank', title: 'Unauthorized' };
   const challenge = `Bearer error="invalid_token", error_description="${reason}"`;
-  return { response: problem(401, type, reason, {}), headers: ['WWW-Authenticate', challenge] };
+  return stopped(problem(401, type, reason, {}), ['WWW-Authenticate', challenge]);
 }
 
 /** Creates the 401 for a client without a record, on a route that requires a customer. */
-export function unknownCustomer(): Pick<RequestDecision, 'response' | 'headers'> {
+export function unknownCustomer(): Stopped {
   const type = { type: 'about:blank', title: 'Unauthorized' };
   const detail = 'The request has no credential of a known customer.';
   const response = problem(401, type, detail, { code: 'unknown_customer' });
-  return { response, headers: ['WWW-Authenticate', 'Bearer'] };
+  return stopped(response, ['WWW-Authenticate', 'Bearer']);
 }
 
 /** Creates the 503 for a client that may be a customer whom this instance does not know yet. */
-export function customersUnavailable(): Pick<RequestDecision, 'response' | 'headers'> {
+export function customersUnavailable(): Stopped {
   const type = { type: 'about:blank', title: 'Service Unavailable' };
   const detail = 'Customers cannot be identified yet. Retry in 1 second.';
   const response = problem(503, type, detail, { code: 'customers_unavailable' });
-  return { response, headers: ['Retry-After', '1'] };
+  return stopped(response, ['Retry-After', '1']);
 }
 
 /** Creates the 429 for a request whose token cannot even wait for its signature check. */
-export function tooManyTokens(): Pick<RequestDecision, 'response' | 'headers'> {
+export function tooManyTokens(): Stopped {
   const type = { type: 'about:blank', title: 'Too Many Requests' };
   const detail = 'Too many new tokens are waiting for verification. Retry in 1 second.';
-  return { response: problem(429, type, detail, {}), headers: ['Retry-After', '1'] };
+  return stopped(problem(429, type, detail, {}), ['Retry-After', '1']);
 }
 
 /**
@@ -217,18 +212,15 @@ export function badRequest(code: string, detail: string): ProblemResponse {
  * The decision on a request that cannot be checked because of a bug in Sluice. Clients may be able
  * to cause the bug, so it must not be a way around a limit.
  */
-export const INTERNAL_ERROR: RequestDecision = {
-  ...UNLIMITED,
-  response: {
-    ...problem(
-      500,
-      { type: 'about:blank', title: 'Internal Server Error' },
-      'The rate limiter encountered an internal error.',
-      { code: 'internal' },
-    ),
-    code: 'internal',
-  },
-};
+export const INTERNAL_ERROR = stopped({
+  ...problem(
+    500,
+    { type: 'about:blank', title: 'Internal Server Error' },
+    'The rate limiter encountered an internal error.',
+    { code: 'internal' },
+  ),
+  code: 'internal',
+});
 
 /**
  * Creates problem details (RFC 9457), and a page for browsers.

@@ -10,7 +10,7 @@ import type { Refusal } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
 import { isEnforcedBan } from '../otherwise.ts';
 import type { Charges, RequestDecision } from '../request-decision.ts';
-import { UNLIMITED } from '../request-decision.ts';
+import { stopped, UNLIMITED } from '../request-decision.ts';
 import {
   badRequest,
   budgetExceeded,
@@ -45,7 +45,7 @@ export function responseTo(
       const headers = fieldsOf(evaluation, style).list();
       const keys = deniedKeysOf(evaluation);
       const sender = evaluation;
-      return { response: undefined, headers, denied, shadowDenied, keys, charges, sender };
+      return { kind: 'pass', headers, denied, shadowDenied, keys, charges, sender };
     }
     case 'denied':
       return responseToDenial(evaluation, style);
@@ -63,17 +63,17 @@ export function responseTo(
 export function responseToCaller(refusal: CallerRefusal): RequestDecision {
   switch (refusal.kind) {
     case 'blocked':
-      return { ...UNLIMITED, ...keyBlocked(refusal.end) };
+      return keyBlocked(refusal.end);
     case 'invalid-token':
-      return { ...UNLIMITED, ...invalidToken(refusal.problem) };
+      return invalidToken(refusal.problem);
     case 'unknown-customer':
-      return { ...UNLIMITED, ...unknownCustomer() };
+      return unknownCustomer();
     case 'customers-unavailable':
-      return { ...UNLIMITED, ...customersUnavailable() };
+      return customersUnavailable();
     case 'too-many-tokens':
-      return { ...UNLIMITED, ...tooManyTokens() };
+      return tooManyTokens();
     case 'ambiguous':
-      return { ...UNLIMITED, response: badRequest('ambiguous_credential', refusal.detail) };
+      return stopped(badRequest('ambiguous_credential', refusal.detail));
     case 'unidentified':
       return INTERNAL_ERROR;
   }
@@ -82,7 +82,7 @@ export function responseToCaller(refusal: CallerRefusal): RequestDecision {
 /** Creates the response to a request that a limit rejects whatever its counters say. */
 export function responseToRefusal(refusal: Refusal): RequestDecision {
   if (refusal.kind === 'invalid') {
-    return { ...UNLIMITED, response: badRequest(refusal.code, refusal.detail) };
+    return stopped(badRequest(refusal.code, refusal.detail));
   }
 
   const { limit } = refusal;
@@ -91,16 +91,15 @@ export function responseToRefusal(refusal: Refusal): RequestDecision {
     // No retry can succeed, so there is no Retry-After. A configured body is not used, because it
     // describes an exceeded limit and would hide the cause.
     const response = withStatusOf(limit.response, keyMissing(limit.name, refusal.missingPart));
-    return { ...UNLIMITED, response, headers: limit.response.headers, denied, keys: [] };
+    return { ...stopped(response, limit.response.headers), denied, keys: [] };
   }
 
   const keys = [{ limit: limit.name, plain: refusal.key, hashed: limit.key.idOf(refusal.key) }];
   if (refusal.kind === 'blocked-key') {
     const end = limit.plans.endOfBlock(refusal.key);
-    return { ...UNLIMITED, ...keyBlocked(end, limit.name), denied, keys };
+    return { ...keyBlocked(end, limit.name), denied, keys };
   }
-  const headers = ['Retry-After', '1'];
-  return { ...UNLIMITED, response: reducedCapacity(denied), headers, denied, keys };
+  return { ...stopped(reducedCapacity(denied), ['Retry-After', '1']), denied, keys };
 }
 
 function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDecision {
@@ -127,7 +126,7 @@ function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDe
   if (configured?.status !== undefined) response = withStatusOf(configured, response);
 
   const keys = deniedKeysOf(evaluation);
-  return { response, headers, denied, shadowDenied, keys, charges: undefined };
+  return { kind: 'stop', response, headers, denied, shadowDenied, keys };
 }
 
 function exceeded({ violated, budget }: RateLimitFields, retryAfter: number): ProblemResponse {

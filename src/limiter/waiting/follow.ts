@@ -3,7 +3,7 @@ import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import { Decompressor } from '../costs/decompressor.ts';
 import type { Evaluation } from '../evaluation.ts';
-import type { RequestDecision, ThrottledBody } from '../request-decision.ts';
+import type { Passed, ThrottledBody } from '../request-decision.ts';
 import type { PauseReporter } from './pause-reporter.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 
@@ -47,10 +47,10 @@ interface FollowDeps {
  * rates is unlimited or exempt, and is not paused.
  */
 export function following(
-  decision: RequestDecision,
+  decision: Passed,
   { demands }: Evaluation,
   { room, clock, pauseReporter }: FollowDeps,
-): RequestDecision {
+): Passed {
   const followed = demands.list.filter(({ limit, rates }) => limit.follow && rates.length > 0);
   if (followed.length === 0) return decision;
 

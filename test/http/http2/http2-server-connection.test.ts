@@ -117,7 +117,7 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
     let cookie: string | undefined;
     const limits = limitSet((request) => {
       cookie = request.cookie('b');
-      return { headers: [], denied: [], shadowDenied: [], response: undefined, charges: undefined };
+      return { kind: 'pass', headers: [], denied: [], shadowDenied: [], charges: undefined };
     });
     const { session } = await start(t, { servers: [upstream.origin], limits });
     const { body } = await send(session, { ':path': '/', cookie: ['a=1', 'b=2'] });

@@ -5,10 +5,14 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { evaluate } from '../../../src/limiter/evaluation.ts';
 import { createLimiter } from '../../../src/limiter/limiter.ts';
+import type { LimitSet } from '../../../src/limiter/request-decision.ts';
+import { responseTo } from '../../../src/limiter/responses/response.ts';
+import { RouteLimits } from '../../../src/limiter/route-limits.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { FactParts } from '../setup.ts';
-import { API_KEY, facts, field, limit } from '../setup.ts';
+import { API_KEY, bench, facts, field, limit } from '../setup.ts';
 
 const BAN_MS = 600_000;
 const CLIENT = '192.0.2.1';
@@ -35,7 +39,7 @@ function fleet(...limits: LimitConfig[]) {
     const compiled = limiter.compile(limits);
     let set = compiled.set(limits);
     const decide = async (parts?: FactParts, caller = ANONYMOUS) =>
-      set.decide(facts(parts), undefined, caller);
+      set.decide(facts(parts), { caller });
 
     /** Sends requests, and returns for each whether it passes, is denied, or is banned. */
     async function send(count: number, parts?: FactParts): Promise<string> {
@@ -206,5 +210,68 @@ describe('a ban', () => {
     await send(2);
     await clock.advance(5_000);
     assert.equal((await set.deniesWithoutBody(facts(), ANONYMOUS))?.response?.status, 429);
+  });
+});
+
+describe('a demand with a ban and no rates', () => {
+  /** Evaluates a request after removing the rates from each demand that has a ban. */
+  async function decideByBan(set: LimitSet, parts?: FactParts) {
+    assert.ok(set instanceof RouteLimits);
+    const { demands, context } = set.prepare({ request: facts(parts), caller: ANONYMOUS });
+    for (const [i, demand] of demands.list.entries()) {
+      if (demand.ban) demands.list[i] = { ...demand, rates: [], cost: 0, billedBy: 'nobody' };
+    }
+
+    const evaluation = await evaluate(demands, context);
+    evaluation.countDenials();
+    const reported = evaluation.limits.map(({ demand }) => demand.limit.name);
+    return { ...responseTo(evaluation, 'draft'), reported };
+  }
+
+  it('passes a key that is not banned, and shows in no header or report', async () => {
+    const { set, send } = fleet(banning(2));
+    assert.equal(await send(2), 'ok denied');
+    for (let i = 0; i < 3; i++) {
+      const { kind, headers, reported } = await decideByBan(set);
+      assert.deepEqual({ kind, headers, reported }, { kind: 'pass', headers: [], reported: [] });
+    }
+  });
+
+  it('denies a banned key in all processes, until its Retry-After', async () => {
+    const { clock, send, start } = fleet(banning(1));
+    await send(2);
+    const { set } = start();
+
+    const { response, headers, denied, reported } = await decideByBan(set);
+    assert.equal(response?.status, 429);
+    assert.match(response.detail, /^This client is banned .* Retry in 1[01] minutes\.$/);
+    assert.deepEqual([denied, reported], [['per-client'], ['per-client']]);
+    assert.equal((await decideByBan(set, { ip: '192.0.2.2' })).kind, 'pass');
+
+    await clock.advance(Number(field(headers, 'Retry-After')) * 1_000);
+    assert.equal((await decideByBan(set)).kind, 'pass');
+  });
+
+  it('denies while the ban is on its way to the store, and charges no other limit', async (t) => {
+    const other = limit({ name: 'other', rates: [{ count: 2, windowMs: 60_000 }] });
+    const { set, redis, compiled } = bench([banning(1, { sharing: 'redis' }), other]);
+    const reserve = redis.reserve.bind(redis);
+    t.mock.method(redis, 'reserve', (checks: Parameters<typeof reserve>[0]) => {
+      const startsBan = checks.length === 1 && checks[0]?.cost === 1;
+      return startsBan ? new Promise(() => {}) : reserve(checks);
+    });
+    await set.decide(facts());
+    await set.decide(facts());
+
+    const { response, denied } = await decideByBan(set);
+    assert.deepEqual([response?.status, denied], [429, ['per-client']]);
+    assert.equal((await compiled.set([other]).decide(facts())).kind, 'pass');
+  });
+
+  it('only reports a banned key in shadow mode', async () => {
+    const { set, send } = fleet(banning(1, { mode: 'shadow' }));
+    await send(2);
+    const { kind, headers, shadowDenied } = await decideByBan(set);
+    assert.deepEqual([kind, headers, shadowDenied], ['pass', [], ['per-client']]);
   });
 });

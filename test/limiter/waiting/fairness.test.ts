@@ -93,8 +93,10 @@ class Fleet {
     const compiled = this.#instances[instance ?? this.random.below(this.#instances.length)];
     assert.ok(compiled);
     const set = compiled.set([this.#config], [], false, priority);
-    const decision = await set.decide(facts(parts), undefined, undefined, {
-      signal: client.signal,
+    const decision = await set.decide(facts(parts), {
+      waiting: {
+        signal: client.signal,
+      },
     });
     if (decision.response !== undefined) return false;
 
@@ -196,7 +198,7 @@ describe('fair', () => {
     const { signal } = new AbortController();
     const denied: string[] = [];
     const send = async (ip: string): Promise<void> => {
-      const { response } = await set.decide(facts({ ip }), undefined, undefined, { signal });
+      const { response } = await set.decide(facts({ ip }), { waiting: { signal } });
       if (response !== undefined) denied.push(ip);
     };
 
@@ -218,7 +220,7 @@ describe('fair', () => {
 
     let admitted = 0;
     for (let i = 0; i < 8; i++) {
-      void Promise.resolve(set.decide(facts(), undefined, undefined, { signal })).then(() => {
+      void Promise.resolve(set.decide(facts(), { waiting: { signal } })).then(() => {
         admitted += 1;
       });
     }
@@ -248,11 +250,11 @@ describe('priority', () => {
     const { signal } = new AbortController();
     const admitted: string[] = [];
     const send = async (name: string, parts: FactParts): Promise<void> => {
-      await set.decide(facts(parts), undefined, undefined, { signal });
+      await set.decide(facts(parts), { waiting: { signal } });
       admitted.push(name);
     };
 
-    const first = await set.decide(facts(), undefined, undefined, { signal });
+    const first = await set.decide(facts(), { waiting: { signal } });
     void send('free', {});
     void send('pro', pro);
     await nextTurn();

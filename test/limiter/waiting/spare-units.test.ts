@@ -53,7 +53,7 @@ function start(settings: object, priorities: readonly (string | undefined)[] = [
     const before = counts.admitted;
     for (let sent = 0; sent < count; sent++) {
       const { signal } = new AbortController();
-      void Promise.resolve(set.decide(FREE_CUSTOMER, undefined, undefined, { signal })).then(
+      void Promise.resolve(set.decide(FREE_CUSTOMER, { waiting: { signal } })).then(
         ({ response }) => {
           if (response === undefined) counts.admitted += 1;
         },

@@ -82,7 +82,7 @@ function processWith(limits: readonly LimitConfig[], store = new Store()) {
 
   function send(ip = '192.0.2.1', signal?: AbortSignal): Call {
     const call: Call = {};
-    const decided = set.decide(facts({ ip }), undefined, undefined, { signal, current: () => set });
+    const decided = set.decide(facts({ ip }), { waiting: { signal, current: () => set } });
     void Promise.resolve(decided).then((decision) => {
       call.decision = decision;
       call.status = decision.response?.status ?? 200;
@@ -147,9 +147,9 @@ describe('waiting for a rate', () => {
 
   it('does not wait in forward auth, and does not deny before the body', async () => {
     const { set } = processWith([paced(1_000)]);
-    await set.decideOnHeader(facts());
+    await set.decide(facts(), { seesOnlyHeader: true });
 
-    assert.equal((await set.decideOnHeader(facts())).response?.status, 429);
+    assert.equal((await set.decide(facts(), { seesOnlyHeader: true })).response?.status, 429);
     assert.equal(await set.deniesWithoutBody(facts(), ANONYMOUS), undefined);
   });
 
@@ -326,12 +326,12 @@ describe('the waiting room', () => {
 
   it('holds back a paused key, or denies it if it may not wait for so long', async () => {
     const { store, send, room, set } = processWith([paced(10)]);
-    await set.decideOnHeader(facts());
-    const key = (await set.decideOnHeader(facts())).keys?.[0];
+    await set.decide(facts(), { seesOnlyHeader: true });
+    const key = (await set.decide(facts(), { seesOnlyHeader: true })).keys?.[0];
     assert(key !== undefined);
     room.pause('per-client', key.hashed, 3_000);
 
-    const { headers } = await set.decideOnHeader(facts());
+    const { headers } = await set.decide(facts(), { seesOnlyHeader: true });
     assert.equal(field(headers, 'Retry-After'), '3');
 
     const calls = [send(), send('192.0.2.2')];
@@ -553,7 +553,8 @@ describe('a 429 under follow', () => {
         while (calls.some(({ decision }) => decision === undefined));
 
         for (const { decision } of calls) {
-          const reader = decision?.upstreamThrottled?.(fields);
+          const reader =
+            decision?.kind === 'pass' ? decision.upstreamThrottled?.(fields) : undefined;
           reader?.write(body);
           reader?.end();
         }
@@ -622,7 +623,8 @@ describe('a 429 under follow', () => {
 
     const [small, throttled] = [send(), send()];
     await store.run(1);
-    throttled.decision?.upstreamThrottled?.(['retry-after-ms', '100']);
+    assert.equal(throttled.decision?.kind, 'pass');
+    throttled.decision.upstreamThrottled?.(['retry-after-ms', '100']);
     const calls = sendMany(3);
     finish(small, 100);
 
@@ -638,8 +640,8 @@ describe('a pause', () => {
     const started = processWith([limit({ rates, waitMs: 5_000, ...extra })]);
     // Only a denial names its key.
     const { set } = processWith([paced(10)]);
-    await set.decideOnHeader(facts());
-    const key = (await set.decideOnHeader(facts())).keys?.[0];
+    await set.decide(facts(), { seesOnlyHeader: true });
+    const key = (await set.decide(facts(), { seesOnlyHeader: true })).keys?.[0];
     assert(key !== undefined);
     started.room.pause('per-client', key.hashed, 1_000);
     started.store.latencyMs = latencyMs;

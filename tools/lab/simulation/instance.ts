@@ -152,7 +152,7 @@ export class Instance {
       queryValues: () => [],
     };
     const waiting = this.#limits.mayWait ? { signal, current: () => this.#limits } : undefined;
-    return this.#limits.decide(request, trace, undefined, waiting);
+    return this.#limits.decide(request, { trace, waiting });
   }
 
   reload(config: Config): void {

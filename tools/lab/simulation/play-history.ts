@@ -8,7 +8,7 @@ import type { ClientRecordId } from '../../../src/customers/records/record.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
 import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
-import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { Passed, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
 import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
 import { Disks } from './disks.ts';
@@ -312,7 +312,7 @@ class Player {
   }
 
   /** Sends an allowed request to the upstream, which works on it for `ms` milliseconds. */
-  #forward(request: PlayedRequest, decision: RequestDecision, ms: number): void {
+  #forward(request: PlayedRequest, decision: Passed, ms: number): void {
     const { instance, estimates } = request;
     for (const [i, estimate] of estimates.entries()) {
       const at = (ms * (i + 1)) / (estimates.length + 1);
