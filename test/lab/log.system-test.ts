@@ -125,6 +125,18 @@ describe('the lab with a log', () => {
     assert.match(stdout, /choose random-leaders: .*\n {2}Not redis \(times out\)/);
   });
 
+  it('waits for the last decisions on a slow network', async () => {
+    const { stdout } = await runWith(
+      { api: { key: 'ip', rate: '1000/1m' } },
+      {
+        blocks: { redis: { url: 'redis://production.invalid', timeout: '1s' } },
+        flags: ['--round-trip', '300ms', '--sharing', 'redis', '--duration', '1s'],
+      },
+    );
+
+    assert.match(stdout, /^redis +4 +\S+ +0 % +0 % .* \d{3} ms +–$/m);
+  });
+
   it('says which limits it cannot judge', async () => {
     const { stdout } = await runWith({
       generous: { key: 'ip', rate: '1000/1m' },

@@ -53,6 +53,12 @@ export interface Measures {
 const START_MS = 3_000;
 /** Instances get this long to exchange counters, before and after their clocks skip ahead. */
 const SETTLE_MS = 3_000;
+/**
+ * After its last event, the simulation runs for some round trips, so that the last requests are
+ * decided. One decision can take several of them.
+ */
+const REST_ROUND_TRIPS = 4;
+const MIN_REST_MS = 100;
 const AGREEMENT_STEP_MS = 50;
 const MAX_AGREEMENT_MS = 3_000;
 
@@ -114,7 +120,7 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
         counted: [fromMs, fromMs + durationMs],
       },
     }),
-    restMs: 100,
+    restMs: Math.max(MIN_REST_MS, REST_ROUND_TRIPS * 2 * delays.maxMs),
     limits: { limit: { ...settingsOf(workload.policy), ...workload.settings, sharing } },
   };
 }
