@@ -1,10 +1,11 @@
-/** Reads and resets counters for the admin API. */
+/** Reads and resets the counters of a key, for the admin API and for routes with `usage`. */
 import type { KeySource } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
+import type { Ban } from './bans/ban.ts';
 import { banCheckOf } from './bans/ban-check.ts';
 import type { Limit } from './limit.ts';
-import type { PlannedRate } from './plan.ts';
+import type { Plan, PlannedRate } from './plan.ts';
 
 /** Shows and resets the counters of single keys, for operators. */
 export interface KeyAdmin {
@@ -70,12 +71,9 @@ export class LimitKeys implements KeyAdmin {
     const limit = this.#limits.get(name)?.();
     if (limit?.ban === undefined) return 0;
 
-    const { rate } = limit.ban;
-    const checks = keysMeantBy(text, limit).map((key) =>
-      banCheckOf({ limit, keyId: limit.key.idOf(key) }, rate),
-    );
-    const views = await Promise.all(checks.map((check) => limit.strategy.peek(check)));
-    return Math.ceil(views.find(({ remaining }) => remaining === 0)?.resetMs ?? 0);
+    const { ban } = limit;
+    const times = keysMeantBy(text, limit).map((key) => readBanMs(limit, key, ban));
+    return Math.max(...(await Promise.all(times)));
   }
 
   async reset(name: string, text: string): Promise<boolean | undefined> {
@@ -127,13 +125,36 @@ async function endBan(limit: Limit, key: string): Promise<boolean> {
   return strategy.reset(banCheckOf(target, ban.rate));
 }
 
-function viewsOf(limit: Limit, key: string): Promise<KeyCounterView[]> {
+async function viewsOf(limit: Limit, key: string): Promise<KeyCounterView[]> {
+  const counters = await readCounters(limit, key, limit.plans.ofKey(key));
+  return counters.map(({ rate, view }) => ({
+    policy: rate.description,
+    limit: rate.policy.limit,
+    ...view,
+  }));
+}
+
+/** One rate of a plan, and the state of its counter for one key. */
+export interface RateCounter {
+  readonly rate: PlannedRate;
+  readonly view: CounterView;
+}
+
+/** Reads the counters of a key under a plan, and charges nothing. */
+export function readCounters(limit: Limit, key: string, plan: Plan): Promise<RateCounter[]> {
   return Promise.all(
-    (limit.plans.ofKey(key).rates ?? []).map(async (rate) => {
-      const view = await limit.strategy.peek(checkOf(limit, rate, key));
-      return { policy: rate.description, limit: rate.policy.limit, ...view };
-    }),
+    (plan.rates ?? []).map(async (rate) => ({
+      rate,
+      view: await limit.strategy.peek(checkOf(limit, rate, key)),
+    })),
   );
+}
+
+/** Reads the milliseconds for which a key is still banned, or 0 if it is not. */
+export async function readBanMs(limit: Limit, key: string, { rate }: Ban): Promise<number> {
+  const check = banCheckOf({ limit, keyId: limit.key.idOf(key) }, rate);
+  const { remaining, resetMs } = await limit.strategy.peek(check);
+  return remaining === 0 ? Math.ceil(resetMs) : 0;
 }
 
 /** Returns the check that a request with this key and a cost of 1 makes for one rate. */

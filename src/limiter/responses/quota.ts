@@ -4,11 +4,12 @@ import type { ErrorLog } from '../../core/logger.ts';
 import { decimalDollars } from '../../core/money.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
+import { banOf } from '../bans/ban-check.ts';
 import type { Subject } from '../demands/subject.ts';
 import { findPlan } from '../demands/subject.ts';
-import { checkOf } from '../key-admin.ts';
+import type { RateCounter } from '../key-admin.ts';
+import { readBanMs, readCounters } from '../key-admin.ts';
 import type { Limit } from '../limit.ts';
-import type { PlannedRate } from '../plan.ts';
 import { badRequest, reducedCapacity } from './problem.ts';
 
 /** The state of one rate, as the response shows it. */
@@ -17,12 +18,16 @@ interface RateQuota {
   /** The rate without its algorithm, such as `20/1m`. */
   readonly rate: string;
   readonly quota: number;
+  /** The units that requests can use now, which is 0 during a ban. */
   readonly remaining: number;
   /** The time in the format of ISO 8601. */
   readonly resetsAt: string;
+  /** The end of the ban in the format of ISO 8601, if the key is banned. */
+  readonly bannedUntil?: string;
   /** Only a budget has a currency, and repeats its numbers as decimal amounts of it. */
   readonly currency?: 'USD';
   readonly quotaAmount?: string;
+  /** The money that is not spent yet. A ban does not change it. */
   readonly remainingAmount?: string;
 }
 
@@ -32,36 +37,45 @@ export async function quotaResponse(
   subject: Subject,
   { clock, errors }: { readonly clock: Clock; readonly errors: ErrorLog },
 ): Promise<ProblemResponse> {
+  // Clients never see a limit in shadow mode, and no limit applies to an exempt client.
+  const shown = subject.caller.isExempt ? [] : limits.filter(({ shadow }) => !shadow);
   try {
-    const quotas = limits.flatMap((limit) => {
-      if (limit.condition?.mayHoldForSender(subject) === false) return [];
-
-      const found = findPlan(limit, subject, false);
-      if (found?.plan.rates === undefined) return [];
-      return found.plan.rates.map((rate) => readQuota(limit, rate, found.key, clock));
-    });
-
-    const body = JSON.stringify({ limits: await Promise.all(quotas) });
+    const quotas = await Promise.all(shown.map((limit) => readQuotas(limit, subject, clock)));
+    const body = JSON.stringify({ limits: quotas.flat() });
     return { status: 200, detail: '', body, contentType: 'application/json' };
   } catch (error) {
     if (error instanceof AmbiguousField) return badRequest('ambiguous_credential', error.message);
 
     errors.report('limiter', error);
-    return reducedCapacity(limits.map(({ name }) => name));
+    return reducedCapacity(shown.map(({ name }) => name));
   }
 }
 
-async function readQuota(
-  limit: Limit,
-  rate: PlannedRate,
-  key: string,
-  clock: Clock,
-): Promise<RateQuota> {
+/** Reads the quota of each rate of a limit. The list is empty if the limit does not apply. */
+async function readQuotas(limit: Limit, subject: Subject, clock: Clock): Promise<RateQuota[]> {
+  if (limit.condition?.mayHoldForSender(subject) === false) return [];
+
+  const found = findPlan(limit, subject, false);
+  if (found?.plan.rates === undefined) return [];
+
+  const ban = banOf(limit, subject);
+  const [counters, bannedMs] = await Promise.all([
+    readCounters(limit, found.key, found.plan),
+    ban === undefined ? 0 : readBanMs(limit, found.key, ban),
+  ]);
+  const now = clock.now();
+  return counters.map((counter) => {
+    const quota = quotaOf(limit, counter, now);
+    return bannedMs === 0 ? quota : duringBan(quota, now + bannedMs);
+  });
+}
+
+function quotaOf(limit: Limit, { rate, view }: RateCounter, now: number): RateQuota {
   const { policy, capacity, description } = rate;
-  const { remaining, resetMs } = await limit.strategy.peek(checkOf(limit, rate, key));
+  const { remaining, resetMs } = view;
 
   // An unused counter has no time of its reset, but the end of a calendar period is known.
-  const resetsAt = 'end' in policy && resetMs === 0 ? policy.end : clock.now() + resetMs;
+  const resetsAt = 'end' in policy && resetMs === 0 ? policy.end : now + resetMs;
   // The clock of Redis differs a little, so milliseconds would be noise.
   const rounded = Math.round(resetsAt / 1_000) * 1_000;
 
@@ -77,4 +91,12 @@ async function readQuota(
       remainingAmount: decimalDollars(remaining),
     }),
   };
+}
+
+/** No units are available during a ban. Those that the key has left return when the ban ends. */
+function duringBan(quota: RateQuota, endsAt: number): RateQuota {
+  const bannedUntil = new Date(Math.ceil(endsAt / 1_000) * 1_000).toISOString();
+  const isEmptyForLonger = quota.remaining === 0 && Date.parse(quota.resetsAt) > endsAt;
+  const resetsAt = isEmptyForLonger ? quota.resetsAt : bannedUntil;
+  return { ...quota, remaining: 0, resetsAt, bannedUntil };
 }

@@ -61,6 +61,20 @@ function leaves(app: RunningApp, amount: string): Promise<unknown> {
   return eventually(`$${amount} are left`, async () => (await remaining(app)) === amount);
 }
 
+it('a ban does not change the amount that is left of a budget', async () => {
+  await using provider = await startProvider();
+  const ban = { for: '10m', after: 1 };
+  const limit = { key: 'ip', rate: ['$0.003501/1h', '$1/1mo'], reserve: 0, ban };
+  await using app = await startApp(configOf(provider, limit));
+  await chat(app);
+  await leaves(app, '0.000000');
+  assert.equal((await chat(app)).status, 429);
+
+  const reply = await request({ port: app.port, path: '/usage' });
+  const { limits } = reply.json() as { limits: { remaining: number; remainingAmount: string }[] };
+  assert.deepEqual([limits[1]?.remaining, limits[1]?.remainingAmount], [0, '0.996499']);
+});
+
 it('a large budget is exact in Redis, and is shown as money', async () => {
   await using redis = await startRedis();
   await using provider = await startProvider();

@@ -41,3 +41,60 @@ describe('customers', () => {
     }
   });
 });
+
+describe('the usage route', () => {
+  interface Quota {
+    readonly limit: string;
+    readonly rate: string;
+    readonly remaining: number;
+    readonly resetsAt: string;
+    readonly bannedUntil?: string;
+  }
+
+  function startWith(limits: Record<string, object>, settings = {}) {
+    const names = Object.keys(limits);
+    const routes = [
+      { match: { path: '/usage' }, usage: names },
+      { respond: { status: 204 }, limits: names },
+    ];
+    return startApp({ routes, limits, ...settings });
+  }
+
+  async function quotasAt(port: number): Promise<readonly Quota[]> {
+    return ((await request({ port, path: '/usage' })).json() as { limits: Quota[] }).limits;
+  }
+
+  it('shows a banned key when each rate allows requests again', async () => {
+    const ban = { for: '10m', after: 1 };
+    await using app = await startWith({ api: { key: 'ip', rate: ['1/1h', '10/1d'], ban } });
+    const { port } = app;
+    await request({ port });
+    assert.ok((await quotasAt(port)).every((quota) => !('bannedUntil' in quota)));
+
+    assert.equal((await request({ port })).status, 429);
+    const quotas = await quotasAt(port);
+    const hourly = quotas.find(({ rate }) => rate === '1/1h');
+    const daily = quotas.find(({ rate }) => rate === '10/1d');
+    assert.ok(hourly && daily);
+    assert.deepEqual([hourly.remaining, daily.remaining], [0, 0]);
+
+    // The daily quota returns with the end of the ban, but the hourly one is used up for longer.
+    const minutesUntil = (time: string) => (Date.parse(time) - Date.now()) / 60_000;
+    assert.equal(daily.resetsAt, daily.bannedUntil);
+    assert.ok(minutesUntil(daily.resetsAt) > 9 && minutesUntil(daily.resetsAt) < 12);
+    assert.ok(minutesUntil(hourly.resetsAt) > 55);
+  });
+
+  it('hides limits in shadow mode', async () => {
+    const api = { key: 'ip', rate: '1/1h' };
+    await using app = await startWith({ api, trial: { ...api, mode: 'shadow' } });
+    const names = (await quotasAt(app.port)).map(({ limit }) => limit);
+    assert.deepEqual(names, ['api']);
+  });
+
+  it('shows no limit to an exempt client', async () => {
+    const limits = { all: { key: 'global', rate: '1/1h' } };
+    await using app = await startWith(limits, { exempt: ['127.0.0.1'] });
+    assert.deepEqual(await quotasAt(app.port), []);
+  });
+});
