@@ -147,6 +147,7 @@ export class InstanceLimiter {
     this.#errors = new ErrorLog(clock, logger);
     this.#config = config;
     this.#limits = this.compile(config);
+    this.#limits.activate();
   }
 
   /** The active limits. */
@@ -244,6 +245,7 @@ export class InstanceLimiter {
     this.sharing.offerCredentials(config);
     this.#config = config;
     this.#limits = limits;
+    limits.activate();
     this.room.reloaded();
   }
 }

@@ -37,7 +37,8 @@ export interface Limiter {
   readonly room: WaitingRoom;
   /**
    * Prepares the limits of a configuration. Call it again for each reload. Counters are kept. A
-   * limit is compiled when it is first used, so that a reload can pause.
+   * limit is compiled when it is first used, so that a reload can pause. The state of the process
+   * does not change before {@link CompiledLimits.activate}, so that a reload can still fail.
    *
    * @param callers without it, no client is blocked, exempt or a customer
    * @throws SluiceError SLUICE_CONFIG_INVALID if the sharing strategy of a limit is not running
@@ -47,6 +48,11 @@ export interface Limiter {
 
 /** The limits of one configuration. */
 export interface CompiledLimits {
+  /**
+   * Makes this the configuration of the process. It drops the top keys, idle queues and learned
+   * costs of all other limits.
+   */
+  activate(): void;
   /**
    * Returns the limits of one route, in the order in which they are reported. Call this once per
    * route, not per request.
@@ -119,12 +125,6 @@ export function createLimiter(deps: LimiterDeps): Limiter {
     room: shared.room,
     compile(configs, headers = deps.headers, callers = undefined) {
       const limits = lazyLimitsOf(configs, deps);
-
-      top.keepOnly(limits);
-      shared.room.keepOnly(limits);
-      for (const name of shared.memories.keys()) {
-        if (!limits.has(name)) shared.memories.delete(name);
-      }
       return compiledLimitsOf(limits, { ...shared, headers, callers });
     },
   };
@@ -152,6 +152,16 @@ function lazyLimitsOf(configs: Iterable<LimitConfig>, deps: LimiterDeps): LazyLi
 }
 
 function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLimits {
+  const { top, room, memories } = deps;
+  /** The limits whose top keys are ranked by units as soon as this configuration is active. */
+  const rankedByUnits = new Set<string>();
+  let isActive = false;
+
+  function rankByUnits(name: string): void {
+    if (isActive) top.rankByUnits(name);
+    else rankedByUnits.add(name);
+  }
+
   function limitNamed(name: string): Limit {
     const compile = limits.get(name);
     if (compile !== undefined) return compile();
@@ -165,13 +175,23 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
       if (chosen.has(name)) continue;
 
       const limit = cost === undefined ? limitNamed(name) : withCost(limitNamed(name), cost);
-      if (limit.isMetered || limit.cost.request !== 1) deps.top.rankByUnits(name);
+      if (limit.isMetered || limit.cost.request !== 1) rankByUnits(name);
       chosen.set(name, limit);
     }
     return [...chosen.values()];
   }
 
   return {
+    activate() {
+      isActive = true;
+      for (const name of rankedByUnits) top.rankByUnits(name);
+
+      top.keepOnly(limits);
+      room.keepOnly(limits);
+      for (const name of memories.keys()) {
+        if (!limits.has(name)) memories.delete(name);
+      }
+    },
     keys: new LimitKeys(limits),
     set(used, usage = [], requiresCustomer = false, priority = undefined) {
       const otherwise = new Map<string, Otherwise>();
@@ -191,8 +211,8 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
       return limit?.plans.recordId(limit.key.normalize(key));
     },
     top(name) {
-      return limits.has(name) || name === ALL_LIMITS ? deps.top.summaryOf(name) : undefined;
+      return limits.has(name) || name === ALL_LIMITS ? top.summaryOf(name) : undefined;
     },
-    takeLimitsWithNewTime: () => deps.top.takeLimitsWithNewTime(),
+    takeLimitsWithNewTime: () => top.takeLimitsWithNewTime(),
   };
 }

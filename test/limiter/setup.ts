@@ -166,6 +166,7 @@ export function bench(limits: readonly LimitConfig[], extra: Partial<LimiterDeps
     ...extra,
   });
   const compiled = limiter.compile(limits);
+  compiled.activate();
   const set = compiled.set(limits);
   return { clock, local, redis, limiter, compiled, set, events, logged };
 }

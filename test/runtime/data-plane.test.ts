@@ -6,6 +6,7 @@ import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
 import { DataPlane } from '../../src/runtime/data-plane.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
+import { facts } from '../limiter/setup.ts';
 
 test('a reload compiles at most 500 limits in one step', async () => {
   const names = Array.from({ length: 2_000 }, (_, i) => `limit-${i}`);
@@ -60,4 +61,44 @@ test('a reload compiles at most 500 limits in one step', async () => {
   } finally {
     await dataPlane.close();
   }
+});
+
+test('only a reload that succeeds changes the top keys of limits', async (t) => {
+  function configWith(limits: Record<string, object>) {
+    const routes = [{ respond: { status: 204 }, limits: Object.keys(limits) }];
+    const result = loadConfig(JSON.stringify({ routes, limits }), 'sluice.yaml', {});
+    assert.ok('config' in result);
+    return result.config;
+  }
+  const limit = { key: 'ip', rate: '100/1h' };
+  const config = configWith({ kept: limit, removed: limit });
+  const changed = configWith({ kept: { ...limit, cost: 5 } });
+
+  const logs = createLogger({ level: 'silent' });
+  const options = { config, version: '1', clock: systemClock, random: systemRandom, logs };
+  const dataPlane = await DataPlane.create(options);
+  t.after(() => dataPlane.close());
+  const { limiter } = dataPlane;
+  async function send(name: string): Promise<void> {
+    const decision = await limiter.limits.set([{ name }]).decide(facts());
+    assert.ok('charges' in decision);
+    decision.charges?.settle();
+  }
+  await send('removed');
+
+  await dataPlane.apply(changed);
+  await send('kept');
+  assert.equal(limiter.top('kept')?.used.keys[0]?.count, 5);
+  await dataPlane.apply(config);
+  assert.deepEqual(limiter.top('removed')?.requested.keys, []);
+
+  // During a shutdown, a reload fails after it has compiled all limits.
+  await send('removed');
+  await dataPlane.drain();
+  await assert.rejects(dataPlane.apply(changed), { code: 'SLUICE_STOPPING' });
+  assert.equal(limiter.top('removed')?.requested.keys.length, 1);
+
+  await assert.rejects(dataPlane.apply(configWith({ removed: { ...limit, cost: 5 } })));
+  await send('removed');
+  assert.deepEqual(limiter.top('removed')?.used.keys, []);
 });

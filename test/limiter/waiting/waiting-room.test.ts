@@ -100,7 +100,9 @@ function processWith(limits: readonly LimitConfig[], store = new Store()) {
     send,
     sendMany: (count: number, ip?: string) => Array.from({ length: count }, () => send(ip)),
     reload(changed: readonly LimitConfig[]): void {
-      set = limiter.compile(changed).set(changed);
+      const compiled = limiter.compile(changed);
+      set = compiled.set(changed);
+      compiled.activate();
       limiter.room.reloaded();
     },
   };
