@@ -19,7 +19,7 @@ export interface Charge {
 export const FREE: Charge = { units: 0, estimatedUnits: 0 };
 
 /** What is known about a request that a server has received, once nothing more will be learned. */
-export interface Outcome {
+export interface Observations {
   readonly reading: CostReport;
   /** Whether the response has an error status. */
   readonly isError: boolean;
@@ -30,8 +30,8 @@ export interface Outcome {
 }
 
 /** Determines the charge of a request that a server has received. */
-export function chargeOf(demand: Demand, outcome: Outcome): Charge {
-  const { reading, isError } = outcome;
+export function chargeOf(demand: Demand, observed: Observations): Charge {
+  const { reading, isError } = observed;
   const { report, model } = reading;
   if (isError && report === 'none') return FREE;
 
@@ -40,14 +40,14 @@ export function chargeOf(demand: Demand, outcome: Outcome): Charge {
 
   // The ceiling of a shared limit caps only the estimate. What is known is charged in full.
   const { ceiling = Number.POSITIVE_INFINITY } = demand;
-  const units = Math.max(known, Math.min(assumedUnits(demand, outcome), ceiling));
+  const units = Math.max(known, Math.min(assumedUnits(demand, observed), ceiling));
   return { units, estimatedUnits: units - known, model };
 }
 
 /** Estimates the whole cost of a request whose response has not reported it. */
-function assumedUnits(demand: Demand, outcome: Outcome): number {
+function assumedUnits(demand: Demand, observed: Observations): number {
   const { limit, cost: reserved, senderPaysEstimate } = demand;
-  const { reading, hasResponse, isBodyComplete } = outcome;
+  const { reading, hasResponse, isBodyComplete } = observed;
   // Only a response shows that a server has worked on a part of a request. The reservation would
   // include the part that was merely announced.
   if (!isBodyComplete) return hasResponse ? wholeUnits(reading.likely) : 0;
