@@ -1,7 +1,9 @@
 /** Answers the requests to a route with `usage`, which shows callers what is left to them. */
+import type { Policy } from '../../algorithms/policy.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import { decimalDollars } from '../../core/money.ts';
+import { calendarUnitOf, formatRate } from '../../core/units.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { banOf } from '../bans/ban-check.ts';
@@ -71,7 +73,7 @@ async function readQuotas(limit: Limit, subject: Subject, clock: Clock): Promise
 }
 
 function quotaOf(limit: Limit, { rate, view }: RateCounter, now: number): RateQuota {
-  const { policy, capacity, description } = rate;
+  const { policy, capacity } = rate;
   const { remaining, resetMs } = view;
 
   // An unused counter has no time of its reset, but the end of a calendar period is known.
@@ -81,7 +83,7 @@ function quotaOf(limit: Limit, { rate, view }: RateCounter, now: number): RateQu
 
   return {
     limit: limit.name,
-    rate: description.replace(/ .*/, ''),
+    rate: rateOf(policy, limit.isMoney),
     quota: capacity,
     remaining,
     resetsAt: new Date(rounded).toISOString(),
@@ -91,6 +93,15 @@ function quotaOf(limit: Limit, { rate, view }: RateCounter, now: number): RateQu
       remainingAmount: decimalDollars(remaining),
     }),
   };
+}
+
+/** Formats a rate as in the configuration. A `concurrency` limit has only its maximum. */
+function rateOf(policy: Policy, isMoney: boolean): string {
+  if (policy.algorithm === 'concurrency') return String(policy.limit);
+
+  const rate = { count: policy.limit, windowMs: policy.windowMs, ...(isMoney && { isMoney }) };
+  if (policy.algorithm !== 'calendar-window') return formatRate(rate);
+  return formatRate({ ...rate, calendar: calendarUnitOf(policy.windowMs) });
 }
 
 /** No units are available during a ban. Those that the key has left return when the ban ends. */
