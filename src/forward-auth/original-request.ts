@@ -1,5 +1,5 @@
 /**
- * Reads the request that another proxy describes in the header of its check.
+ * Reads the request that another proxy describes in the header of its auth request.
  *
  * | Proxy | Method | Host | URI |
  * | --- | --- | --- | --- |
@@ -38,10 +38,10 @@ const DESCRIBING_FIELDS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The request that the fields of a check describe.
+ * The request that the fields of an auth request describe.
  *
- * @param caller address of the proxy that sends the check. It is trusted, and has added the last
- *   X-Forwarded-For
+ * @param caller address of the proxy that sends the auth request. It is trusted, and has added the
+ *   last X-Forwarded-For
  * @throws ProblemError 400 if the fields do not identify the request
  */
 export function originalRequest(

@@ -14,7 +14,7 @@ import { fetchAdapter } from './adapters/fetch.ts';
 import { honoAdapter } from './adapters/hono.ts';
 import { KeyLimiter } from './engine.ts';
 import { readOptions } from './options.ts';
-import type { CheckContext } from './request-check.ts';
+import type { AdapterContext } from './request-limiter.ts';
 import type { Limiter, LimiterOptions } from './types/index.d.ts';
 
 /**
@@ -29,7 +29,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
   const geoIp = GeoIp.read(config.geoip);
   const limiter = new KeyLimiter(settings);
   geoIp.watch(systemClock, logger);
-  const context: CheckContext = {
+  const context: AdapterContext = {
     limiter,
     settings,
     geoIp,

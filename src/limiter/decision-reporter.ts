@@ -37,11 +37,11 @@ export class DecisionReporter {
    * @param route the name of the request's route; calls of an application have none
    */
   reportEvaluation(
-    { verdict, limits }: Pick<Evaluation, 'verdict' | 'limits'>,
+    { result, limits }: Pick<Evaluation, 'result' | 'limits'>,
     route?: string,
     trace?: DecisionTrace,
   ): void {
-    if (verdict !== 'allowed' && verdict !== 'denied') return;
+    if (result !== 'allowed' && result !== 'denied') return;
 
     for (const applied of limits) {
       const { limit } = applied.demand;

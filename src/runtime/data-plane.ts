@@ -19,14 +19,14 @@ import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
 import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';
-import { forwardAuthRules } from '../forward-auth/check-access.ts';
-import { checkService } from '../forward-auth/check-service.ts';
 import type { RequestDecider } from '../forward-auth/forward-auth.ts';
 import {
   decideForProxy,
   denyingAfterErrors,
-  MAX_CHECK_HEADER_BYTES,
+  MAX_AUTH_HEADER_BYTES,
 } from '../forward-auth/forward-auth.ts';
+import { forwardAuthRules } from '../forward-auth/forward-auth-rules.ts';
+import { forwardAuthService } from '../forward-auth/forward-auth-service.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { loadPriceCatalog } from '../limiter/costs/price-catalog.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
@@ -206,22 +206,22 @@ export class DataPlane {
     const address =
       service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);
     await gateway.redirectFrom(tls?.redirect);
-    if (forwardAuth !== undefined) await this.#listenForChecks(forwardAuth.listen);
+    if (forwardAuth !== undefined) await this.#listenForForwardAuth(forwardAuth.listen);
 
     this.#isListening = true;
     return address;
   }
 
   /** Answers the proxies that ask whether to allow a request, which is called forward auth. */
-  async #listenForChecks(address: Address): Promise<void> {
+  async #listenForForwardAuth(address: Address): Promise<void> {
     const { gateway, limiter, crowd } = this;
     const deps = { clock: this.#clock, logger: this.#logger };
-    const check: RequestDecider = (original) =>
+    const decide: RequestDecider = (original) =>
       decideForProxy(gateway.router, original, limiter.limits, crowd);
-    const safeCheck = denyingAfterErrors(check, new ErrorLog(this.#clock, this.#logger));
-    const service = checkService(safeCheck, () => this.#forwardAuthRules, deps);
+    const safeDecide = denyingAfterErrors(decide, new ErrorLog(this.#clock, this.#logger));
+    const service = forwardAuthService(safeDecide, () => this.#forwardAuthRules, deps);
 
-    const options = { headerBytes: MAX_CHECK_HEADER_BYTES };
+    const options = { headerBytes: MAX_AUTH_HEADER_BYTES };
     await gateway.serveAt(address, service, 'forwardAuth.listen', options);
   }
 

@@ -4,9 +4,9 @@ import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
-import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
-import { checkService } from '../../src/forward-auth/check-service.ts';
 import type { RequestDecider } from '../../src/forward-auth/forward-auth.ts';
+import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
+import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
@@ -48,7 +48,10 @@ export async function startCheckService({
     admin: { listen: LOOPBACK, token },
     forwardAuth: undefined,
   });
-  const service = checkService(check, () => rules, { clock: systemClock, logger: silentLogger });
+  const service = forwardAuthService(check, () => rules, {
+    clock: systemClock,
+    logger: silentLogger,
+  });
   const { port } = await gateway.serveAt(LOOPBACK, service, 'forwardAuth.listen');
   return {
     port,

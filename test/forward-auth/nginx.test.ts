@@ -226,7 +226,7 @@ describe('nginx auth_request', () => {
     assert.equal(
       extra.status,
       429,
-      'an invalid check is a denial, because nginx may allow requests after a 500',
+      'an invalid auth request is a denial, because nginx may allow requests after a 500',
     );
     assert.equal(checked.length, 1);
   });

@@ -1,6 +1,6 @@
 /** Limits the requests of an Express application: `app.use(limiter.express())`. */
-import type { CheckContext } from '../request-check.ts';
-import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
+import type { AdapterContext } from '../request-limiter.ts';
+import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, ExpressRequest } from '../types/index.d.ts';
 import { asError, nodeExchange } from './node-exchange.ts';
 
@@ -8,7 +8,7 @@ import { asError, nodeExchange } from './node-exchange.ts';
  * Returns the method `express` of a limiter. Its middleware answers a denied request itself, and
  * passes what the functions in its options throw to the error handlers of the application.
  */
-export function expressAdapter(context: CheckContext): Adapters['express'] {
+export function expressAdapter(context: AdapterContext): Adapters['express'] {
   const { config, logger } = context.settings;
   const usesAddressOfExpress = config.trustedProxies.length === 0;
   let hasWarned = false;
@@ -23,14 +23,14 @@ export function expressAdapter(context: CheckContext): Adapters['express'] {
   }
 
   return (options) => {
-    const check = new RequestCheck(context, options);
+    const limiter = new RequestLimiter(context, options);
 
     return (incoming, response, next) => {
       // The public type accepts any request of `node:http`, to fit all versions of Express.
       const request = incoming as ExpressRequest;
       warnIfAllProxiesAreTrusted(request);
 
-      check
+      limiter
         .run(request, nodeExchange(request, response))
         .then((denial) => {
           if (denial === undefined) return next();

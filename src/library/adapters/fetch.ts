@@ -1,7 +1,7 @@
 /** Limits the requests of a handler of the Fetch API, such as a route of Next.js. */
 import { NO_ADDRESS } from '../peer-address.ts';
-import type { CheckContext } from '../request-check.ts';
-import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
+import type { AdapterContext } from '../request-limiter.ts';
+import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, Denial } from '../types/index.d.ts';
 
 /** The statuses that the constructor of `Response` accepts. */
@@ -16,12 +16,12 @@ const STATUS_AFTER_ERROR = 500;
  * Returns the method `fetch` of a limiter, which wraps a handler. The method throws a TypeError
  * without the option `clientIp` or `key`, because a `Request` has no address of its client.
  */
-export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
+export function fetchAdapter(context: AdapterContext): Adapters['fetch'] {
   return (handler, options = {}) => {
     if (options.clientIp === undefined && options.key === undefined) {
       throw new TypeError('fetch: requires clientIp or key');
     }
-    const check = new RequestCheck(context, options);
+    const limiter = new RequestLimiter(context, options);
 
     async function respondTo(request: Parameters<typeof handler>[0], denial: Denial) {
       if (denial === CLIENT_LEFT) return responseOf(denial);
@@ -31,7 +31,7 @@ export function fetchAdapter(context: CheckContext): Adapters['fetch'] {
     return async (request, ...rest) => {
       const ended = Promise.withResolvers<number>();
       const limitHeaders = new Map<string, string>();
-      const denial = await check.run(request, {
+      const denial = await limiter.run(request, {
         method: request.method,
         target: request.url,
         fields: [...request.headers].flat(),

@@ -1,7 +1,7 @@
 /** Limits the requests of a Hono application on Node.js: `app.use(limiter.hono())`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { CheckContext } from '../request-check.ts';
-import { CLIENT_LEFT, RequestCheck } from '../request-check.ts';
+import type { AdapterContext } from '../request-limiter.ts';
+import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters } from '../types/index.d.ts';
 import { responseOf } from './fetch.ts';
 import { nodeExchange } from './node-exchange.ts';
@@ -16,9 +16,9 @@ interface NodeBindings {
  * Returns the method `hono` of a limiter. Its middleware rejects with a TypeError on other servers
  * than `@hono/node-server`, because it needs the connection and the end of the response.
  */
-export function honoAdapter(context: CheckContext): Adapters['hono'] {
+export function honoAdapter(context: AdapterContext): Adapters['hono'] {
   return (options) => {
-    const check = new RequestCheck(context, options);
+    const limiter = new RequestLimiter(context, options);
 
     return async (honoContext, next) => {
       const { env } = honoContext;
@@ -26,7 +26,7 @@ export function honoAdapter(context: CheckContext): Adapters['hono'] {
         throw new TypeError('hono: requires @hono/node-server (elsewhere, use fetch)');
       }
 
-      const denial = await check.run(honoContext, nodeExchange(env.incoming, env.outgoing));
+      const denial = await limiter.run(honoContext, nodeExchange(env.incoming, env.outgoing));
       if (denial === CLIENT_LEFT) return responseOf(denial);
       if (denial !== undefined) {
         return (await options?.onDenied?.(honoContext, denial)) ?? responseOf(denial);

@@ -1,8 +1,8 @@
-/** Describes the requests of frameworks that are built on `node:http`, for `RequestCheck`. */
+/** Describes the requests of frameworks that are built on `node:http`, for `RequestLimiter`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { finished } from 'node:stream/promises';
 import { peerAddressOf } from '../peer-address.ts';
-import type { AdaptedExchange } from '../request-check.ts';
+import type { AdaptedExchange } from '../request-limiter.ts';
 
 /** Express removes the mount path from `url`, and keeps the whole target in `originalUrl`. */
 interface NodeRequest extends IncomingMessage {

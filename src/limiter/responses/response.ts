@@ -40,7 +40,7 @@ export function responseTo(
   charges: Charges = evaluation,
 ): RequestDecision {
   const { denied, shadowDenied } = evaluation;
-  switch (evaluation.verdict) {
+  switch (evaluation.result) {
     case 'allowed': {
       const headers = fieldsOf(evaluation, style).list();
       const keys = deniedKeysOf(evaluation);

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { forwardAuthRules } from '../../src/forward-auth/check-access.ts';
-import { checkService } from '../../src/forward-auth/check-service.ts';
+import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
+import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { startGateway, until } from '../proxy/helpers.ts';
@@ -24,12 +24,12 @@ function accessWith(token: string | undefined) {
 
 const silent = { clock: systemClock, logger: silentLogger };
 
-test('an invalid check is logged, because proxies do not show the response', async (t) => {
+test('an invalid auth request is logged, because proxies do not show the response', async (t) => {
   const { gateway } = await startGateway(t, {});
   const lines: string[] = [];
   const warn = (fields: object, message: string): void =>
     void lines.push(`${message}: ${JSON.stringify(fields)}`);
-  const service = checkService(() => UNLIMITED, accessWith('secret'), {
+  const service = forwardAuthService(() => UNLIMITED, accessWith('secret'), {
     ...silent,
     logger: { ...silentLogger, warn },
   });
@@ -42,14 +42,14 @@ test('an invalid check is logged, because proxies do not show the response', asy
   assert.equal(lines.length, 1);
   assert.match(
     lines[0] ?? '',
-    /^forward auth: invalid check .*the token is missing or wrong \(send it as X-Sluice-Token/,
+    /^forward auth: invalid request .*the token is missing or wrong \(send it as X-Sluice-Token/,
   );
 });
 
 test('a shutdown waits for checks in progress', async (t) => {
   const { gateway } = await startGateway(t, {});
   const pending: ((decision: RequestDecision) => void)[] = [];
-  const service = checkService(
+  const service = forwardAuthService(
     () => new Promise((resolve) => pending.push(resolve)),
     accessWith(undefined),
     silent,

@@ -22,16 +22,16 @@ import { originalRequest } from './original-request.ts';
  *
  * @param access returns the rules of the active configuration
  */
-export function checkService(
-  check: RequestDecider,
+export function forwardAuthService(
+  decide: RequestDecider,
   access: () => AccessRules,
   deps: { readonly clock: Clock; readonly logger: Logger },
 ): Service {
   // Proxies such as nginx do not show the response to anyone.
   const log = new OutageLog({
     ...deps,
-    failing: 'forward auth: invalid check from the proxy',
-    working: 'forward auth: the checks from the proxy are valid again',
+    failing: 'forward auth: invalid request from the proxy',
+    working: 'forward auth: the requests from the proxy are valid again',
   });
   return ({ target, head }, client, respond) => {
     const is403 = target.endsWith('?deniedStatus=403');
@@ -59,7 +59,7 @@ export function checkService(
       const problem = checkAccess(rules, head.host, given, 'X-Sluice-Token: TOKEN');
       if (typeof problem === 'object') throw new ProblemError(problem);
 
-      const decision = check(originalRequest(head, client.peer));
+      const decision = decide(originalRequest(head, client.peer));
       log.works();
       if (decision instanceof Promise) void decision.then(decided);
       else decided(decision);

@@ -27,7 +27,7 @@ import { NO_ADDRESS } from './peer-address.ts';
 import type { AdapterOptions, Denial } from './types/index.d.ts';
 
 /** What all adapters of one limiter share. */
-export interface CheckContext {
+export interface AdapterContext {
   readonly limiter: KeyLimiter;
   readonly settings: LibraryConfig;
   readonly geoIp: GeoIp;
@@ -66,9 +66,12 @@ const KEYLESS_REQUESTS_TO_WARN = 5;
 const ADAPTER_OPTIONS = ['key', 'plan', 'clientIp', 'priority', 'limits', 'onDenied'];
 const NO_KEYS: KeyTexts = new Map();
 
-/** The check of one middleware. `R` is the request of the framework, which its options receive. */
-export class RequestCheck<R extends object> {
-  readonly #context: CheckContext;
+/**
+ * Limits the requests of one middleware. `R` is the request of the framework, which its options
+ * receive.
+ */
+export class RequestLimiter<R extends object> {
+  readonly #context: AdapterContext;
   readonly #options: AdapterOptions<R>;
   readonly #limits: readonly string[];
   /** Whether an enforced limit reads the host, the path or the query. */
@@ -80,7 +83,7 @@ export class RequestCheck<R extends object> {
   #keylessRequests = 0;
 
   /** @throws TypeError if the limits cannot apply to requests with these options */
-  constructor(context: CheckContext, options: AdapterOptions<R> = {}) {
+  constructor(context: AdapterContext, options: AdapterOptions<R> = {}) {
     checkOptionNames(options, ADAPTER_OPTIONS);
     const { config, names } = context.settings;
     this.#context = context;
