@@ -434,7 +434,7 @@ describe('middleware with a limit in shadow mode', () => {
   });
 
   it('accepts a path that only this limit cannot read', async () => {
-    const limits = { client: { rate: '2/1h' }, trial: { ...shadow, key: 'path' } };
+    const limits = { client: { rate: '2/1h' }, trial: { ...shadow, key: 'path' } } as const;
     await using app = await App.start(express().use(createLimiter({ limits }).express(), hello));
     const statuses: number[] = [];
     for (const path of ['/sale/50%', '/a%09', '/%']) statuses.push((await app.get(path)).status);
