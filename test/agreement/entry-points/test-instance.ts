@@ -1,0 +1,101 @@
+/** The data plane of an instance in virtual time, with a stand-in for Redis. */
+import assert from 'node:assert/strict';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { pino } from 'pino';
+import type { Config } from '../../../src/config/config.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import type { SharingName } from '../../../src/core/types.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { DataPlane } from '../../../src/runtime/data-plane.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import type { Strategy } from '../../../src/sharing/strategy.ts';
+import { decideWithoutCounters } from '../../../src/sharing/strategy.ts';
+import type { TimedRequest } from '../drawn-requests.ts';
+
+/** The Unix milliseconds at which every entry point starts. */
+export const START_MS = 1_700_000_000_000;
+
+/** A virtual clock whose turns end by themselves, because the gateway writes to sockets then. */
+class SocketClock extends VirtualClock {
+  override endOfTurn(fn: () => void): void {
+    queueMicrotask(fn);
+  }
+}
+
+/** Counts in memory, but answers asynchronously and can be unreachable, as Redis. */
+function redisStandIn(store: LocalStrategy, isDown: () => boolean): Strategy {
+  return {
+    sharing: 'redis',
+    start: () => store.start(),
+    close: () => store.close(),
+    reserve: async (checks) =>
+      isDown() ? decideWithoutCounters(checks, undefined) : store.reserve(checks),
+    settle(check, decision, units) {
+      const isCounted = decision.by === undefined;
+      if (isCounted) store.settle(check, decision, units);
+    },
+    peek: (check) => store.peek(check),
+    reset: (check) => store.reset(check),
+  };
+}
+
+/** The instance that {@link withInstance} provides. */
+export interface TestInstance {
+  readonly plane: DataPlane;
+  readonly clock: VirtualClock;
+  /** Lets time pass until a request arrives, and starts or ends the outage of Redis. */
+  moveTo(request: TimedRequest): void;
+  /** Waits for an answer. Time passes only while its request is in a queue. */
+  finish<T>(answer: Promise<T>): Promise<T>;
+}
+
+/** Runs `use` with a new instance, and closes it. Fails if the instance logs an error. */
+export async function withInstance<T>(
+  config: Config,
+  use: (instance: TestInstance) => Promise<T>,
+): Promise<T> {
+  const clock = new SocketClock(START_MS);
+  let isRedisDown = false;
+  const newStore = () => new LocalStrategy({ clock, maxKeys: 1_000, telemetry: silentTelemetry });
+  const errors: string[] = [];
+  const logger = pino({ level: 'error' }, { write: (line) => void errors.push(line) });
+
+  const plane = await DataPlane.create({
+    config: { ...config, redis: undefined },
+    version: 'test',
+    clock,
+    random: seededRandom(1),
+    logs: { logger, writeAccess: undefined, flush() {}, close() {}, dropped: () => 0 },
+    // A worker takes its strategies from outside, so the instance opens no connection.
+    supervisorStrategies: new Map<SharingName, Strategy>([
+      ['local', newStore()],
+      ['redis', redisStandIn(newStore(), () => isRedisDown)],
+    ]),
+  });
+
+  async function runUntil<R>(result: Promise<R>, needsTime: () => boolean): Promise<R> {
+    const pending = Symbol('pending');
+    while ((await Promise.race([result, nextTurn(pending)])) === pending) {
+      if (needsTime()) clock.step(clock.monotonic() + 1_000);
+    }
+    return result;
+  }
+
+  try {
+    const result = await use({
+      plane,
+      clock,
+      moveTo(request) {
+        clock.advance(Math.max(0, request.atMs - clock.monotonic()));
+        isRedisDown = request.isRedisDown;
+      },
+      finish: (answer) => runUntil(answer, () => plane.limiter.room.size > 0),
+    });
+    assert.deepEqual(errors, [], 'the instance has logged errors');
+    return result;
+  } finally {
+    await runUntil(plane.gateway.drain(0), () => true);
+    await plane.close();
+  }
+}
