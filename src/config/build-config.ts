@@ -7,7 +7,7 @@ import assert from 'node:assert';
 import type { Priority, Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';
 import { alternativesOf } from './alternative-routes.ts';
-import { conditionEntriesOf } from './conditions.ts';
+import { conditionMapsOf } from './conditions.ts';
 import type {
   ClientTls,
   Config,
@@ -170,17 +170,18 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
   const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
     rates?.map((rate) => datedRate(rate, limit));
   const planSources = planOf(limit, file);
+  // Only a limit with `deny` can lack a key.
+  const key: LimitShape['key'] = limit.key.length > 0 ? limit.key : [[{ kind: 'global' }]];
 
   return {
     ...limit,
-    key: limit.key.map((part) => forAllIssuers(part, file.jwt)),
+    key: key.map((part) => forAllIssuers(part, file.jwt)),
     fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
     // A claim of any issuer can bring a request under a limit, but only the named issuer frees it.
-    match: conditionEntriesOf(limit.match).map((entry) => ({
-      ...entry,
-      part: forAllIssuers(entry.part, file.jwt),
-    })),
-    except: conditionEntriesOf(limit.except),
+    match: conditionMapsOf(limit.match).map((entries) =>
+      entries.map((entry) => ({ ...entry, part: forAllIssuers(entry.part, file.jwt) })),
+    ),
+    except: conditionMapsOf(limit.except),
     highestPriority,
     routePriorities: routePrioritiesOf(limit.name, file),
     rates: dated(limit.rates) ?? [],

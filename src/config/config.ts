@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/roles/configuring.ts';
 import type { Priority, Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
-import type { ConditionEntry } from './conditions.ts';
+import type { ConditionMap } from './conditions.ts';
 import type { KeySource } from './key-sources.ts';
 import type {
   FileShape,
@@ -128,8 +128,8 @@ export type ResponseConfig = NonNullable<LimitShape['response']>;
 /** A limit, with the defaults that depend on other settings. */
 export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
   LimitNumbers & {
-    readonly match: readonly ConditionEntry[];
-    readonly except: readonly ConditionEntry[];
+    readonly match: readonly ConditionMap[];
+    readonly except: readonly ConditionMap[];
     readonly sharing: SharingName;
     readonly cost: CostConfig;
     /** The addresses in `trustedProxies` are never banned. */

@@ -1033,6 +1033,13 @@ const conditionPatterns = listOrOne(
   'Patterns for this part of a key, of which one must match. `"*"`: the part is present.',
 );
 
+const conditionMap = recordBy(
+  'keyPart',
+  conditionPatterns,
+  {},
+  'Fields of a request with their patterns. A request must fit all fields.',
+);
+
 const responseSettings = section(
   { unset: 'default', secret: true },
   '429 response of this limit. If several limits deny a request, the first one applies.',
@@ -1082,24 +1089,23 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       'ip, asn, country, path, method, host, route, certificate, global, header:<name>, ' +
         'cookie:<name>, query:<name>, param:<name>, body:<field>; a|b: the first one present.',
     ),
-    { examples: ['ip', ['header:x-tenant', 'route']] },
+    { default: [], examples: ['ip', ['header:x-tenant', 'route']] },
     'What the limit counts by, such as `ip` or `header:x-api-key`. With a list, each ' +
-      'combination of values has its own counter.',
+      'combination of values has its own counter. Required, except for `deny` without `ban`.',
   ),
-  match: recordBy(
-    'keyPart',
-    conditionPatterns,
-    { default: {}, secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
+  match: listOrOne(
+    conditionMap,
+    { default: [], secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
     'Applies the limit only to some requests. For example, `match: { method: POST }` limits ' +
-      'only POST requests. If you list several fields, a request must match all of them. Case is ' +
-      'ignored.',
+      'only POST requests. A request must fit all fields of a map, and any entry of a list. ' +
+      'Case is ignored.',
   ),
-  except: recordBy(
-    'keyPart',
-    conditionPatterns,
-    { default: {}, secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
+  except: listOrOne(
+    conditionMap,
+    { default: [], secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
     'Exempts some requests from the limit. For example, `except: { ip: 10.0.0.0/8 }` exempts ' +
-      'that network. If you list several fields, a request must match all of them. Case matters.',
+      'that network. A request must fit all fields of a map, and any entry of a list. Case ' +
+      'matters.',
   ),
   rate: readAs(
     'rates',
@@ -1107,8 +1113,13 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
       value('rate', { examples: ['100/1m'] }, 'count/window'),
       { unset: 'none', examples: ['100/1m', ['10/1s', '1000/1h']] },
       'Units per window, such as `100/1m`. If there are several rates, all apply. ' +
-        'Required, except for `concurrency`.',
+        'Required, except for `concurrency` and `deny`.',
     ),
+  ),
+  deny: flag(
+    { default: false },
+    'In place of `rate`: refuses every request to which the limit applies with a 403, also ' +
+      'those of exempt clients.',
   ),
   algorithm: word(
     ALGORITHM_NAMES,
@@ -1194,12 +1205,13 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   ban: section(
     { unset: 'none', short: 'for', examples: ['10m'] },
-    'Denies all requests of a key for some time after it has exceeded the limit.',
+    'Shuts a key out of every route with this limit for some time, after the limit has denied ' +
+      'it. The ban also applies outside `match`, but not within `except`.',
     {
       for: duration({ min: 1_000, examples: ['10m'] }, 'Duration of a ban.'),
       after: integer(
         { min: 1, max: 1_000_000, default: 1 },
-        'Number of denials within the window of the limit that start a ban. Each process ' +
+        'Number of denials within a minute that start a ban. Each process ' +
           'counts its own denials.',
       ),
     },

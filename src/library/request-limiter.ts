@@ -100,7 +100,7 @@ export class RequestLimiter<R extends object> {
       throw new TypeError('fair: adapters read neither bodies nor routes (use ip or a header)');
     }
     const conditionSources = limits
-      .flatMap(({ match, except }) => [...match, ...except])
+      .flatMap(({ match, except }) => [...match, ...except].flat())
       .flatMap(({ part }) => part);
     if (conditionSources.some(isUnreadable)) {
       const hint = 'add the middleware only where the limit applies';
@@ -120,7 +120,7 @@ export class RequestLimiter<R extends object> {
     const enforced = limits.filter(({ mode }) => mode !== 'shadow');
     const sources = enforced.flatMap(({ key, match, except }) => [
       ...(options.key ? [] : key.flat()),
-      ...[...match, ...except].flatMap(({ part }) => part),
+      ...[...match, ...except].flat().flatMap(({ part }) => part),
     ]);
     this.#readsTarget = sources.some(({ kind }) => KEY_SOURCES[kind].from === 'target');
     this.#isEnforced = enforced.length > 0;

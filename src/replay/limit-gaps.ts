@@ -77,6 +77,7 @@ export class LimitGaps {
   #recordConditionGaps(entry: LogEntry): boolean {
     const { match, except } = this.#limit;
     const missing = [...match, ...except]
+      .flat()
       .flatMap(({ part }) => part)
       .flatMap((source) => missingFor(source, entry, this.#isHostKnown) ?? []);
     for (const name of missing) this.#missing.add(name);

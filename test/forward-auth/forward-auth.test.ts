@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
-import { conditionEntriesOf } from '../../src/config/conditions.ts';
+import { conditionMapsOf } from '../../src/config/conditions.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
@@ -55,8 +55,8 @@ describe('deciding for another proxy', () => {
   test('applies conditions, in which a field of the body is missing', async () => {
     const { set } = bench([
       limit({
-        match: conditionEntriesOf({ path: ['/api/*'] }),
-        except: conditionEntriesOf({ 'body:model': ['*'] }),
+        match: conditionMapsOf([{ path: ['/api/*'] }]),
+        except: conditionMapsOf([{ 'body:model': ['*'] }]),
         rates: [{ count: 1, windowMs: 60_000 }],
       }),
     ]);

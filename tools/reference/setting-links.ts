@@ -69,7 +69,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'limits.<name>.cost': 'docs/reference/costs.md',
   'limits.<name>.cost.response': 'docs/reference/costs.md#other-costs',
   'limits.<name>.cost.llm-price.prices[].model': 'docs/reference/costs.md#prices-of-models',
-  'limits.<name>.match.<name>': 'docs/reference/rules.md#conditions',
-  'limits.<name>.except.<name>': 'docs/reference/rules.md#conditions',
+  'limits.<name>.match': 'docs/reference/rules.md#conditions',
+  'limits.<name>.except': 'docs/reference/rules.md#conditions',
   'limits.<name>.ban': 'docs/reference/rules.md#bans',
 };

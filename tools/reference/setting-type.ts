@@ -34,7 +34,7 @@ export function settingType(setting: Setting): string {
     case 'value':
       return valueType(setting);
     case 'map':
-      return settingType(setting.entry);
+      return setting.keys === undefined ? settingType(setting.entry) : 'map';
     case 'list': {
       const entry = settingType(setting.entry);
       return setting.orOne ? `${entry}, or a list` : `list (${entry})`;

@@ -4,8 +4,8 @@
  */
 import { globCovers } from '../../core/text/patterns.ts';
 import { effectiveRoutes } from '../alternative-routes.ts';
-import type { ConditionEntry } from '../conditions.ts';
-import { conditionEntriesOf } from '../conditions.ts';
+import type { ConditionEntry, ConditionMap } from '../conditions.ts';
+import { conditionMapsOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
 import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, RouteShape } from '../schema.ts';
@@ -13,6 +13,7 @@ import { isSecretSource } from './check-key-settings.ts';
 import type { PatternMismatch } from './check-override-keys.ts';
 import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
+import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
@@ -50,7 +51,7 @@ export function checkConditions(context: ValidationContext): void {
 
 /** Whether `match` or `except` has an entry. */
 export function hasCondition(setting: LimitShape['match']): boolean {
-  return Object.keys(setting).length > 0;
+  return conditionMapsOf(setting).length > 0;
 }
 
 function checkEntries(
@@ -58,15 +59,15 @@ function checkEntries(
   setting: 'match' | 'except',
   context: ValidationContext,
 ): void {
-  for (const { written, part, patterns } of conditionEntriesOf(limit[setting])) {
-    const entryPath = `limits/${limit.name}/${setting}/${written}`;
+  const { places } = context;
+  for (const { path: entryPath, part, patterns } of placedEntriesOf(limit, setting, places)) {
     checkPresence(part, entryPath, context);
 
     for (const [i, pattern] of patterns.entries()) {
       const mismatch = patternMismatchOf(pattern, part) ?? mismatchInForm(pattern, part, setting);
       if (mismatch === undefined) continue;
 
-      const path = context.places.written(`${entryPath}/${i}`) ? `${entryPath}/${i}` : entryPath;
+      const path = places.ofEntry(entryPath, i);
       const message = `no request matches this pattern: ${mismatch.reason}`;
       reporter(context, 'idle-condition').atValue(path, message, mismatch.hint);
     }
@@ -93,14 +94,18 @@ function mismatchInForm(
 }
 
 function checkExcept(limit: LimitShape, context: ValidationContext): void {
-  const except = conditionEntriesOf(limit.except);
-  if (except.length === 0) return;
-
+  const maps = conditionMapsOf(limit.except);
   const path = `limits/${limit.name}/except`;
-  if (implies(conditionEntriesOf(limit.match), except)) {
+  const match = conditionMapsOf(limit.match);
+  // Without `match`, nothing is known about a request.
+  const matched = match.length === 0 ? [[]] : match;
+  if (matched.every((given) => implies(given, maps))) {
     const message = 'this limit has no effect: except holds for every request that it matches';
     reporter(context, 'never-denies').atKey(path, message, 'narrow or remove except');
-  } else if (isOpenToAll(except, context)) {
+    return;
+  }
+
+  for (const except of openExceptionsOf(limit, context)) {
     const sources = except.map(({ written }) => written).join(' and ');
     const message = `any client can leave this limit by its choice of ${sources}`;
     const hint = except.some(({ part }) => part.some(({ kind }) => kind === 'path'))
@@ -110,9 +115,16 @@ function checkExcept(limit: LimitShape, context: ValidationContext): void {
   }
 }
 
-/** Whether every request for which all of `given` hold also fulfills all of `entries`. */
-function implies(given: readonly ConditionEntry[], entries: readonly ConditionEntry[]): boolean {
-  return entries.every((entry) => holdsAlways(entry) || given.some((each) => covers(entry, each)));
+/** Returns the maps of `except` that any client can fit. */
+function openExceptionsOf(limit: LimitShape, context: ValidationContext): readonly ConditionMap[] {
+  return conditionMapsOf(limit.except).filter((entries) => isOpenToAll(entries, context));
+}
+
+/** Whether every request that fits `given` also fits one of `maps`. */
+function implies(given: ConditionMap, maps: readonly ConditionMap[]): boolean {
+  const follows = (entry: ConditionEntry): boolean =>
+    holdsAlways(entry) || given.some((each) => covers(entry, each));
+  return maps.some((entries) => entries.every(follows));
 }
 
 function holdsAlways({ part, patterns }: ConditionEntry): boolean {
@@ -149,16 +161,16 @@ function evadableLimitOf(route: RouteShape, context: ValidationContext): LimitSh
     !route.requireCustomer && mayBeMissing(part);
 
   const canLeaveMatch = ({ match }: LimitShape): boolean =>
-    conditionEntriesOf(match).some(({ part }) => canOmit(part) || part.some(isChosenByClient));
-  const canEnterExcept = (limit: LimitShape): boolean => {
-    const except = conditionEntriesOf(limit.except);
-    if (except.length === 0 || !isOpenToAll(except, context)) return false;
-
-    // Two limits can divide the requests: one matches what the other one excepts.
-    const takesOver = (other: LimitShape): boolean =>
-      !hasCondition(other.except) && implies(except, conditionEntriesOf(other.match));
-    return !enforced.some((other) => hasCondition(other.match) && takesOver(other));
-  };
+    conditionMapsOf(match)
+      .flat()
+      .some(({ part }) => canOmit(part) || part.some(isChosenByClient));
+  // Two limits can divide the requests: one matches what the other one excepts.
+  const isTakenOver = (except: ConditionMap): boolean =>
+    enforced.some(
+      (other) => !hasCondition(other.except) && implies(except, conditionMapsOf(other.match)),
+    );
+  const canEnterExcept = (limit: LimitShape): boolean =>
+    !openExceptionsOf(limit, context).every(isTakenOver);
   const staysForAll = (limit: LimitShape): boolean => {
     const canOmitKey = limit.whenMissing !== 'deny' && limit.key.some(canOmit);
     return !hasCondition(limit.match) && !canEnterExcept(limit) && !canOmitKey;

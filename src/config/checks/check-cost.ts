@@ -8,7 +8,7 @@ import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import { formatRate } from '../../core/units.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
-import { conditionEntriesOf } from '../conditions.ts';
+import { conditionMapsOf } from '../conditions.ts';
 import type { LimitShape } from '../schema.ts';
 import { checkMoney } from './check-money.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -55,7 +55,8 @@ export function checkCosts(context: ValidationContext): void {
 
 /** Names the setting because of which a limit applies only to requests with a body, if any. */
 function settingThatNeedsBody({ key, fair = [], match }: LimitShape): string | undefined {
-  const partsBySetting = { key, fair, match: conditionEntriesOf(match).map(({ part }) => part) };
+  const entries = conditionMapsOf(match).flat();
+  const partsBySetting = { key, fair, match: entries.map(({ part }) => part) };
   for (const [setting, parts] of Object.entries(partsBySetting)) {
     if (parts.flat().some(({ kind }) => kind === 'body')) return setting;
   }

@@ -5,6 +5,7 @@ import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
 import type { Rate } from '../../core/types.ts';
 import { formatRate } from '../../core/units.ts';
 import { effectiveRoutes } from '../alternative-routes.ts';
+import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
@@ -12,7 +13,6 @@ import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import { hasCondition } from './check-conditions.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
-import { sourceUsesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
@@ -40,7 +40,8 @@ export function checkCustomers(context: ValidationContext): void {
 }
 
 function needsCustomers(limit: LimitShape): boolean {
-  const sources = sourceUsesOf(limit).flatMap(({ part }) => part);
+  const entries = conditionMapsOf([...limit.match, ...limit.except]).flat();
+  const sources = [...limit.key, ...(limit.fair ?? []), ...entries.map(({ part }) => part)].flat();
   return limit.plans.size > 0 || sources.some(({ kind }) => kind === 'customer');
 }
 

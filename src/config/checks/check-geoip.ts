@@ -20,7 +20,7 @@ export function checkGeoIp(context: ValidationContext): void {
   const isLacking = { asn: lacks('asn'), country: lacks('country') };
 
   const uses = [
-    ...Array.from(limits.values(), sourceUsesOf).flat(),
+    ...Array.from(limits.values(), (limit) => sourceUsesOf(limit, context.places)).flat(),
     ...Array.from(upstreams, ([name, { sticky = [] }]) => ({
       path: `upstreams/${name}/sticky`,
       part: sticky,

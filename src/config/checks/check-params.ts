@@ -24,7 +24,7 @@ export function checkParams(context: ValidationContext): void {
   for (const [name, limit] of file.limits) {
     const patterns = patternsByLimit.get(name);
     if (patterns === undefined) continue;
-    for (const use of sourceUsesOf(limit)) checkUse(use, patterns, context);
+    for (const use of sourceUsesOf(limit, context.places)) checkUse(use, patterns, context);
   }
 }
 

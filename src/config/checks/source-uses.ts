@@ -1,6 +1,8 @@
 /** Lists the places in which a limit reads requests, for checks that apply to all of them. */
+import type { ConditionEntry } from '../conditions.ts';
 import { conditionEntriesOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
+import type { Places } from '../reading/places.ts';
 import type { LimitShape } from '../schema.ts';
 
 /** One part of a key or of a condition, and where it is written. */
@@ -11,7 +13,7 @@ export interface SourceUse {
 }
 
 /** Returns the parts in `key`, `fair`, `match` and `except` of a limit. */
-export function sourceUsesOf(limit: LimitShape): readonly SourceUse[] {
+export function sourceUsesOf(limit: LimitShape, places: Places): readonly SourceUse[] {
   const inKeys = (['key', 'fair'] as const).flatMap((setting) =>
     (limit[setting] ?? []).map((part) => ({
       setting,
@@ -20,11 +22,23 @@ export function sourceUsesOf(limit: LimitShape): readonly SourceUse[] {
     })),
   );
   const inConditions = (['match', 'except'] as const).flatMap((setting) =>
-    conditionEntriesOf(limit[setting]).map(({ written, part }) => ({
-      setting,
-      path: `limits/${limit.name}/${setting}/${written}`,
-      part,
-    })),
+    placedEntriesOf(limit, setting, places).map(({ path, part }) => ({ setting, path, part })),
   );
   return [...inKeys, ...inConditions];
+}
+
+/** Returns the entries of all maps in `match` or `except`, each with its path in the file. */
+export function placedEntriesOf(
+  limit: LimitShape,
+  setting: 'match' | 'except',
+  places: Places,
+): readonly (ConditionEntry & { readonly path: string })[] {
+  const settingPath = `limits/${limit.name}/${setting}`;
+  return limit[setting].flatMap((map, i) => {
+    const mapPath = places.ofEntry(settingPath, i);
+    return conditionEntriesOf(map).map((entry) => ({
+      ...entry,
+      path: `${mapPath}/${entry.written}`,
+    }));
+  });
 }

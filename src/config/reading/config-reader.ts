@@ -74,6 +74,9 @@ class Reader {
     if (isMap(node) && setting.kind === 'section') return this.#readSection(node, setting, path);
     if (isMap(node) && setting.kind === 'map') return this.#readMap(node, setting, path);
     if (isSeq(node) && setting.kind === 'list') return this.#readList(node, setting, path);
+    if (isMap(node) && setting.kind === 'list' && setting.orOne && setting.entry.kind === 'map') {
+      return [this.#readMap(node, setting.entry, path)];
+    }
     return this.#reportWrongKind(node, setting, path);
   }
 

@@ -29,6 +29,12 @@ export class Places {
     return this.#values.has(path);
   }
 
+  /** Returns the path of an entry of a list. A single entry may be written without the list. */
+  ofEntry(listPath: string, index: number): string {
+    const path = childPath(listPath, String(index));
+    return this.written(path) ? path : listPath;
+  }
+
   /** Returns the offset of the value of a setting. */
   valueAt(path: string): number {
     const offset = this.#values.get(path);

@@ -35,7 +35,10 @@ const TARGET_KINDS: ReadonlySet<string> = new Set([
   'body',
 ]);
 
-/** A limit applies if all entries of `match` hold, unless all entries of `except` hold. */
+/** The entries of one map, all of which must hold. */
+type EntryMap = readonly Entry[];
+
+/** A limit applies to a request that fits a map of `match`, and no map of `except`. */
 export class Condition {
   /** The sources of all entries. */
   readonly sources: readonly KeySource[];
@@ -46,8 +49,8 @@ export class Condition {
    * against `except`, which then does not hold.
    */
   readonly requiresBody: boolean;
-  readonly #match: readonly Entry[];
-  readonly #except: readonly Entry[];
+  readonly #match: readonly EntryMap[];
+  readonly #except: readonly EntryMap[];
   /** Whether claims match while tokens cannot be verified, because no signing key is loaded. */
   readonly #matchesUnverified: boolean;
 
@@ -57,12 +60,12 @@ export class Condition {
   }
 
   private constructor({ match, except, onFailure }: LimitConfig) {
-    this.#match = compileEntries(match, matchTest);
-    this.#except = compileEntries(except, exceptTest);
+    this.#match = match.map((entries) => compileEntries(entries, matchTest));
+    this.#except = except.map((entries) => compileEntries(entries, exceptTest));
     this.#matchesUnverified = onFailure !== 'allow';
-    this.sources = [...match, ...except].flatMap(({ part }) => part);
+    this.sources = [...match, ...except].flat().flatMap(({ part }) => part);
     this.bodyPaths = this.sources.flatMap((source) => (source.kind === 'body' ? source.name : []));
-    this.requiresBody = this.#match.some(({ readsBody }) => readsBody);
+    this.requiresBody = this.#match.flat().some(({ readsBody }) => readsBody);
   }
 
   /**
@@ -104,35 +107,51 @@ export class Condition {
    */
   whyNot(subject: Subject): string | undefined {
     if (this.holds(subject)) return undefined;
-    if (this.#isExcepted(subject, isAnyEntry)) {
-      return `except holds for ${this.#except.map(({ written }) => written).join(' and ')}`;
+    const exception = this.#exceptionFor(subject, isAnyEntry);
+    if (exception !== undefined) {
+      return `except holds for ${exception.map(({ written }) => written).join(' and ')}`;
     }
 
-    const failed = this.#failedMatch(subject, isAnyEntry);
-    assert(failed !== undefined, 'a condition fails by match or by except');
-    const lacksBody = failed.readsBody && subject.request.body === undefined;
-    return `match does not hold for ${failed.written}${lacksBody ? ' without a body' : ''}`;
+    const reasons = this.#match.map((entries) => {
+      const failed = this.#failedEntry(entries, subject, isAnyEntry);
+      assert(failed !== undefined, 'a condition fails by match or by except');
+      const lacksBody = failed.readsBody && subject.request.body === undefined;
+      return `${failed.written}${lacksBody ? ' without a body' : ''}`;
+    });
+    return `match does not hold for ${[...new Set(reasons)].join(' or ')}`;
   }
 
   /** Tests the entries whose values are known, and assumes that the others let the limit apply. */
   #mayHold(subject: Subject, isKnown: (entry: Entry) => boolean): boolean {
-    return this.#failedMatch(subject, isKnown) === undefined && !this.#isExcepted(subject, isKnown);
+    return this.#mayMatch(subject, isKnown) && this.#exceptionFor(subject, isKnown) === undefined;
   }
 
-  #failedMatch(
+  #mayMatch(subject: Subject, isKnown: (entry: Entry) => boolean): boolean {
+    if (this.#match.length === 0) return true;
+    return this.#match.some((map) => this.#failedEntry(map, subject, isKnown) === undefined);
+  }
+
+  /** Returns the first entry of a map of `match` that is known not to hold. */
+  #failedEntry(
+    entries: EntryMap,
     { request, caller }: Subject,
     isKnown: (entry: Entry) => boolean,
   ): Entry | undefined {
     const assumesClaims = caller.isUnverified && this.#matchesUnverified;
-    return this.#match.find((entry) => {
+    return entries.find((entry) => {
       if (!isKnown(entry) || (assumesClaims && entry.readsToken)) return false;
       return !entry.test(request, caller);
     });
   }
 
-  #isExcepted({ request, caller }: Subject, isKnown: (entry: Entry) => boolean): boolean {
-    if (this.#except.length === 0) return false;
-    return this.#except.every((entry) => isKnown(entry) && entry.test(request, caller));
+  /** Returns the first map of `except` that the request is known to fit. */
+  #exceptionFor(
+    { request, caller }: Subject,
+    isKnown: (entry: Entry) => boolean,
+  ): EntryMap | undefined {
+    return this.#except.find((entries) =>
+      entries.every((entry) => isKnown(entry) && entry.test(request, caller)),
+    );
   }
 }
 

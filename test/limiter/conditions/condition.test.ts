@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { conditionEntriesOf } from '../../../src/config/conditions.ts';
+import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
@@ -14,6 +14,7 @@ import { echo, exchange, startGateway, startUpstream, values } from '../../proxy
 import { API_KEY, bench, facts, limit } from '../setup.ts';
 
 type Patterns = Readonly<Record<string, readonly string[]>>;
+type Maps = Patterns | readonly Patterns[];
 
 interface Sent {
   readonly method?: string;
@@ -23,10 +24,10 @@ interface Sent {
 }
 
 /** A limit of one request. */
-function conditional(match: Patterns, except: Patterns = {}, extra: Partial<LimitConfig> = {}) {
+function conditional(match: Maps, except: Maps = {}, extra: Partial<LimitConfig> = {}) {
   return limit({
-    match: conditionEntriesOf(match),
-    except: conditionEntriesOf(except),
+    match: conditionMapsOf([match].flat()),
+    except: conditionMapsOf([except].flat()),
     rates: [{ count: 1, windowMs: 60_000 }],
     ...extra,
   });
@@ -156,6 +157,19 @@ describe('except', () => {
 });
 
 describe('a limit with a condition', () => {
+  it('needs all fields of a map, and any entry of a list', async () => {
+    const maps = [{ method: ['POST'], path: ['/a'] }, { ip: ['192.0.2.9'] }];
+    for (const [sent, fits] of [
+      [{ method: 'POST', target: '/a' }, true],
+      [{ peer: '192.0.2.9' }, true],
+      [{ method: 'POST' }, false],
+      [{ target: '/a' }, false],
+    ] as const) {
+      assert.equal(await applies(conditional(maps), sent), fits);
+      assert.equal(await applies(conditional({}, maps), sent), !fits);
+    }
+  });
+
   it('keeps its counters when the condition changes', () => {
     const countersOf = (config: LimitConfig) => bench([config]).set.explain(facts())[0]?.counters;
     assert.deepEqual(countersOf(conditional({ method: ['GET'] })), countersOf(conditional({})));

@@ -1,7 +1,7 @@
 /** What requests are charged whose cost is known only after the response. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { conditionEntriesOf } from '../../../src/config/conditions.ts';
+import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import type { Bench } from '../setup.ts';
@@ -328,7 +328,7 @@ describe('LLM tokens', () => {
     const family = (name: string, maxOutput: number) =>
       units(10_000, {
         name,
-        match: conditionEntriesOf({ 'body:model': [`${name}-*`] }),
+        match: conditionMapsOf([{ 'body:model': [`${name}-*`] }]),
         cost: { request: 0, llmTokens: { ...price, maxOutput } },
         reserve: 'max',
       });
