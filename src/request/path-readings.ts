@@ -7,6 +7,9 @@ import type { NormalPath } from './normalize-path.ts';
  * can surround them. The expressions take linear time.
  */
 const IGNORED_PARTS = [
+  // What follows the script in `/wp-login.php/x`. It comes first, because a request counts as its
+  // last reading that has a route: `/index.php/login` counts as `/login`, not as `/index.php`.
+  /(?<=\.php)(?:\/|%2f|%5c).*/,
   // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
   /(?<=\/)[^/]+\.php(?:\/|%2f|%5c)*(?!\/|%2f|%5c|$)/,
   // The format in `/login.json`
@@ -15,7 +18,7 @@ const IGNORED_PARTS = [
   /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
 ];
 /** Enough for each combination of the parts, in two spellings of the path. */
-const MAX_READINGS = 16;
+const MAX_READINGS = 2 * 2 ** IGNORED_PARTS.length;
 
 /** Returns the loose spelling of a path in which a segment such as `;a` remains a segment. */
 export function withNamelessSegments(path: string): string {

@@ -159,6 +159,7 @@ describe('the limits of a route also apply without its format or front controlle
       routeOf('users', '/users/*', ['login']),
       routeOf('me', '/accounts/me', ['login']),
       routeOf('account', '/accounts/{id}', ['all']),
+      routeOf('script', '/app.php', ['shared']),
       routeOf('all', undefined, ['shared', 'all']),
     ],
     [],
@@ -173,6 +174,11 @@ describe('the limits of a route also apply without its format or front controlle
     '/users.json': 'all shared=users,/users all=/users login=7',
     '/accounts/me.json': 'account all=/accounts/me login=7',
     '/accounts/42.json': 'account all=/accounts/42.json',
+    // PHP runs the script, whatever follows its name.
+    '/app.php/x': 'all shared=script,/app.php all=/app.php',
+    '/App.PHP%2Fx/y.php/z.css': 'all shared=script,/app.php all=/app.php',
+    '/app.php/login': 'all shared=login,/login all=/login login=7',
+    '/app.php/login.a.b.c': 'all shared=login,/login all=/login login=7',
     // A route names the path.
     '/login.html': 'login-page',
     '/Login.html': 'login-capital all=/login.html',

@@ -77,6 +77,10 @@ describe('match', () => {
     }
     assert.ok(await applies(config, { target: '/login', method: 'HEAD' }));
     assert.ok(!(await applies(config, { target: '/logins' })));
+
+    const script = conditional({ path: ['/wp-login.php'] });
+    assert.ok(await applies(script, { target: '/wp-login.php/x' }));
+    assert.ok(!(await applies(script, { target: '/wp-login.phpx' })));
   });
 
   it('finds a credential by its value or its hash, with or without Bearer', async () => {
