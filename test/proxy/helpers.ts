@@ -57,7 +57,6 @@ export function limitSet(
     bodyOf() {
       return this.body;
     },
-    withholdsBody: () => false,
     and: (other) => other,
     combinesWith: () => true,
     without() {

@@ -87,7 +87,7 @@ for (const [first, second, spellings, expected] of [
   });
 }
 
-test('a preflight of an unknown client neither sends nor gets a body', async (t) => {
+test('a preflight neither sends nor gets a body', async (t) => {
   await using upstream = await startUpstream((_request, response) => {
     response.setHeader('Access-Control-Allow-Origin', '*').end('private');
   });
@@ -108,8 +108,8 @@ test('a preflight of an unknown client neither sends nor gets a body', async (t)
   assert.deepEqual([forwarded.status, forwarded.text()], [200, '']);
   assert.equal(forwarded.header('access-control-allow-origin'), '*');
   assert.equal((await preflight('/own')).text(), '');
-  assert.equal((await preflight('/open')).text(), 'private');
-  assert.equal((await preflight('/', { 'x-api-key': 'abc' })).text(), 'private');
+  assert.equal((await preflight('/open')).text(), '');
+  assert.equal((await preflight('/', { 'x-api-key': 'abc' })).text(), '');
   assert.equal((await preflight('/', { upgrade: 'websocket' })).status, 401);
 
   const session = connect(`http://127.0.0.1:${app.port}`);
