@@ -6,7 +6,7 @@
 import assert from 'node:assert';
 import type { Priority, Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';
-import { alternativesOf } from './alternative-routes.ts';
+import { alternativesOf, withInheritedChanges } from './alternative-routes.ts';
 import { conditionMapsOf } from './conditions.ts';
 import type {
   ClientTls,
@@ -116,7 +116,7 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
   const alternatives = new Map(
     alternativesOf(route, index).map(({ limit, route: alternative }) => [
       limit,
-      buildRoute(withInheritedHeaders(alternative, route), index, file),
+      buildRoute(withInheritedChanges(alternative, route), index, file),
     ]),
   );
   return {
@@ -130,39 +130,6 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
       cost: cost && costOf(cost),
       ...(alternatives.has(name) && { otherwise: alternatives.get(name) }),
     })),
-  };
-}
-
-/**
- * An alternative removes the headers that its route sets or removes: they may hold the key of
- * another provider, or the upstream may trust them. Its own responses depend on a counter, so
- * caches must not keep them.
- */
-function withInheritedHeaders(alternative: RouteShape, route: RouteShape): RouteShape {
-  const ownFields = alternative.upstream === undefined ? { 'Cache-Control': 'no-store' } : {};
-  return {
-    ...alternative,
-    requestHeaders: inherit(alternative.requestHeaders, route.requestHeaders, {}),
-    responseHeaders: inherit(alternative.responseHeaders, route.responseHeaders, ownFields),
-  };
-}
-
-type HeaderSettings = RouteShape['requestHeaders'];
-
-/** Adds the removal of what `parent` changes, and the `defaults` that `own` does not set. */
-function inherit(
-  own: HeaderSettings,
-  parent: HeaderSettings,
-  defaults: Readonly<Record<string, string>>,
-): HeaderSettings {
-  const ownNames = Object.keys(own?.set ?? {}).map((name) => name.toLowerCase());
-  const added = Object.entries(defaults).filter(([name]) => !ownNames.includes(name.toLowerCase()));
-  if (parent === undefined && added.length === 0) return own;
-
-  const changed = [...Object.keys(parent?.set ?? {}), ...(parent?.remove ?? [])];
-  return {
-    set: { ...Object.fromEntries(added), ...own?.set },
-    remove: [...(own?.remove ?? []), ...changed.filter((name) => name.toLowerCase() !== 'host')],
   };
 }
 

@@ -104,7 +104,8 @@ export class Router {
       if (other !== route && other?.match.path?.includes('{')) return 'ambiguous';
     }
 
-    if (route?.replacePrefix !== undefined && HIDDEN_PARENT.test(match)) return 'ambiguous';
+    if (route !== undefined && HIDDEN_PARENT.test(match) && mayReplacePrefix(route))
+      return 'ambiguous';
 
     // Frameworks disagree about backslashes, control characters, and some `;parameters`.
     if (loose.ambiguous && route?.match.paths !== 'exact') return 'ambiguous';
@@ -212,6 +213,12 @@ class ExactPattern {
   readonly routes = new FirstByMethod<IndexedRoute>();
   /** The routes with this spelling, in either mode. */
   readonly all = new FirstByMethod<IndexedRoute>();
+}
+
+/** Whether the route or one of its alternatives has `replacePrefix`. */
+function mayReplacePrefix(route: Route): boolean {
+  const alternatives = route.limits.alternatives?.values() ?? [];
+  return [route, ...alternatives].some(({ replacePrefix }) => replacePrefix !== undefined);
 }
 
 /** Whether two routes have `paths: exact`, and differ only in which limits they list. */

@@ -1,17 +1,16 @@
 /** Checks what is special about the alternative routes that `otherwise` defines. */
 import type { WrittenAlternative } from '../alternative-routes.ts';
-import { alternativesOf, worksInForwardAuth } from '../alternative-routes.ts';
+import { alternativesOf, withInheritedChanges, worksInForwardAuth } from '../alternative-routes.ts';
 import type { RouteShape } from '../schema.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
-/** Reports alternatives that repeat a limit, have no bound, lose a prefix, or get no requests. */
+/** Reports alternatives that repeat a limit, have no bound, or get no requests. */
 export function checkOtherwise(context: ValidationContext): void {
   for (const [index, route] of context.file.routes.entries()) {
     for (const alternative of alternativesOf(route, index)) {
       checkRepeatedLimits(alternative, route, context);
       warnIfUnlimited(alternative, context);
-      warnIfPrefixIsDropped(alternative, route, context);
       warnIfIdle(alternative, route, context);
     }
   }
@@ -45,30 +44,17 @@ function warnIfUnlimited({ route, path }: WrittenAlternative, context: Validatio
   warner(context, 'unlimited-otherwise').atKey(path, message, hint);
 }
 
-/** Without the prefix, a client could reach other paths of the upstream by exceeding its limit. */
-function warnIfPrefixIsDropped(
-  { route: alternative, path }: WrittenAlternative,
-  route: RouteShape,
-  context: ValidationContext,
-): void {
-  const isDropped = route.replacePrefix !== undefined && alternative.replacePrefix === undefined;
-  if (!isDropped || alternative.upstream !== route.upstream) return;
-
-  const message =
-    'otherwise sends other paths to the same upstream, because it does not inherit replacePrefix';
-  warner(context, 'dropped-prefix').atKey(path, message, 'set replacePrefix in otherwise, too');
-}
-
 function warnIfIdle(
   { route: alternative, path, limit }: WrittenAlternative,
   route: RouteShape,
   context: ValidationContext,
 ): void {
   const { limits, forwardAuth } = context.file;
+  const effective = withInheritedChanges(alternative, route);
   if (limits.get(limit)?.mode === 'shadow') {
     const message = `no request takes otherwise while limit "${limit}" is in shadow mode`;
     warner(context, 'idle-otherwise').atKey(path, message, 'set mode: enforce to use it');
-  } else if (forwardAuth !== undefined && !worksInForwardAuth(alternative, route)) {
+  } else if (forwardAuth !== undefined && !worksInForwardAuth(effective, route)) {
     const message = 'forward auth denies these requests, because it cannot change their way';
     const hint = 'use redirect or respond, or send these requests through Sluice';
     warner(context, 'idle-check').atKey(path, message, hint);
