@@ -682,7 +682,7 @@ function readAmount({ value, shown, fromEnv }: Given): ParseResult<Amount> {
 
 function hintForRate(rate: string): string {
   if (/^\$?[0.]+\//.test(rate)) {
-    return 'the minimum count is 1; to block all requests, use an override with deny: true';
+    return 'the minimum count is 1; to refuse requests, write deny: true in place of rate';
   }
 
   const isMeantAsMoney = /[$€£]|usd/i.test(rate);

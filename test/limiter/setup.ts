@@ -23,6 +23,7 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     onFailure: 'local',
     mode: 'enforce',
     whenMissing: 'skip',
+    deny: false,
     match: [],
     except: [],
     showKey: undefined,

@@ -39,6 +39,8 @@ export function checkSemantics(context: ValidationContext): void {
     return;
   }
 
+  if (!checkRequiredKeys(context)) return;
+
   checkListeners(context);
   checkAdmin(context);
   checkListenerTls('tls', file, context);
@@ -74,6 +76,18 @@ export function checkSemantics(context: ValidationContext): void {
     checkSharing(limit, path, context);
     checkDurability(limit, path, context);
   }
+}
+
+/** Reports limits that need a key and have none. Returns whether other checks can rely on keys. */
+function checkRequiredKeys(context: ValidationContext): boolean {
+  const keyless = [...context.file.limits.values()].filter(
+    ({ key, deny, ban }) => key.length === 0 && (!deny || ban !== undefined),
+  );
+  for (const { name, deny } of keyless) {
+    const message = `limit "${name}" requires a key${deny ? ' for its ban' : ''}`;
+    reporter(context, 'missing-key').atKey(`limits/${name}`, message, 'for example key: ip');
+  }
+  return keyless.length === 0;
 }
 
 /** Reports settings that only trusted proxies can use. */
@@ -200,7 +214,7 @@ function checkInventedKeys(context: ValidationContext): void {
 
     const enforced = route.limits
       .flatMap(({ name }) => limits.get(name) ?? [])
-      .filter(({ mode, match }) => mode === 'enforce' && !hasCondition(match));
+      .filter(({ mode, match, deny }) => mode === 'enforce' && !deny && !hasCondition(match));
     const [first] = enforced;
     if (first === undefined || !enforced.every(hasKeyChosenByClient)) continue;
 

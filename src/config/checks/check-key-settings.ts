@@ -1,22 +1,11 @@
 /** Checks the settings that refine the key of a limit: `showKey`, `ipv4Prefix` and `ipv6Prefix`. */
 import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
-import { formatSource, KEY_SOURCES } from '../key-sources.ts';
+import { formatSource } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
+import { hasNameOfCredential, isSentByClient } from '../secret-names.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
-
-/**
- * Match the usual names of credentials, in lower case and with `-` between words. Short words must
- * stand alone, so that `author` and `keyword` pass. Unlike `CREDENTIAL_NAMES`, these patterns have
- * no influence on the IDs of counters, so they can grow.
- */
-const SECRET_WORD =
-  /(^|-)(o?auth[nz]?|keys?|pass|pwd?|pin|s?sid|sess|sig|otp|totp|creds?|hmac|sas|pat)(-|$)/;
-const SECRET_TEXT = new RegExp(
-  'authori[sz]ation|authentic|token|secret|passw|passphrase|passcode|session|sessid|jwt|bearer|' +
-    'signature|cookie|credential|csrf|xsrf|assertion|(api|app|access|auth|private|license)key',
-);
 
 /** Matches names that identify a user or a key, such as `X-Auth-Email`. Others can know that. */
 const IDENTIFIER = /(?:key[-_]?id|user|(?:user|key)[-_]?name|e-?mail)$/i;
@@ -70,21 +59,6 @@ function admitsCustomers(source: KeySource, { file }: ValidationContext): boolea
   const ofCustomers = file.customers?.map(formatSource) ?? [];
   const needsCustomer = file.routes.some(({ requireCustomer }) => requireCustomer);
   return needsCustomer && isSentByClient(source) && ofCustomers.includes(formatSource(source));
-}
-
-/** Returns whether a source is not verified, so that knowing its value is enough to use it. */
-function isSentByClient({ kind }: KeySource): boolean {
-  return KEY_SOURCES[kind].choice === 'free';
-}
-
-function hasNameOfCredential(source: KeySource): boolean {
-  if (!isSentByClient(source) || !('name' in source)) return false;
-
-  const words = source.name
-    .replace(/([a-z])([A-Z])/g, '$1-$2')
-    .toLowerCase()
-    .replace(/[^a-z]+/g, '-');
-  return SECRET_WORD.test(words) || SECRET_TEXT.test(words);
 }
 
 function checkPrefixesHaveEffect(

@@ -15,6 +15,7 @@ import { calendarUnitOf, formatRate, withCalendar } from '../../core/units.ts';
 import { countsMoney, datedRate, fairKeyOf, sharingOf } from '../config.ts';
 import { formatPart, formatSource, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, OverrideShape, PlanShape } from '../schema.ts';
+import { checkDeny } from './check-deny.ts';
 import { checkKeySettings } from './check-key-settings.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';
 import { checkResponse } from './check-response.ts';
@@ -40,9 +41,20 @@ class LimitCheck {
   }
 
   run(): void {
-    const { rates, burst, overrides, plans, response } = this.#limit;
+    const { deny, response } = this.#limit;
 
     this.#checkKey();
+    if (deny) checkDeny(this.#limit, this.#path, this.#context);
+    else this.#checkCounting();
+
+    checkKeySettings(this.#limit, this.#path, this.#context);
+    checkOverrideKeys(this.#limit, this.#path, this.#context);
+    if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#context);
+  }
+
+  #checkCounting(): void {
+    const { rates, burst, overrides, plans } = this.#limit;
+
     this.#checkParts('fair', fairKeyOf(this.#limit) ?? []);
     this.#checkLease();
     this.#checkSettingsOfOtherAlgorithms();
@@ -55,10 +67,6 @@ class LimitCheck {
     for (const [i, override] of overrides.entries()) {
       this.#checkOverride(override, `overrides/${i}`);
     }
-
-    checkKeySettings(this.#limit, this.#path, this.#context);
-    checkOverrideKeys(this.#limit, this.#path, this.#context);
-    if (response !== undefined) checkResponse(response, `${this.#path}/response`, this.#context);
   }
 
   #report(setting: string, code: string, message: string, hint: string): void {

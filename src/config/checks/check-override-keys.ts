@@ -43,7 +43,7 @@ function checkOrder(
   const indexByExactKey = new Map<string, number>();
   const patterns: { readonly key: string; readonly index: number }[] = [];
 
-  for (const [index, { key, unlimited }] of overrides.entries()) {
+  for (const [index, { key, unlimited, deny }] of overrides.entries()) {
     const hidingIndex =
       indexByExactKey.get(key) ?? patterns.find((earlier) => globCovers(earlier.key, key))?.index;
 
@@ -56,7 +56,9 @@ function checkOrder(
       const message = unlimited
         ? 'this limit has no effect: the override * exempts every key'
         : 'the numbers of the limit have no effect: the override * matches every key';
-      const hint = 'set the numbers in the limit, or narrow the pattern';
+      const hint = deny
+        ? 'write deny: true in the limit, in place of rate and this override'
+        : 'set the numbers in the limit, or narrow the pattern';
       reporter(context, 'never-denies').atValue(keyPath(index), message, hint);
     }
 

@@ -1,0 +1,57 @@
+/** Checks limits with `deny: true`, which have no counter, and need a key only for a ban. */
+import { writtenRoutes } from '../alternative-routes.ts';
+import type { LimitShape } from '../schema.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
+
+/** The settings of a limit that only concern its counters. */
+const COUNTER_SETTINGS = [
+  'rate',
+  'algorithm',
+  'buckets',
+  'burst',
+  'max',
+  'leaseTime',
+  'lease',
+  'whenMissing',
+  'wait',
+  'follow',
+  'fair',
+  'cost',
+  'reserve',
+  'allowUnmetered',
+  'charge',
+  'calendar',
+];
+
+/** The settings of a limit that treat some clients differently. */
+const EXCEPTION_SETTINGS = ['plan', 'plans', 'overrides'];
+
+/** Checks a limit with `deny: true`. `path` is that of its block. */
+export function checkDeny(limit: LimitShape, path: string, context: ValidationContext): void {
+  const reportIfWritten = (setting: string, hint: string, parent = path): void => {
+    if (!context.places.written(`${parent}/${setting}`)) return;
+    const message = `${setting} has no effect on a limit with deny: true`;
+    reporter(context, 'idle-with-deny').atKey(`${parent}/${setting}`, message, hint);
+  };
+
+  for (const setting of COUNTER_SETTINGS) reportIfWritten(setting, `remove ${setting} or deny`);
+  for (const setting of EXCEPTION_SETTINGS) reportIfWritten(setting, 'use except');
+  if (limit.ban === undefined) reportIfWritten('response', 'use otherwise with respond');
+
+  for (const { route, path: routePath } of writtenRoutes(context.file)) {
+    const index = route.limits.findIndex(({ name }) => name === limit.name);
+    if (index >= 0) reportIfWritten('cost', 'remove it', `${routePath}/limits/${index}`);
+  }
+
+  if (context.file.forwardAuth !== undefined && hasBodyCondition(limit)) {
+    const message = 'forward auth sees no body, so deny would refuse all requests or none';
+    const hint = 'remove the condition on the body, or use an instance without forwardAuth';
+    reporter(context, 'blind-deny').atKey(`${path}/deny`, message, hint);
+  }
+}
+
+function hasBodyCondition({ match, except }: LimitShape): boolean {
+  const fields = [match, except].flat().flatMap((map) => Object.keys(map));
+  return fields.some((field) => field.startsWith('body:'));
+}
