@@ -13,6 +13,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import type { Certificates } from '../support/certificates.ts';
 import { createCertificates, withFiles } from '../support/certificates.ts';
+import { COUNTRIES } from '../support/mmdb.ts';
 import type { Block } from './markdown.ts';
 import { allPages } from './markdown.ts';
 
@@ -32,7 +33,8 @@ before(async () => {
 after(() => files.remove());
 
 function errorsOf(block: Block, name: string): readonly string[] {
-  const text = withFiles(block.info === 'yaml partial' ? completed(block.text) : block.text, files);
+  const complete = block.info === 'yaml partial' ? completed(block.text) : block.text;
+  const text = withFiles(complete, files).replace('country.mmdb', COUNTRIES);
   const result = loadConfig(text, name, ENV);
   if ('errors' in result) return result.errors.map(formatConfigError);
   if (block.info === 'yaml') return result.warnings.map(formatConfigError);
@@ -80,6 +82,13 @@ describe('YAML in the documentation', () => {
       assert.deepEqual(errorsOf(block, page), []);
     });
   }
+
+  it('has no warning in the example that opens the rules', () => {
+    const found = yaml.find(({ page }) => page === 'docs/reference/rules.md');
+    assert.ok(found);
+    const block = { ...found.block, info: 'yaml', text: completed(found.block.text) };
+    assert.deepEqual(errorsOf(block, found.page), []);
+  });
 
   it('fails the test if it is invalid', () => {
     const block = {
