@@ -5,7 +5,7 @@
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import { CidrSet } from '../core/network/ip-address.ts';
-import { kindOfClient } from '../customers/client-id.ts';
+import { isPatternId, kindOfClient } from '../customers/client-id.ts';
 import { clientRankOf } from '../limiter/client-rank.ts';
 
 /** The prefix lengths of the widest networks that the scope `block` covers. */
@@ -22,6 +22,7 @@ const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|jwt(?:@[^:]+)?:sub)$/;
  */
 export function whyBlockIsWide(client: string, config: Config): string | undefined {
   if (client.startsWith('ip=')) return whyNetworkIsWide(client.slice('ip='.length), config);
+  if (isPatternId(client)) return 'a pattern can fit many clients';
 
   // All requests can have the same value in a field, as in `header:x-forwarded-proto=https`.
   const source = kindOfClient(client);

@@ -1,13 +1,24 @@
 /** Checks the records that operators send against the active configuration. */
-import type { Config } from '../config/config.ts';
+import type { ClientPattern, Config } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { formatPart, formatSource } from '../config/key-sources.ts';
 import { validateConfig } from '../config/load-config.ts';
+import {
+  MAX_BLOCK_PATTERNS,
+  TOO_MANY_PATTERNS,
+  wildcardErrorOf,
+} from '../config/user-agent-patterns.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
 import { formatRate } from '../core/units.ts';
-import { isReadFrom, parseClient } from '../customers/client-id.ts';
+import {
+  blockId,
+  clientId,
+  isPatternId,
+  isReadFrom,
+  readClientOrId,
+} from '../customers/client-id.ts';
 import type {
   ClientRecordId,
   ClientRecordKind,
@@ -24,8 +35,9 @@ function invalid(detail: string, hint?: string): ProblemError {
 /**
  * Returns the ID of the record of a client. A customer may be named by the bare value of the first
  * source in `customers`.
- * @throws ProblemError 400 if the client or its plan is invalid, or a trusted proxy would be
- *   blocked
+ * @param value the new value, or `undefined` if the record is read or deleted
+ * @throws ProblemError 400 if the client, its plan or a new pattern is invalid, or a trusted proxy
+ *   would be blocked
  */
 export function idOfClient(
   kind: ClientRecordKind,
@@ -36,20 +48,45 @@ export function idOfClient(
   const config = deps.config();
   const { customers: [first] = [], trustedProxies } = config;
   const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
-  const client = parseClient(isBare ? `${formatSource(first)}=${text}` : text);
+  const client = readClientOrId(isBare ? `${formatSource(first)}=${text}` : text);
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
 
-  const { plan } = value ?? {};
-  if (typeof plan === 'string') checkPlan(plan, client.value, config);
+  const id = kind === 'block' ? blockId(client.value) : clientId(client.value);
+  const isStored = (each: string): boolean => deps.records.ofClient(kind, each) !== undefined;
+  if (value === undefined) {
+    // An earlier version took each `*` and `%2A` literally, and its records must stay removable.
+    return { kind, client: [id, text, clientId(client.value)].find(isStored) ?? id };
+  }
 
-  const [, address] = /^ip=([^/]+)/.exec(client.value) ?? [];
-  if (value && kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
+  if (typeof value.plan === 'string') checkPlan(value.plan, id, config);
+  if (kind !== 'customer' && !isStored(id)) checkWildcards(kind, client.value, deps);
+
+  const [, address] = /^ip=([^/]+)/.exec(id) ?? [];
+  if (kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
     throw invalid(
       'this is a trusted proxy, whose health checks would fail',
       'block the address of the client instead',
     );
   }
-  return { kind, client: client.value };
+  return { kind, client: id };
+}
+
+/** @throws ProblemError 400 if a list does not accept a pattern, or has no room for another one */
+function checkWildcards(list: 'block' | 'exemption', client: ClientPattern, deps: AdminDeps): void {
+  const error = wildcardErrorOf(list, client);
+  if (error !== undefined) throw invalid(error.message, error.hint);
+
+  const id = blockId(client);
+  if (!isPatternId(id)) return;
+
+  const { records } = deps;
+  const stored = Array.from(records.clientsWith('block'))
+    .filter(isPatternId)
+    .filter((each) => records.ofClient('block', each) !== undefined);
+  const inFile = deps.config().block.map(blockId).filter(isPatternId);
+  if (new Set([...inFile, ...stored, id]).size > MAX_BLOCK_PATTERNS) {
+    throw invalid(TOO_MANY_PATTERNS.message, TOO_MANY_PATTERNS.hint);
+  }
 }
 
 /** @throws ProblemError 400 if no limit has the plan, or the client could never get it */
@@ -82,6 +119,8 @@ export function checkOverride(
 ): void {
   if (key.includes('*'))
     throw invalid('patterns are not supported here', 'use overrides in the configuration file');
+  if (limits.get(name)?.deny)
+    throw invalid('a limit with deny has no overrides', 'use except in the configuration file');
 
   const {
     algorithm,

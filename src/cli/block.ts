@@ -1,8 +1,10 @@
 /** `sluice block` and `sluice unblock`: change who is blocked, through a running instance. */
+import type { ClientPattern } from '../config/config.ts';
+import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
 import { systemClock } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
-import { parseClient } from '../customers/client-id.ts';
+import { blockId, isPatternId, readClientOrId, shownId } from '../customers/client-id.ts';
 import { HASHED } from '../request/keys/key-hash.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
@@ -15,8 +17,8 @@ export interface BlockFlags {
 }
 
 /**
- * Blocks (PUT) or unblocks (DELETE) the client that the text names. Returns the exit code, which is
- * 1 if the instance does not accept the change.
+ * Blocks (PUT) or unblocks (DELETE) the client that the text names. Unblocking an address also
+ * ends its bans. Returns the exit code, which is 1 if the instance does not accept the change.
  * @throws SluiceError SLUICE_USAGE if the client or a flag is wrong
  */
 export async function blockCommand(
@@ -24,14 +26,20 @@ export async function blockCommand(
   text: string,
   flags: BlockFlags,
 ): Promise<number> {
-  const client = clientIdOf(text);
+  const client = clientOf(text);
+  // The instance cannot find a pattern in the hash of a value.
+  const refusal = method === 'PUT' ? wildcardErrorOf('block', client) : undefined;
+  if (refusal !== undefined) throw usageError(`${refusal.message} (${refusal.hint})`);
+
+  const id = blockId(client);
   const expires = flags.for === undefined ? undefined : expiryAfter(flags.for);
   const body = method === 'PUT' ? { reason: flags.reason, expires } : undefined;
 
   let response: unknown;
   try {
     // The ID contains no credential.
-    const path = `/v1/blocked/${encodeURIComponent(client)}`;
+    const written = isPatternId(id) ? id : id.replaceAll('*', '%2A');
+    const path = `/v1/blocked/${encodeURIComponent(written)}`;
     response = await callAdmin(adminUrl(parseAdminFlag(flags.admin)), path, { method, body });
   } catch (error) {
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
@@ -40,7 +48,7 @@ export async function blockCommand(
 
   const state = method === 'PUT' ? 'blocked' : 'unblocked';
   const until = expires === undefined ? '' : ` until ${expires}`;
-  await print(`${client} is ${state}${until}\n`);
+  await print(`${shownId(id)} is ${state}${until}${endedBansIn(response)}\n`);
   warnIfUnsaved(response);
   return 0;
 }
@@ -57,11 +65,11 @@ const LABEL = / \(.*\)$/;
 const USER_AGENT = /^header:user-agent=/i;
 
 /**
- * Returns the ID of the client that the text names. `sluice top` prints most keys without their
+ * Returns the client that the text names. `sluice top` prints most keys without their
  * source, which is not guessed: a block by the wrong source would succeed and stop nobody.
  * @throws SluiceError SLUICE_USAGE with the way to write the client, and without credentials
  */
-function clientIdOf(typed: string): string {
+function clientOf(typed: string): ClientPattern {
   const text = typed.trim().replace(BAN_MARK, '');
   const hash = FROM_HASH.exec(text)?.[0];
   if (hash !== undefined && !HASHED.test(hash)) {
@@ -78,7 +86,7 @@ function clientIdOf(typed: string): string {
     );
   }
 
-  const client = parseClient(text);
+  const client = readClientOrId(text);
   if ('value' in client) return client.value;
   if (LIKE_ADDRESS.test(text)) throw usageError(`${client.error.message} (${client.error.hint})`);
 
@@ -87,6 +95,12 @@ function clientIdOf(typed: string): string {
     'a client is an address, an address block, or one value with its source (write the source ' +
       `that sluice top shows after "by" first, such as ${example})`,
   );
+}
+
+/** Returns the end of a sentence that names the limits whose bans have ended, if there are any. */
+function endedBansIn(response: unknown): string {
+  if (typeof response !== 'object' || response === null || !('endedBans' in response)) return '';
+  return `, and no longer banned by ${[response.endedBans].flat().join(', ')}`;
 }
 
 /** Prints the warning with which an instance says that a change will not survive a restart. */

@@ -205,7 +205,7 @@ function addBlock(program: Command, exit: Exit): void {
 
   program
     .command('unblock <client>')
-    .description('unblock a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .description('unblock a client, and end the bans of an address (token: SLUICE_ADMIN_TOKEN)')
     .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');

@@ -48,5 +48,7 @@ function tableLines(title: string, groups: readonly Group[], total: number): str
 }
 
 function line(requests: string, share: string, name: string): string {
-  return `${requests.padStart(REQUESTS_WIDTH)}${share.padStart(SHARE_WIDTH)}  ${printable(name)}`;
+  // A user agent that an operator copies to `sluice block` must not become a pattern.
+  const literal = printable(name).replaceAll('*', '%2A');
+  return `${requests.padStart(REQUESTS_WIDTH)}${share.padStart(SHARE_WIDTH)}  ${literal}`;
 }

@@ -144,7 +144,9 @@ function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[]
 
 /** Returns the name or the ID of a key, followed by the label of its customer. */
 function titleOf({ key, name = key, label }: TopKey): string {
-  return label === undefined ? name : `${name} (${label})`;
+  // A key that an operator copies to `sluice block` must not become a pattern.
+  const literal = name.replaceAll('*', '%2A');
+  return label === undefined ? literal : `${literal} (${label})`;
 }
 
 /** Describes what a limit counts by, such as `ip (IPv4 /24)`. */
@@ -159,7 +161,7 @@ function describeKey({ key, ipv4Prefix, ipv6Prefix }: ShownLimit): string {
 
 function describe(limit: ShownLimit, { seconds, fleet }: Top): string {
   const { name, rates, max, mode } = limit;
-  const rule = max === undefined ? rates.join(' and ') : `${max} in flight`;
+  const rule = max === undefined ? rates.join(' and ') || 'deny' : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
   const text = `${name}: ${rule} by ${describeKey(limit)}${shadow}; last ${Math.round(seconds)} s`;
   return fleet === undefined ? text : `${text}; ${describeCoverage(fleet)}`;

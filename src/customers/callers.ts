@@ -12,7 +12,7 @@ import { readerOf } from '../request/keys/key-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
-import { clientId, clientReader, parseClient } from './client-id.ts';
+import { blockId, clientId, clientReader, parseClient } from './client-id.ts';
 import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
@@ -126,7 +126,7 @@ export class Callers {
     };
     this.#hasOtherSpelling = otherSpellingDetector(customers);
     this.#listedIds = {
-      block: new Set(block.map(clientId)),
+      block: new Set(block.map(blockId)),
       exemption: new Set(exempt.map(clientId)),
     };
     this.#listed = (['block', 'exemption'] as const).flatMap((kind) =>

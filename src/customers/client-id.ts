@@ -4,11 +4,14 @@
  * token, wherever a request contains it.
  *
  * Clients are looked up by ID, and so are networks such as the one above. A request therefore
- * costs one lookup for each prefix length in use, however many clients are blocked.
+ * costs one lookup for each prefix length in use, however many clients are blocked. Only
+ * the patterns in `block`, such as `header:user-agent=*GPTBot*`, are tried one by one. The ID of
+ * one exact user agent is a hash, so it is never mistaken for a pattern.
  */
 import type { ParseResult } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
+import { compileUserAgentPattern, isUserAgentPattern } from '../config/user-agent-patterns.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { IPV4_BITS, IPV6_BITS, ipv4Bits } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
@@ -23,7 +26,7 @@ import {
 import { KeyReader } from '../request/keys/key.ts';
 import { hashText } from '../request/keys/key-hash.ts';
 import { readerOf } from '../request/keys/key-sources.ts';
-import { escapeValue } from '../request/keys/key-text.ts';
+import { escapeValue, normalizeEscapes } from '../request/keys/key-text.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';
@@ -34,19 +37,44 @@ const BYTE_VALUES = 256;
 
 const NO_IDS: readonly string[] = [];
 
-/** Parses a client as it is written in `block`, or as an ID. Returns its ID, or an error. */
+const USER_AGENT_PREFIX = 'header:user-agent=';
+
+/** Reads a client as it is written in `block`, or as an ID. */
+export function readClientOrId(text: string): ParseResult<ClientPattern> {
+  return readClient(text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key='));
+}
+
+/** Parses one exact client as {@link readClientOrId} does. Returns its ID, or an error. */
 export function parseClient(text: string): ParseResult<string> {
-  const pattern = text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key=');
-  const client = readClient(pattern);
+  const client = readClientOrId(text);
   return 'error' in client ? client : { value: clientId(client.value) };
 }
 
-/** Returns the ID of a client that the configuration or an operator names. */
+/** Returns the ID of an entry of `block`, which is one client or a pattern for the user agent. */
+export function blockId(client: ClientPattern): string {
+  if (!isUserAgentPattern(client)) return clientId(client);
+  return USER_AGENT_PREFIX + normalizeEscapes(client.value);
+}
+
+/** Returns whether the ID of a block is that of a pattern. */
+export function isPatternId(id: string): boolean {
+  return id.startsWith(USER_AGENT_PREFIX) && id.includes('*');
+}
+
+/** Returns an ID as operators see it. A pattern has its spaces again. */
+export function shownId(id: string): string {
+  return isPatternId(id) ? id.replaceAll('%20', ' ') : id;
+}
+
+/**
+ * Returns the ID of one exact client that the configuration or an operator names. Both `*` and
+ * `%2A` stand for a literal `*`.
+ */
 export function clientId({ source, value }: ClientPattern): string {
   if (source.kind === 'ip') return addressId(value);
 
   const key = new KeyReader([[source]], IPV6_BITS);
-  const text = key.normalize(value);
+  const text = key.normalize(value).replaceAll('%2A', '*');
   return idPrefixOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
 }
 
@@ -153,9 +181,10 @@ function countedSpellings(key: string): readonly string[] {
 
 /**
  * Returns what a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a
- * kind.
+ * kind. Each pattern is a kind of its own.
  */
 export function kindOfClient(id: string): string {
+  if (isPatternId(id)) return id;
   if (!id.startsWith('ip=')) return id.slice(0, id.indexOf('='));
   const [, length = ''] = id.split('/');
   return `ip/${length}`;
@@ -169,6 +198,8 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
     return ({ clientIp }) => idsOf(clientIp);
   }
 
+  if (isPatternId(id)) return patternReader(id);
+
   const kind = kindOfClient(id);
   if (kind === 'credential' && list === 'block') return blockedKeyReader();
 
@@ -176,6 +207,16 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
   const named = 'value' in part ? part.value : [];
   const sources = kind === 'credential' ? CREDENTIALS : named;
   return combined(sources.map((source) => clientReader(source)));
+}
+
+/** Creates a reader that returns the ID of a pattern if the user agent of a request fits it. */
+function patternReader(id: string): ClientReader {
+  const fits = compileUserAgentPattern(id.slice(USER_AGENT_PREFIX.length));
+  const ids = [id];
+  return (request) => {
+    const userAgent = request.header('user-agent');
+    return userAgent && fits(userAgent) ? ids : NO_IDS;
+  };
 }
 
 /** The address block of this length that contains the address. */

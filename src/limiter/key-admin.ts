@@ -1,11 +1,17 @@
 /** Reads and resets the counters of a key, for the admin API and for routes with `usage`. */
 import type { KeySource } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
+import { canonicalIp } from '../core/network/ip-address.ts';
+import { untranslated } from '../core/network/translated-address.ts';
+import type { KeyReader } from '../request/keys/key.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
 import type { Ban } from './bans/ban.ts';
 import { banCheckOf } from './bans/ban-check.ts';
 import type { Limit } from './limit.ts';
 import type { Plan, PlannedRate } from './plan.ts';
+
+/** Matches `ip=` in the text of a key. The `=` is encoded if the part needs no tag. */
+const ADDRESS_TAG = /^ip(?:=|%3D)/;
 
 /** Shows and resets the counters of single keys, for operators. */
 export interface KeyAdmin {
@@ -26,6 +32,13 @@ export interface KeyAdmin {
    * an unknown limit.
    */
   reset(limit: string, key: string): Promise<boolean | undefined>;
+  /**
+   * Ends the bans of an address, or of a network that limits count as one key. Keeps all quotas,
+   * and the bans of keys with several parts. Returns the names of the limits that had a ban.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  endBans(address: string): Promise<readonly string[]>;
   /**
    * Returns the units that a key of the usage list may use in a period. The result is `undefined`
    * if the key has no quota for this period, the period is over, or only requests reveal the plan.
@@ -92,6 +105,18 @@ export class LimitKeys implements KeyAdmin {
     return existed.includes(true) || wereBanned.includes(true);
   }
 
+  async endBans(address: string): Promise<readonly string[]> {
+    const ended = Array.from(this.#limits, async ([name, limitOf]) => {
+      const limit = limitOf();
+      const [tag, ...otherParts] = limit.key.addressTags;
+      if (tag === undefined || otherParts.length > 0) return [];
+
+      const key = tag + (countedAddressIn(address, limit.key) ?? address);
+      return (await endBan(limit, key)) ? [name] : [];
+    });
+    return (await Promise.all(ended)).flat();
+  }
+
   quotaOf(
     name: string,
     id: string,
@@ -109,10 +134,30 @@ export class LimitKeys implements KeyAdmin {
   }
 }
 
-/** Returns the key as an operator wrote it, and then with `Bearer` if its counters can have it. */
+/**
+ * Returns the keys that an operator can mean: with plain addresses as the limit counts them, as it
+ * is written, and with `Bearer` if its counters can have it.
+ */
 function keysMeantBy(text: string, limit: Limit): string[] {
   const key = limit.key.normalize(text);
-  return [...new Set([key, limit.key.withBearer(key)])];
+  return [...new Set([withCountedAddresses(key, limit.key), key, limit.key.withBearer(key)])];
+}
+
+/** Replaces the plain addresses in the text of a key, in the parts that can count by address. */
+function withCountedAddresses(key: string, reader: KeyReader): string {
+  const tags = reader.addressTags;
+  const parts = key.split(',').map((text, i) => {
+    const tag = tags[i];
+    const counted = countedAddressIn(text.replace(ADDRESS_TAG, ''), reader);
+    return tag === undefined || counted === undefined ? text : tag + counted;
+  });
+  return parts.join(',');
+}
+
+/** Returns what a key counts of an address, or `undefined` if the text is not one address. */
+function countedAddressIn(text: string, reader: KeyReader): string | undefined {
+  const address = canonicalIp(text);
+  return address === undefined ? undefined : reader.countedAddress(untranslated(address));
 }
 
 /** Ends the ban of a key, and its counts of denials. Resolves with whether it was banned. */

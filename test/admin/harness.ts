@@ -107,6 +107,7 @@ export async function startAdmin({
       peek: async () => [],
       reset: async () => false,
       remainingBanMs: async () => 0,
+      endBans: async () => [],
       quotaOf: () => undefined,
     },
     records: new Records(systemClock),

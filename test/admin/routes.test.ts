@@ -71,6 +71,7 @@ describe('a key', () => {
         peek: async (_limit, key) => (seen.push(key) > 0 ? [counter] : undefined),
         reset: async (_limit, key) => seen.push(key) > 0,
         remainingBanMs: async () => 0,
+        endBans: async () => [],
         quotaOf: () => undefined,
       },
     });
@@ -107,6 +108,7 @@ describe('a key', () => {
         peek: async () => undefined,
         reset: async () => undefined,
         remainingBanMs: async () => 0,
+        endBans: async () => [],
         quotaOf: () => undefined,
       },
     });
@@ -127,6 +129,7 @@ describe('a key', () => {
         peek: failing,
         reset: failing,
         remainingBanMs: async () => 0,
+        endBans: async () => [],
         quotaOf: () => undefined,
       },
     });

@@ -71,7 +71,7 @@ const Params = Type.Object({
   limit: LimitName,
   key: Type.String({
     description:
-      'The key as `POST /v1/explain` and `sluice explain` show it, ' +
+      'The key as `POST /v1/explain` and `sluice explain` show it, or a plain address, ' +
       'percent-encoded (a slash as %2F).',
     minLength: 1,
   }),

@@ -8,7 +8,7 @@ import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminScope } from '../../core/admin-scopes.ts';
 import { pagesInTurns } from '../../core/pages.ts';
-import { clientId } from '../../customers/client-id.ts';
+import { blockId, clientId, shownId } from '../../customers/client-id.ts';
 import type {
   ClientRecordKind,
   RecordChange,
@@ -46,6 +46,10 @@ const Outcome = Type.Object({
 
 const Wide = Type.Optional(
   Type.Literal(true, { description: 'Changing this block needs the scope all instead of block.' }),
+);
+
+const EndedBans = Type.Optional(
+  Type.Array(Type.String(), { description: 'The limits whose ban of this address has ended.' }),
 );
 
 const PAGE_SIZE = 1_000;
@@ -144,19 +148,25 @@ export function recordRoutes(app: AdminApp, deps: AdminDeps): void {
 /** Adds GET, PUT and DELETE for a single record. Each responds with the value of the record. */
 function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
   const { url, name, subject, body, scope, idOf } = resource;
-  const existing = (id: RecordId): RecordValue => {
-    const value = deps.records.read(id);
-    if (value !== undefined) return value;
+  const missing = (): ProblemError => {
     const hint = 'entries of the configuration file can only be changed there';
-    throw new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
+    return new ProblemError({ status: 404, detail: `there is no such ${name}`, hint });
   };
 
   const Changed = Type.Object({ ...body.properties, ...Outcome.properties }, closed);
+  const Removed =
+    name === 'block'
+      ? Type.Object({ ...Changed.properties, endedBans: EndedBans }, closed)
+      : Changed;
 
   app.get(
     url,
     routeOptions(`get ${name}`, `Show ${subject}`, readers(scope), body, {}),
-    ({ params }) => existing(idOf(params as Params)),
+    ({ params }) => {
+      const value = deps.records.read(idOf(params as Params));
+      if (value === undefined) throw missing();
+      return value;
+    },
   );
   app.put(
     url,
@@ -171,16 +181,35 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
   );
   app.delete(
     url,
-    routeOptions(`delete ${name}`, `Remove ${subject}`, [scope], Changed, {}),
+    routeOptions(`delete ${name}`, `Remove ${subject}`, [scope], Removed, {}),
     async (request) => {
       const { params, by } = request;
       const id = idOf(params as Params);
       requireAllForWideBlock(request, id, deps);
-      const value = existing(id);
-      const outcome = await write(deps, by, [{ ...id, value: null }]);
+      const value = deps.records.read(id);
+      const outcome = value && (await write(deps, by, [{ ...id, value: null }]));
+      const endedBans = await endBansOf(id, by, deps);
+      if (endedBans.length > 0) return { ...value, ...outcome, endedBans };
+      if (value === undefined) throw missing();
       return { ...value, ...outcome };
     },
   );
+}
+
+/**
+ * Ends the bans of an address that is unblocked. Returns the names of the limits that had one.
+ * @throws ProblemError 503 if the store is unreachable
+ */
+async function endBansOf(
+  id: RecordId,
+  by: string | undefined,
+  { keys, logger }: AdminDeps,
+): Promise<readonly string[]> {
+  if (id.kind !== 'block' || !id.client.startsWith('ip=')) return [];
+
+  const limits = await orUnavailable(keys.endBans(id.client.slice('ip='.length)));
+  if (limits.length > 0) logger.info({ by, client: id.client, limits }, 'bans ended');
+  return limits;
 }
 
 /** Returns the scopes that can read a record: `read`, and the scope that can change it. */
@@ -215,13 +244,17 @@ function addList(app: AdminApp, deps: AdminDeps, list: ClientList): void {
     const config = deps.config();
     const isWide = (client: string) =>
       kind === 'block' && whyBlockIsWide(client, config) !== undefined;
-    const configured = { customer: [], block: config.block, exemption: config.exempt };
+    const configured = {
+      customer: [],
+      block: config.block.map(blockId),
+      exemption: config.exempt.map(clientId),
+    };
     const inFile = after === '' ? configured[kind] : [];
     return {
       clients: [
-        ...inFile.map((client) => ({ client: clientId(client), source: 'file' })),
+        ...inFile.map((client) => ({ client: shownId(client), source: 'file' })),
         ...page.map(({ client, value }) => ({
-          client,
+          client: shownId(client),
           ...value,
           ...(isWide(client) && { wide: true }),
         })),

@@ -10,6 +10,12 @@ import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
+import {
+  isUserAgentPattern,
+  MAX_BLOCK_PATTERNS,
+  TOO_MANY_PATTERNS,
+  wildcardErrorOf,
+} from '../user-agent-patterns.ts';
 import { hasCondition } from './check-conditions.ts';
 import { checkIssuers } from './check-issuers.ts';
 import { checkPresence } from './check-tls.ts';
@@ -25,6 +31,7 @@ export function checkCustomers(context: ValidationContext): void {
   checkIssuers(context);
   checkPresence(customers, 'customers', context);
   for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, context);
+  checkPatternCount(context);
   for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, context);
 
   const canIdentifyCustomers = customersOf(context.file) !== undefined;
@@ -57,24 +64,27 @@ function checkPlanSource(
   reporter(context, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
 }
 
-/** Checks an entry of `block` or `exempt`. These are found by their exact value. */
+/** Checks an entry of `block` or `exempt`. */
 function checkClient(
-  { source, value }: ClientPattern,
+  list: 'block' | 'exemption',
+  client: ClientPattern,
   path: string,
   context: ValidationContext,
 ): void {
-  checkPresence([source], path, context);
-  if (!value.includes('*')) return;
+  checkPresence([client.source], path, context);
+  const error = wildcardErrorOf(list, client);
+  if (error !== undefined) reporter(context, 'bad-client').atValue(path, error.message, error.hint);
+}
 
-  const message = 'block and exempt compare whole values, so * is not a pattern here';
-  const hint = path.startsWith('block/')
-    ? `use a limit with key: ${formatSource(source)} and an override with deny: true`
-    : 'use except on a limit';
-  reporter(context, 'bad-client').atValue(path, message, hint);
+function checkPatternCount(context: ValidationContext): void {
+  if (context.file.block.filter(isUserAgentPattern).length <= MAX_BLOCK_PATTERNS) return;
+
+  const { message, hint } = TOO_MANY_PATTERNS;
+  reporter(context, 'bad-client').atKey('block', message, hint);
 }
 
 function checkBlock(client: ClientPattern, path: string, context: ValidationContext): void {
-  checkClient(client, path, context);
+  checkClient('block', client, path, context);
   if (!matchesAllAddresses(client)) return;
 
   warner(context, 'blocked-all').atValue(path, `${client.value} blocks all clients`, 'remove it');
@@ -92,7 +102,7 @@ function checkExemption(client: ClientPattern, path: string, context: Validation
   const warn = (message: string, hint: string): void =>
     warner(context, 'open-exemption').atValue(path, message, hint);
 
-  checkClient(client, path, context);
+  checkClient('exemption', client, path, context);
   if (matchesAllAddresses(client)) {
     warn(`${value} exempts all clients`, 'remove it');
   }

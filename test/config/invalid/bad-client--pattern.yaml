@@ -1,6 +1,6 @@
-# expect: 3:9: block and exempt compare whole values, so * is not a pattern here (use a limit with key: header:user-agent and an override with deny: true)
-# expect: 4:10: block and exempt compare whole values, so * is not a pattern here (use except on a limit)
-block: ["header:user-agent=*Bytespider*"]
+# expect: 3:9: block takes patterns only for header:user-agent (use a limit with match and deny: true, or write %2A for a literal *)
+# expect: 4:10: exempt takes no patterns (use except on a limit, or write %2A for a literal *)
+block: ["header:x-tenant=trial-*"]
 exempt: ["header:x-api-key=partner-*"]
 upstreams:
   api:

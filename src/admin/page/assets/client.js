@@ -119,7 +119,8 @@ function openClient(title, limit, key = '') {
   setText(byId('client-title'), title);
   setText(error, '');
   ofKey.hidden = limit === undefined;
-  client.value = (limit && clientOf(limit, key)) ?? '';
+  // A key names one client, so its `*` is not a wildcard.
+  client.value = (limit && clientOf(limit, key))?.replaceAll('*', '%2A') ?? '';
   if (limit !== undefined) {
     setText(byId('client-id'), `${limit.name}: ${key}`);
     path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${encodeURIComponent(key)}`;

@@ -1,0 +1,95 @@
+/**
+ * Patterns for the user agent, which are the only patterns in `block`. A `*` stands for any text,
+ * and case is ignored. Percent-escapes stand for their characters, so `%2A` is a literal `*`. A
+ * value without a `*` is no pattern, and names exactly one user agent.
+ */
+import { unescape as percentDecoded } from 'node:querystring';
+import { compileGlob } from '../core/text/patterns.ts';
+import type { ClientPattern } from './key-sources.ts';
+
+/** Each request is compared with every pattern. */
+export const MAX_BLOCK_PATTERNS = 100;
+/** Patterns are not hashed, so they become part of the IDs of records. */
+const MAX_PATTERN_LENGTH = 200;
+
+/** Replaces a literal `*` during matching. No header can contain this character. */
+const LITERAL_STAR = '\0';
+
+const WINDOWS = 'Mozilla/5.0 (Windows NT 10.0; Win64; x64';
+const MAC = 'Mozilla/5.0 (Macintosh; Intel Mac OS X 10_15_7)';
+const ANDROID = 'Mozilla/5.0 (Linux; Android 10; K)';
+const IPHONE = 'Mozilla/5.0 (iPhone; CPU iPhone OS 18_6 like Mac OS X)';
+const BLINK = 'AppleWebKit/537.36 (KHTML, like Gecko)';
+const WEBKIT = 'AppleWebKit/605.1.15 (KHTML, like Gecko)';
+const CHROME = 'Chrome/140.0.0.0';
+
+/** One version of each common browser. A pattern for another single version is not recognized. */
+const COMMON_BROWSERS = [
+  `${WINDOWS}) ${BLINK} ${CHROME} Safari/537.36`,
+  `${WINDOWS}) ${BLINK} ${CHROME} Safari/537.36 Edg/140.0.0.0`,
+  `${WINDOWS}) ${BLINK} ${CHROME} Safari/537.36 OPR/124.0.0.0`,
+  `${WINDOWS}; rv:143.0) Gecko/20100101 Firefox/143.0`,
+  `${MAC} ${BLINK} ${CHROME} Safari/537.36`,
+  `${MAC} ${WEBKIT} Version/26.0 Safari/605.1.15`,
+  `${ANDROID} ${BLINK} ${CHROME} Mobile Safari/537.36`,
+  `${ANDROID} ${BLINK} SamsungBrowser/28.0 ${CHROME} Mobile Safari/537.36`,
+  `${IPHONE} ${WEBKIT} Version/26.0 Mobile/15E148 Safari/604.1`,
+  `${IPHONE} ${WEBKIT} CriOS/140.0.7339.122 Mobile/15E148 Safari/604.1`,
+  `Mozilla/5.0 (iPad; CPU OS 18_6 like Mac OS X) ${WEBKIT} Version/26.0 Mobile/15E148 Safari/604.1`,
+  `Mozilla/5.0 (X11; Linux x86_64) ${BLINK} ${CHROME} Safari/537.36`,
+  'Mozilla/5.0 (X11; Linux x86_64; rv:143.0) Gecko/20100101 Firefox/143.0',
+];
+
+/** Why a list does not accept a client. The texts omit its value, which may be a credential. */
+export interface ListingError {
+  readonly message: string;
+  readonly hint: string;
+}
+
+/** The error for each pattern after the first {@link MAX_BLOCK_PATTERNS}. */
+export const TOO_MANY_PATTERNS: ListingError = {
+  message: `block takes at most ${MAX_BLOCK_PATTERNS} patterns`,
+  hint: 'remove one, or use a limit with match and deny: true',
+};
+
+/** Returns whether a client in `block` is a pattern for the user agent. */
+export function isUserAgentPattern({ source, value }: ClientPattern): boolean {
+  return source.kind === 'header' && source.name === 'user-agent' && value.includes('*');
+}
+
+/** Compiles a pattern into a test for the value of a User-Agent header. */
+export function compileUserAgentPattern(pattern: string): (userAgent: string) => boolean {
+  const pieces = pattern.split('*').map((piece) => comparable(percentDecoded(piece)));
+  const fits = compileGlob(pieces.join('*'));
+  return (userAgent) => fits(comparable(userAgent));
+}
+
+function comparable(text: string): string {
+  return text.toLowerCase().replaceAll('*', LITERAL_STAR);
+}
+
+/** Returns why a list does not accept the `*` in a client, or `undefined` if nothing is wrong. */
+export function wildcardErrorOf(
+  list: 'block' | 'exemption',
+  client: ClientPattern,
+): ListingError | undefined {
+  if (!client.value.includes('*')) return undefined;
+
+  const literal = 'or write %2A for a literal *';
+  if (list === 'exemption') {
+    return { message: 'exempt takes no patterns', hint: `use except on a limit, ${literal}` };
+  }
+  if (!isUserAgentPattern(client)) {
+    const message = 'block takes patterns only for header:user-agent';
+    return { message, hint: `use a limit with match and deny: true, ${literal}` };
+  }
+
+  const hint = 'use the name of the bot, such as header:user-agent=*GPTBot*';
+  if (percentDecoded(client.value).length > MAX_PATTERN_LENGTH) {
+    return { message: `a pattern has at most ${MAX_PATTERN_LENGTH} characters`, hint };
+  }
+  if (COMMON_BROWSERS.some(compileUserAgentPattern(client.value))) {
+    return { message: 'this pattern would block common browsers', hint };
+  }
+  return undefined;
+}

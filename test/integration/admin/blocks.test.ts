@@ -1,0 +1,126 @@
+/** Blocks by a pattern for the user agent, and the ways to end the ban of an address. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { blockCommand } from '../../../src/cli/block.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { request } from '../../support/http.ts';
+
+const FIREFOX = 'Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0';
+
+function call(app: RunningApp, method: string, path: string) {
+  const change = { headers: { 'content-type': 'application/json' }, body: '{}' };
+  return request({ port: app.adminPort, method, path, ...(method === 'PUT' && change) });
+}
+
+const blockOf = (client: string): string => `/v1/blocked/${encodeURIComponent(client)}`;
+
+async function statusOf(app: RunningApp, headers: Record<string, string>): Promise<number> {
+  return (await request({ port: app.port, headers })).status;
+}
+
+describe('a pattern in block', () => {
+  const start = (block: readonly string[] = []) => startApp({ block, routes: [{ respond: {} }] });
+
+  it('applies in any case, from the file and from the API, and is shown as written', async () => {
+    await using app = await start(['header:user-agent=*GPTBot*']);
+    const added = 'header:user-agent=*Evil Crawler, v*';
+    assert.equal((await call(app, 'PUT', blockOf(added))).status, 200);
+
+    assert.equal(await statusOf(app, { 'user-agent': 'Mozilla/5.0 (gptbot/1.2)' }), 403);
+    assert.equal(await statusOf(app, { 'user-agent': 'An evil crawler, v2' }), 403);
+    assert.equal(await statusOf(app, { 'user-agent': FIREFOX }), 200);
+    assert.equal(await statusOf(app, {}), 200);
+    assert.deepEqual((await call(app, 'GET', '/v1/blocked')).json(), {
+      clients: [
+        { client: 'header:user-agent=*GPTBot*', source: 'file' },
+        { client: added, wide: true },
+      ],
+    });
+
+    assert.equal((await call(app, 'DELETE', blockOf(added))).status, 200);
+    assert.equal(await statusOf(app, { 'user-agent': 'An evil crawler, v2' }), 200);
+  });
+
+  it('is not what %2A or a hash names', async () => {
+    await using app = await start();
+    for (const exact of ['%2Aokhttp%2A', hashText('*okhttp*')]) {
+      const path = blockOf(`header:user-agent=${exact}`);
+      await call(app, 'PUT', path);
+      assert.equal(await statusOf(app, { 'user-agent': '*okhttp*' }), 403);
+      assert.equal(await statusOf(app, { 'user-agent': 'okhttp/4.12' }), 200);
+      assert.equal((await call(app, 'DELETE', path)).status, 200);
+    }
+
+    await call(app, 'PUT', blockOf('header:x-api-key=a%2Ab'));
+    assert.equal(await statusOf(app, { 'x-api-key': 'a*b' }), 403);
+  });
+
+  it('is refused if it fits browsers, or is not for the user agent', async () => {
+    await using app = await start();
+    const agents = ['*', 'Mozilla*', '*chrome*', '*iPhone*', '*Firefox/*', `${'a'.repeat(200)}*`];
+    const others = ['header:x-api-key=sk-*', 'jwt:sub=*', 'cookie:id=a*'];
+    for (const client of [...agents.map((each) => `header:user-agent=${each}`), ...others]) {
+      assert.equal((await call(app, 'PUT', blockOf(client))).status, 400, client);
+      await assert.rejects(blockCommand('PUT', client, {}), /pattern/);
+    }
+    assert.equal((await call(app, 'PUT', '/v1/exempt/header:user-agent=*probe*')).status, 400);
+  });
+
+  it('is refused after 100 others, which can still be replaced', async () => {
+    const patterns = Array.from({ length: 99 }, (_, i) => `header:user-agent=*bot${i}*`);
+    await using app = await start(patterns);
+    const put = async (name: string): Promise<number> =>
+      (await call(app, 'PUT', blockOf(`header:user-agent=${name}`))).status;
+
+    assert.equal(await put('*last*'), 200);
+    assert.equal(await put('*excess*'), 400);
+    assert.equal(await put('*last*'), 200);
+    assert.equal(await put('exact'), 200);
+  });
+
+  it('leaves a stored record with a literal * replaceable and removable', async () => {
+    await using app = await start();
+    await call(app, 'PUT', blockOf('jwt:sub=a%2A'));
+    assert.equal((await call(app, 'PUT', blockOf('jwt:sub=a*'))).status, 200);
+    assert.equal((await call(app, 'DELETE', blockOf('jwt:sub=a*'))).status, 200);
+
+    await call(app, 'PUT', blockOf('header:user-agent=%2A'));
+    assert.equal((await call(app, 'DELETE', blockOf('header:user-agent=*'))).status, 200);
+  });
+});
+
+for (const key of ['ip', 'header:x-api-key|ip']) {
+  for (const address of ['192.0.2.7', '2001:DB8:0:1::7']) {
+    it(`the plain address ${address} finds and ends its ban by ${key}`, async () => {
+      await using app = await startApp({
+        trustedProxies: ['127.0.0.1/32'],
+        routes: [{ respond: {}, limits: ['api'] }],
+        limits: { api: { key, rate: '1/1h', ban: '10h' } },
+      });
+      const send = () => statusOf(app, { 'x-forwarded-for': address });
+      const path = `/v1/limits/api/keys/${address}`;
+      const lookUp = async () => {
+        const found = (await call(app, 'GET', path)).json() as {
+          bannedMs?: number;
+          counters: { remaining: number }[];
+        };
+        return { isBanned: 'bannedMs' in found, remaining: found.counters[0]?.remaining };
+      };
+
+      assert.deepEqual([await send(), await send()], [200, 429]);
+      assert.deepEqual(await lookUp(), { isBanned: true, remaining: 0 });
+
+      assert.deepEqual((await call(app, 'DELETE', blockOf(address))).json(), {
+        endedBans: ['api'],
+      });
+      assert.deepEqual(await lookUp(), { isBanned: false, remaining: 0 });
+      assert.equal((await call(app, 'DELETE', blockOf(address))).status, 404);
+
+      assert.equal(await send(), 429);
+      await call(app, 'DELETE', path);
+      assert.deepEqual(await lookUp(), { isBanned: false, remaining: 1 });
+    });
+  }
+}
