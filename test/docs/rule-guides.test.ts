@@ -79,16 +79,17 @@ function assertShown(guide: string, reply: Reply): void {
 }
 
 describe('the rule in the README', () => {
-  it('bans a bot that keeps sending, but not a browser at its address', async () => {
+  it('bans the address of a bot that keeps sending, and no other', async () => {
     const recipe = readRecipe('Run a fleet', 'README.md')
       .replace(/^(?:listen|redis): .*\n/gm, '')
       .replace('upstream: shop', 'upstream: app');
     await using app = await start(recipe);
     const bot = { headers: { 'User-Agent': 'GPTBot' } };
 
-    assert.deepEqual(await statusesOf(app, 60, bot), { 200: 10, 429: 50 });
+    assert.deepEqual(await statusesOf(app, 610, bot), { 200: 10, 429: 600 });
     assert.ok(Number((await send(app, bot)).header('retry-after')) > 500);
-    assert.equal((await send(app)).status, 200);
+    assert.equal((await send(app)).status, 429);
+    assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
   });
 });
 
@@ -215,8 +216,8 @@ describe('the guide to bans', () => {
   it('bans a client that keeps sending, until its key is reset', async () => {
     await using app = await start(readRecipe('Ban clients that keep sending', BANS));
 
-    assert.deepEqual(await statusesOf(app, 148), { 200: 100, 429: 48 });
-    assert.ok((await secondsToWait(app)) < 120, 'the 49th denial starts no ban');
+    assert.deepEqual(await statusesOf(app, 698), { 200: 100, 429: 598 });
+    assert.ok((await secondsToWait(app)) < 120, 'the 599th denial starts no ban');
     await send(app);
     const seconds = await secondsToWait(app);
     assert.ok(seconds > 500 && seconds <= 660, `${seconds} s`);

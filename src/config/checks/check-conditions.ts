@@ -115,9 +115,21 @@ function checkExcept(limit: LimitShape, context: ValidationContext): void {
   }
 }
 
-/** Returns the maps of `except` that any client can fit. */
+/** Whether a map of `except` is the exception for all browsers, which send `Sec-Fetch-Site`. */
+export function sparesBrowsers(map: ConditionMap): boolean {
+  return map.every(
+    ({ part, patterns }) => formatPart(part) === 'header:sec-fetch-site' && patterns.includes('*'),
+  );
+}
+
+/**
+ * Returns the maps of `except` that any client can fit. A limit with `ban` may spare browsers,
+ * because a web page could otherwise get its readers banned.
+ */
 function openExceptionsOf(limit: LimitShape, context: ValidationContext): readonly ConditionMap[] {
-  return conditionMapsOf(limit.except).filter((entries) => isOpenToAll(entries, context));
+  return conditionMapsOf(limit.except)
+    .filter((entries) => limit.ban === undefined || !sparesBrowsers(entries))
+    .filter((entries) => isOpenToAll(entries, context));
 }
 
 /** Whether every request that fits `given` also fits one of `maps`. */
@@ -156,7 +168,7 @@ function isOpenToAll(entries: readonly ConditionEntry[], context: ValidationCont
 function evadableLimitOf(route: RouteShape, context: ValidationContext): LimitShape | undefined {
   const enforced = route.limits
     .flatMap(({ name }) => context.file.limits.get(name) ?? [])
-    .filter(({ mode }) => mode === 'enforce');
+    .filter(({ mode, deny }) => mode === 'enforce' && !deny);
   const canOmit = (part: readonly KeySource[]): boolean =>
     !route.requireCustomer && mayBeMissing(part);
 

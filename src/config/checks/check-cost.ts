@@ -136,7 +136,7 @@ function warnIfChargesDenials(
   if (!charge?.status.some(({ from }) => from === TOO_MANY_REQUESTS)) return;
 
   const message = 'charge sees a 429 of the upstream, but not the denials of Sluice';
-  const hint = 'to lock out clients that exceed a limit, set ban: 10m on that limit';
+  const hint = 'to lock out clients that exceed a limit, set ban on that limit';
   warner(context, 'unseen-denials').atValue(path, message, hint);
 }
 

@@ -8,7 +8,10 @@ const REDIS = 'redis: { url: redis://127.0.0.1:6379 }';
 const PEERS = 'peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }';
 
 function findingsOfBan(settings: string, more = ''): string[] {
-  return findingsOf({ banning: `ban: 10m, ${settings}`, other: 'key: ip' }, more);
+  return findingsOf(
+    { banning: `ban: { for: 10m, after: 600 }, ${settings}`, other: 'key: ip' },
+    more,
+  );
 }
 
 it('a key can be banned if each of its alternatives belongs to one client', () => {
@@ -69,10 +72,43 @@ it('a ban excludes otherwise, also if only one of the routes has it', () => {
   assert.equal('errors' in result && result.errors[0]?.code, 'idle-ban');
 });
 
+it('a rate gets the advice of 600 denials, unless it has charge', () => {
+  const findings = (settings: string): string[] => findingsOf({ a: `key: ip, ${settings}` });
+  assert.deepEqual(findings('ban: { for: 10m, after: 599 }'), ['early-ban']);
+  assert.deepEqual(findings('ban: { for: 10m, after: 600 }'), []);
+  assert.deepEqual(findings('ban: 10m, charge: { status: 401 }, reserve: 0'), []);
+});
+
+it('a trap by address gets a warning unless it spares browsers', () => {
+  const findings = (settings: string): string[] => {
+    const file = `
+routes: [{ respond: {}, limits: [trap] }]
+limits: { trap: { deny: true, ban: 1h, ${settings} } }`;
+    const result = loadConfig(file, 'sluice.yaml', {});
+    return ('errors' in result ? result.errors : result.warnings).map(({ code }) => code);
+  };
+  const trap = 'key: ip, match: { path: /.env }';
+  const browsers = 'header:sec-fetch-site: "*"';
+
+  assert.deepEqual(findings(trap), ['browser-trap']);
+  assert.deepEqual(findings(`${trap}, except: { ${browsers}, ip: 10.0.0.0/8 }`), ['browser-trap']);
+  assert.deepEqual(findings(`${trap}, except: { ${browsers} }`), []);
+  assert.deepEqual(findings(`${trap}, except: [{ ip: 10.0.0.0/8 }, { ${browsers} }]`), []);
+  assert.deepEqual(findings('key: ip, match: { header:user-agent: "*sqlmap*" }'), []);
+  assert.deepEqual(findings('key: header:x-api-key, match: { path: /.env }'), []);
+});
+
+it('the exception for browsers causes a warning only on a limit without ban', () => {
+  const spared = 'key: ip, except: { header:sec-fetch-site: "*" }';
+  assert.deepEqual(findingsOf({ a: `${spared}, ban: { for: 10m, after: 600 }` }), []);
+  assert.ok(findingsOf({ a: spared }).includes('open-except'));
+});
+
 it('mesh and gossip get the advice of a higher after', () => {
   for (const sharing of ['mesh', 'gossip']) {
+    const failures = 'charge: { status: 401 }, reserve: 0';
     const findings = (ban: string): string[] =>
-      findingsOf({ a: `key: ip, sharing: ${sharing}, ban: ${ban}` }, PEERS);
+      findingsOf({ a: `key: ip, ${failures}, sharing: ${sharing}, ban: ${ban}` }, PEERS);
     assert.deepEqual(findings('10m'), ['early-ban']);
     assert.deepEqual(findings('{ for: 10m, after: 20 }'), []);
   }
@@ -82,7 +118,7 @@ it('mesh and gossip need a ban of ten intervals, so that it ends at most 10% lat
   const peers = PEERS.replace('{', '{ interval: 3s,');
   for (const sharing of ['mesh', 'gossip']) {
     const findings = (time: string): string[] =>
-      findingsOf({ a: `key: ip, sharing: ${sharing}, ban: { for: ${time}, after: 20 }` }, peers);
+      findingsOf({ a: `key: ip, sharing: ${sharing}, ban: { for: ${time}, after: 600 }` }, peers);
     assert.deepEqual(findings('29s'), ['slow-interval']);
     assert.deepEqual(findings('30s'), []);
   }

@@ -10,4 +10,4 @@ limits:
     key: ip
     rate: 100/1m
     ipv4Prefix: 24
-    ban: 10m
+    ban: { for: 10m, after: 600 }
