@@ -21,7 +21,10 @@ export class DecisionReporter {
   }
 
   /** Reports the limits that deny a request by a rule, such as a blocked or missing key. */
-  reportRefusals({ refusal, shadowRefusals }: Demands, trace?: DecisionTrace): void {
+  reportRefusals(
+    { refusal, shadowRefusals }: Pick<Demands, 'refusal' | 'shadowRefusals'>,
+    trace?: DecisionTrace,
+  ): void {
     for (const limit of shadowRefusals) this.#count(limit, 'shadow_denied', trace);
     if (refusal === undefined || refusal.kind === 'invalid') return;
 

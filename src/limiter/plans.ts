@@ -73,7 +73,7 @@ export class Plans {
     this.#deps = deps;
     const hasCalendar = usageUnitOf(config) !== undefined;
     this.#ownerOf = hasCalendar && records ? ownerLookup(config.key, records) : undefined;
-    this.own = compilePlan(config, {}, undefined, clock);
+    this.own = compilePlan(config, { deny: config.deny }, undefined, clock);
     this.#named = new Map(
       [...config.plans].map(([name, numbers]) => [
         name,
@@ -215,6 +215,8 @@ export class Plans {
     const { records, clock, logger } = this.#deps;
     const config = this.#config;
     if (records === undefined || !records.hasOverrides(config.name)) return undefined;
+    // A record can date from the time when the limit had a rate.
+    if (config.deny) return undefined;
 
     const record = this.#overrideRecordOf(key, records);
     if (record === undefined) return undefined;

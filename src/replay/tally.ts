@@ -23,7 +23,7 @@ export class Tally {
   readonly #timeline = new Timeline();
   readonly #counts = {
     requests: 0,
-    /** Denied by a limit: 429 or 503. */
+    /** Denied by a limit: 403, 429 or 503. */
     denied: 0,
     /** No route matches: 404. */
     unrouted: 0,

@@ -11,6 +11,7 @@ const BASE = {
   onFailure: 'local',
   mode: 'shadow',
   whenMissing: 'skip',
+  deny: false,
   match: [],
   except: [],
   showKey: undefined,

@@ -14,12 +14,14 @@ export interface WrittenNumbers {
 /** A limit as in a configuration file. Only the settings that a law reads have a type. */
 export interface WrittenLimit extends WrittenNumbers {
   readonly key: string | readonly string[];
+  readonly deny?: boolean;
   readonly sharing?: string;
   readonly mode?: string;
   readonly wait?: string;
   readonly cost?: { readonly request: number | string; readonly response?: number };
+  readonly reserve?: string | number;
   readonly plan?: string;
-  readonly plans?: Readonly<Record<string, WrittenNumbers>>;
+  readonly plans?: Readonly<Record<string, WrittenNumbers & { readonly priority?: string }>>;
   readonly overrides?: readonly WrittenNumbers[];
   readonly [setting: string]: unknown;
 }
@@ -98,5 +100,20 @@ export const NOT_DRAWN: Readonly<Record<string, string>> = {
   'response.status': 'the laws recognize a denial by the status 429',
 };
 
+/** A limit with `deny` has few other settings, and always a `match`, so that some requests pass. */
+const DRAWN_WITH_DENY = {
+  deny: fc.constant(true),
+  match: fc.constantFrom(...CONDITIONS),
+  except: DRAWN.except,
+  key: DRAWN.key,
+  ban: DRAWN.ban,
+  mode: DRAWN.mode,
+  sharing: DRAWN.sharing,
+  onFailure: DRAWN.onFailure,
+};
+
 /** Draws a limit whose settings may contradict each other. Absent settings are undefined. */
-export const drawnLimits: fc.Arbitrary<unknown> = fc.record(DRAWN);
+export const drawnLimits: fc.Arbitrary<unknown> = fc.oneof(
+  { weight: 5, arbitrary: fc.record(DRAWN) },
+  { weight: 1, arbitrary: fc.record(DRAWN_WITH_DENY) },
+);

@@ -114,6 +114,7 @@ test('a file with many settings loads with all its values', () => {
     whenMissing: 'skip',
     match: [],
     except: [],
+    deny: false,
     ban: undefined,
     showKey: undefined,
     ipv4Prefix: undefined,

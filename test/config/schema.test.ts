@@ -92,6 +92,7 @@ const STRUCTURAL = new Set([
 ]);
 /** The errors among them that only Sluice finds. */
 const READER_ONLY = new Set([
+  'missing-key',
   'out-of-range--timer',
   'duplicate-entry--header',
   'duplicate-entry--cost',

@@ -84,7 +84,7 @@ function checkRequiredKeys(context: ValidationContext): boolean {
     ({ key, deny, ban }) => key.length === 0 && (!deny || ban !== undefined),
   );
   for (const { name, deny } of keyless) {
-    const message = `limit "${name}" requires a key${deny ? ' for its ban' : ''}`;
+    const message = `limit ${name} has no key${deny ? ' for its ban' : ''}`;
     reporter(context, 'missing-key').atKey(`limits/${name}`, message, 'for example key: ip');
   }
   return keyless.length === 0;

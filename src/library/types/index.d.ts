@@ -37,9 +37,12 @@ export interface LimitNumbers {
 /** The settings of a limit, with the names and defaults of the configuration file. */
 export interface LimitOptions {
   /**
-   * Units per window. If there are several rates, all apply. Required, except for `concurrency`.
+   * Units per window. If there are several rates, all apply. Required, except for `concurrency`
+   * and `deny`.
    */
   readonly rate?: Rate | readonly Rate[];
+  /** Adapters: in place of `rate`, refuses the requests to which the limit applies with a 403. */
+  readonly deny?: boolean;
   /**
    * What adapters count by: `ip`, `header:x-api-key`, `cookie:session`, or `header:x-api-key|ip`
    * for the first one present. Several parts are combined. Values of headers, cookies and
@@ -82,7 +85,7 @@ export interface LimitOptions {
   readonly fair?: string | readonly string[];
   /**
    * Denies all calls and requests of a key for this time, once the limit has denied it `after`
-   * times within its window (default: 1). `reset` ends a ban. It excludes `wait`, `lease`,
+   * times within a minute (default: 1). `reset` ends a ban. It excludes `wait`, `lease`,
    * `concurrency`, and `reserve` with a cost above 0.
    */
   readonly ban?: Duration | { readonly for: Duration; readonly after?: number };

@@ -1,5 +1,5 @@
 /**
- * Bans the keys that keep exceeding a limit.
+ * Bans the keys that a limit keeps denying.
  *
  * A ban is an ordinary counter of one unit, in the strategy of its limit. Each request checks it
  * at no cost, together with the rates of the limit. The denial that starts a ban charges the unit,
@@ -86,20 +86,18 @@ export class Bans {
   }
 
   /**
-   * Counts the final denial of a request by a limit, if it shows the excess of a key that is not
-   * banned. Returns whether the denial starts a ban.
+   * Counts the final denial of a request by a limit, if it is by `deny` or shows the excess of a
+   * key that is not banned. Returns whether the denial starts a ban.
    */
   countDenial(applied: AppliedLimit, { settings, check }: AppliedBan): boolean {
-    const windows = applied.rates
-      .filter(isExcess)
-      .flatMap(({ policy }) => ('windowMs' in policy ? [policy.windowMs] : []));
+    const { demand, rates } = applied;
     // In an outage, an instance denies above its share, although the key may be within its limit.
-    if (windows.length === 0 || failurePolicyOf(applied) !== undefined) return false;
+    const exceeds = rates.some(isExcess) && failurePolicyOf(applied) === undefined;
+    if (!exceeds && !demand.isDenial) return false;
 
-    const { demand } = applied;
     const now = this.#clock.now();
     const denials = this.#denialsOf(check) ?? this.#startCounting(demand, settings, check);
-    if (!windows.some((windowMs) => denials.add(windowMs, settings.after, now))) return false;
+    if (!denials.add(settings.after, now)) return false;
 
     void this.#start(demand, settings);
     return true;

@@ -79,6 +79,11 @@ export class Condition {
     return this.#mayHold(subject, isAnyEntry);
   }
 
+  /** Returns whether `except` frees a request, whether or not it fits `match`. */
+  excepts(subject: Subject): boolean {
+    return this.#exceptionFor(subject, isAnyEntry) !== undefined;
+  }
+
   /** Returns whether the limit can apply to a request, whatever its body contains. */
   mayHoldBeforeBody(subject: Subject): boolean {
     try {

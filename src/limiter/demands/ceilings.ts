@@ -36,7 +36,7 @@ function isNarrower(own: Demand, shared: Demand): boolean {
 function isCappedBy(shared: Demand, own: Demand): boolean {
   const { clientRank, shadow } = own.limit;
   const isOwn = clientRank > 0 && clientRank >= shared.limit.clientRank && own.key !== shared.key;
-  if (!isOwn || shadow) return false;
+  if (!isOwn || shadow || own.billedBy === 'nobody') return false;
 
   const unit = meteredUnitOf(shared.limit);
   return unit !== undefined && unit === meteredUnitOf(own.limit);

@@ -68,7 +68,8 @@ export function preflightRatesOf(
   return [...shares, ...preflightRates];
 }
 
-function addressKey(limit: Limit, request: LimitedRequest): string {
+/** Returns the key that stands in for a credential that is absent or cannot be verified. */
+export function addressKey(limit: Limit, request: LimitedRequest): string {
   return `ip=${limit.key.countedAddress(request.clientIp)}`;
 }
 

@@ -145,6 +145,13 @@ export function keyMissing(limit: string, missing: string): ProblemResponse {
   return { ...response, missingKeyPart: missing };
 }
 
+/** Creates the 403 for a request that a limit with `deny` refuses. */
+export function requestRefused(limit: string): Stopped {
+  const type = { type: 'about:blank', title: 'Forbidden' };
+  const members = { 'violated-policies': [limit] };
+  return stopped(problem(403, type, 'This request is not allowed.', members));
+}
+
 /**
  * Creates the 403 for a blocked client.
  *

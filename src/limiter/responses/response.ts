@@ -23,6 +23,7 @@ import {
   keyMissing,
   quotaExceeded,
   reducedCapacity,
+  requestRefused,
   tooManyTokens,
   unknownCustomer,
   withStatusOf,
@@ -94,7 +95,10 @@ export function responseToRefusal(refusal: Refusal): RequestDecision {
     return { ...stopped(response, limit.response.headers), denied, keys: [] };
   }
 
-  const keys = [{ limit: limit.name, plain: refusal.key, hashed: limit.key.idOf(refusal.key) }];
+  const { key } = refusal;
+  const keys =
+    key === undefined ? [] : [{ limit: limit.name, plain: key, hashed: limit.key.idOf(key) }];
+  if (refusal.kind === 'deny') return { ...requestRefused(limit.name), denied, keys };
   if (refusal.kind === 'blocked-key') {
     const end = limit.plans.endOfBlock(refusal.key);
     return { ...keyBlocked(end, limit.name), denied, keys };
@@ -140,12 +144,12 @@ function fieldsOf({ limits }: Evaluation, style: HeaderStyle): RateLimitFields {
     if (!isReported(applied)) continue;
 
     const { limit, plan } = applied.demand;
-    fields.addPolicies(plan.policyField);
+    if (plan.policyField !== '') fields.addPolicies(plan.policyField);
     for (const { planned, decision, cost, remaining, retryAfterMs } of applied.rates) {
       if (decision === undefined) continue;
 
-      // The cost of a metered limit is only an estimate.
-      const showsCost = cost !== 1 && !limit.isMetered;
+      // The cost of a metered limit is only an estimate, and the check of a ban has none.
+      const showsCost = cost !== 1 && !limit.isMetered && planned !== limit.ban?.rate;
       const item = showsCost ? withCostField(planned.item, cost) : planned.item;
       if (decision.allowed) fields.addAllowing(item, remaining, decision.resetMs);
       else fields.addDenying(item, remaining, retryAfterMs);

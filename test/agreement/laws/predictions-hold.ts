@@ -1,7 +1,7 @@
 /** `explain` and the `usage` route predict the next answer. */
 import { isPreflight } from '../drawn-requests.ts';
 import type { Observation } from '../history.ts';
-import { hasWait, REROUTED } from '../settings.ts';
+import { hasWait, REROUTED, reservesMaximum } from '../settings.ts';
 import type { Law } from './law.ts';
 import { assertOf, explainedLimitsOf } from './law.ts';
 
@@ -12,6 +12,11 @@ function predictsRefusal(observation: Observation): boolean {
   return isBlocked || explainedLimitsOf(observation).some(isRefusal);
 }
 
+/** Whether `explain` has said that a `deny` refuses the request, or sends it to its `otherwise`. */
+function predictsDeny(observation: Observation): boolean {
+  return explainedLimitsOf(observation).some(({ policies }) => policies.includes('deny: 403'));
+}
+
 /** Exceptions: `explain` rejects a malformed request, and neither prediction knows of outages. */
 function isPredictable({ explanation, request }: Observation): boolean {
   return explanation !== undefined && !request.isRedisDown;
@@ -20,12 +25,16 @@ function isPredictable({ explanation, request }: Observation): boolean {
 /** `explain` reads no counters. It predicts refusals, and which limits count a request. */
 export const explainPredicts: Law = ({ settings, observations }) => {
   // Exception: `explain` does not follow `otherwise` to limits that may refuse the request.
-  const mayRefuseLater = settings.uses.some(({ otherwise }) => otherwise?.limits?.length);
+  const hasLaterLimits = settings.uses.some(({ otherwise }) => otherwise?.limits?.length);
+  // Exception: it does not compare the reservation of `reserve: max` with the rate.
+  const mayRefuseLater = hasLaterLimits || reservesMaximum(settings);
 
   const judged = observations.filter(isPredictable);
   for (const observation of judged) {
     const { status, rateLimit = '' } = observation.answer;
-    if (predictsRefusal(observation)) {
+    if (predictsDeny(observation)) {
+      assertOf(observation, status !== 200, 'a predicted deny happens');
+    } else if (predictsRefusal(observation)) {
       assertOf(observation, status !== 200 && status !== REROUTED, 'a predicted refusal happens');
     } else if (!mayRefuseLater) {
       assertOf(observation, status !== 400 && status !== 403, 'a refusal is predicted');
@@ -50,7 +59,10 @@ export const usagePredicts: Law = ({ settings, observations }) => {
   for (const observation of observations.filter(isPredictable)) {
     const { request, quotas = [], answer } = observation;
     // Exceptions: preflights have their own counters, and a refusal does not depend on quota.
-    if (isPreflight(request) || predictsRefusal(observation)) continue;
+    if (isPreflight(request) || predictsRefusal(observation) || predictsDeny(observation)) continue;
+    // Exception: `usage` lists rates, and none of a limit applies outside its `match`.
+    const mayBeBanned = explainedLimitsOf(observation).some(({ applies, ban }) => ban && !applies);
+    if (mayBeBanned && answer.status === 429) continue;
 
     const limits = explainedLimitsOf(observation).filter(({ applies }) => applies);
     // Exception: the request to the `usage` route has another path, and so another key.

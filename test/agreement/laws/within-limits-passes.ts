@@ -11,7 +11,7 @@ import type { WrittenLimit, WrittenNumbers } from '../drawn-limits.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
 import { isPreflight } from '../drawn-requests.ts';
 import type { Settings } from '../settings.ts';
-import { hasWait, REROUTED } from '../settings.ts';
+import { enforcedLimitsOf, hasWait, REROUTED } from '../settings.ts';
 import type { Law } from './law.ts';
 import { assertOf, explainedLimitsOf } from './law.ts';
 
@@ -57,12 +57,17 @@ class Ledger {
   }
 
   /** Records a request, and returns whether its key has always been within the limit. */
-  add({ limit: name, key }: LimitExplanation, request: TimedRequest, chargedAtMs: number): boolean {
+  add(explained: LimitExplanation, request: TimedRequest, chargedAtMs: number): boolean {
+    const { limit: name, key, applies } = explained;
     const limit = this.#settings.limits[name];
     assert.ok(limit, `the limit ${name} exists`);
+    const id = `${name} ${key}`;
+    if (limit.deny && applies) {
+      this.#exceeded.add(id);
+      return false;
+    }
     if (key === undefined) return true;
 
-    const id = `${name} ${key}`;
     const spending = { units: unitsOf(limit, request), atMs: chargedAtMs };
     const spendings = [...(this.#spendings.get(id) ?? []), spending];
     this.#spendings.set(id, spendings);
@@ -74,6 +79,10 @@ class Ledger {
 }
 
 export const withinLimitsPasses: Law = ({ settings, observations }) => {
+  // Exception: a limit with `wait` keeps a part of its rate free for higher priorities.
+  const plans = enforcedLimitsOf(settings).flatMap((limit) => Object.values(limit.plans ?? {}));
+  if (hasWait(settings) && plans.some(({ priority }) => priority !== undefined)) return 0;
+
   const ledger = new Ledger(settings);
   let judged = 0;
 

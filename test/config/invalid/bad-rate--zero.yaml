@@ -1,4 +1,4 @@
-# expect: 11:11: "0/1m" is not a rate (the minimum count is 1; to block all requests, use an override with deny: true)
+# expect: 11:11: "0/1m" is not a rate (the minimum count is 1; to refuse requests, write deny: true in place of rate)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -75,12 +75,15 @@ describe('a ban', () => {
     assert.equal(strategy.size, 1);
   });
 
-  it('counts only the denials within one window', async () => {
+  it('counts the denials within a minute, whatever the window of the rate is', async () => {
     const { clock, send } = fleet(banning(3));
     for (let i = 0; i < 3; i++) {
+      await clock.advance(62_000);
       assert.equal(await send(3), 'ok denied denied');
-      await clock.advance(1_100);
     }
+
+    await clock.advance(58_000);
+    assert.equal(await send(2), 'ok banned');
   });
 
   it('is not extended by requests, and lasts at most 10% longer', async () => {

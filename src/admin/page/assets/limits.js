@@ -114,6 +114,7 @@ export class Limits {
  * @param {Limit} limit
  */
 export function ruleOf({ rates, max, key }) {
+  if (max === undefined && rates.length === 0) return 'deny';
   return `${max === undefined ? rates.join(' and ') : `${max} in flight`} by ${key.join(' + ')}`;
 }
 

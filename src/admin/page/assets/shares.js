@@ -61,6 +61,8 @@ function totalOf({ allowedPerSecond, deniedPerSecond }) {
  * @param {string} noun what `instances` counts
  */
 function summaryOf({ rates, max, key, sharing }, instances, noun) {
+  if (max === undefined && rates.length === 0) return 'This limit refuses all that it matches.';
+
   const quota = max === undefined ? rates.join(' and ') : `${max} at a time`;
   const rule = key.join() === 'global' ? `${quota} in total` : `${quota} per client`;
   if (instances === 1) return `${rule}.`;

@@ -1,0 +1,45 @@
+/** `deny: true` refuses the requests to which a limit applies, without a counter. */
+import type { KeySource, LimitConfig } from '../config/config.ts';
+import { hasNameOfCredential } from '../config/secret-names.ts';
+import { isPreflight } from './demands/preflight.ts';
+import type { Subject } from './demands/subject.ts';
+
+/** The `deny` of a limit. */
+export interface Deny {
+  /** Whether `except` reads a credential, which the preflight of an excepted request lacks. */
+  readonly passesPreflights: boolean;
+  /** Whether `match` or `except` reads a claim. */
+  readonly readsToken: boolean;
+}
+
+/** Browsers send none of these sources with a preflight, whatever their names are. */
+const CREDENTIAL_KINDS: ReadonlySet<string> = new Set(['cookie', 'jwt', 'customer', 'certificate']);
+
+/** Returns the `deny` of a limit, or `undefined` if it has none. */
+export function compileDeny({ deny, match, except }: LimitConfig): Deny | undefined {
+  if (!deny) return undefined;
+
+  const inMatch = match.flat().flatMap(({ part }) => part);
+  const inExcept = except.flat().flatMap(({ part }) => part);
+  return {
+    passesPreflights: inExcept.some(isMissingFromPreflights),
+    readsToken: [...inMatch, ...inExcept].some(({ kind }) => kind === 'jwt'),
+  };
+}
+
+/** A preflight has the query of its request, including a credential in it. */
+function isMissingFromPreflights(source: KeySource): boolean {
+  return source.kind === 'header' ? hasNameOfCredential(source) : CREDENTIAL_KINDS.has(source.kind);
+}
+
+/**
+ * Returns how `deny` refuses a request for which the condition of its limit holds, or `undefined`
+ * if the request passes. While no signing key is loaded, a claim might except the request.
+ */
+export function refusalKindOf(
+  deny: Deny,
+  { request, caller }: Subject,
+): 'deny' | 'unverified-token' | undefined {
+  if (deny.passesPreflights && isPreflight(request)) return undefined;
+  return deny.readsToken && caller.isUnverified ? 'unverified-token' : 'deny';
+}
