@@ -47,6 +47,7 @@ export const drawnSteps: fc.Arbitrary<unknown> = fc
     headers: fc.record({
       'x-api-key': sometimes(85, 'k1', 'k1', 'k1', 'k2'),
       'x-kind': sometimes(30, 'bot'),
+      'user-agent': sometimes(20, 'Mozilla/5.0 (gptbot/1.2)', 'Firefox'),
       'x-cost': sometimes(30, '1', '2', '3', '9', 'invalid'),
       'x-plan': sometimes(20, 'pro'),
     }),

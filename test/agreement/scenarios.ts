@@ -19,7 +19,7 @@ const MAX_STEPS = 30;
 /** The `block` and `exempt` of the configuration. */
 const DRAWN_LISTS = {
   exempt: sometimes(20, ['192.0.2.2']),
-  block: sometimes(15, ['192.0.2.3']),
+  block: sometimes(20, ['192.0.2.3'], ['header:user-agent=*GPTBot*']),
 };
 
 const drawnUses = fc.record({

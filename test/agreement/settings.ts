@@ -82,6 +82,11 @@ export function hasWait(settings: Settings): boolean {
   return enforcedLimitsOf(settings).some(({ wait }) => wait !== undefined);
 }
 
+/** Whether an enforced limit responds with 400 to a cost above its rate. */
+export function reservesMaximum(settings: Settings): boolean {
+  return enforcedLimitsOf(settings).some(({ reserve }) => reserve === 'max');
+}
+
 /** Whether some enforced limits count in memory, and others in Redis. */
 export function hasTwoStores(settings: Settings): boolean {
   return new Set(enforcedLimitsOf(settings).map(({ sharing }) => sharing)).size > 1;
