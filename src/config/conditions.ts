@@ -1,12 +1,19 @@
 /** Gives `match` and `except` of a limit the form that checks and the limiter use. */
 import assert from 'node:assert/strict';
+import type { ParseResult } from './addresses.ts';
 import type { KeySource } from './key-sources.ts';
-import { readKeyPart } from './key-sources.ts';
+import { readSource } from './key-sources.ts';
+
+const FIELD_HINT =
+  'use ip, asn, country, path, method, host, certificate, header:<name>, cookie:<name>, ' +
+  'query:<name>, param:<name>, body:<field>, jwt:<claim> or customer:team, ' +
+  'followed by a colon and a space';
 
 /** One field in a map of `match` or `except`. It holds if the value of the part matches one pattern. */
 export interface ConditionEntry {
   /** The part as it is written, which is also the last segment of the entry's place in the file. */
   readonly written: string;
+  /** The source. In `match`, a claim has a source for each issuer. */
   readonly part: readonly KeySource[];
   readonly patterns: readonly string[];
 }
@@ -25,11 +32,29 @@ export function conditionMapsOf(setting: readonly WrittenMap[]): readonly Condit
   return setting.map(conditionEntriesOf).filter((entries) => entries.length > 0);
 }
 
+/**
+ * Reads the name of a field in a condition. Messages do not quote it, because a typing error can
+ * make a credential a part of it, as in `header:x-api-key:secret`.
+ */
+export function readConditionField(text: string): ParseResult<KeySource> {
+  const invalid = (message: string, hint: string) => ({
+    error: { code: 'bad-key-part', message, hint },
+  });
+  if (text.includes('|')) {
+    return invalid('a condition has no alternatives with |', 'use a list: [{ a: … }, { b: … }]');
+  }
+
+  const source = readSource(text.trim());
+  if (typeof source === 'string') return invalid('this is not a field of a request', FIELD_HINT);
+  if (source.kind !== 'route') return { value: source };
+  return invalid('a condition cannot read the route', 'list the limit only on its routes');
+}
+
 /** Lists the entries of one valid map. */
 export function conditionEntriesOf(map: WrittenMap): ConditionMap {
   return Object.entries(map).map(([written, patterns]) => {
-    const part = readKeyPart(written);
-    assert('value' in part, 'the keys of a condition have been validated');
-    return { written, part: part.value, patterns };
+    const source = readConditionField(written);
+    assert('value' in source, 'the keys of a condition have been validated');
+    return { written, part: [source.value], patterns };
   });
 }

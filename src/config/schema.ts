@@ -1034,7 +1034,7 @@ const conditionPatterns = listOrOne(
 );
 
 const conditionMap = recordBy(
-  'keyPart',
+  'conditionField',
   conditionPatterns,
   {},
   'Fields of a request with their patterns. A request must fit all fields.',
@@ -1383,7 +1383,8 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
     },
     'Clients that get a 403 on all routes: `203.0.113.7`, `203.0.113.0/24`, ' +
-      '`header:x-api-key=…`, `cookie:…`, `query:…`, `jwt:sub=42` or `certificate=…`.',
+      '`header:x-api-key=…`, `cookie:…`, `query:…`, `jwt:sub=42` or `certificate=…`. Up to ' +
+      '100 entries can be patterns for the user agent, such as `header:user-agent=*GPTBot*`.',
   ),
   exempt: list(
     value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.'),

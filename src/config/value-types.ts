@@ -6,6 +6,7 @@
  * `duration`. {@link readValue} converts what the operator has written by that entry, or returns an
  * error with a hint.
  */
+
 import ipaddr from 'ipaddr.js';
 import { isForwardable, KNOWN_METHODS } from '../core/network/http.ts';
 import { hostPatternError, pathPatternError } from '../core/text/patterns.ts';
@@ -35,6 +36,7 @@ import {
   readRedisUrl,
   readServer,
 } from './addresses.ts';
+import { readConditionField } from './conditions.ts';
 import type { ErrorDescription } from './config-errors.ts';
 import type { KeySource } from './key-sources.ts';
 import { formatPart, HEADER_NAME, readClient, readKeyPart, readSource } from './key-sources.ts';
@@ -332,6 +334,7 @@ const TYPES = {
     read: readKeyPart,
     format: formatPart,
   }),
+  conditionField: text('a field of a request', { pattern: KEY_PART, read: readConditionField }),
   /** `none` is read as a part without sources. */
   keyPartOrNone: text('a part of a key, or none', {
     pattern: `none|${KEY_PART}`,

@@ -34,16 +34,38 @@ export function findCookie(field: string, name: string): string | undefined {
   for (let i = 0; i < pieces.length; i += 2) {
     const cookie = nameAt(pieces, i);
     const equals = cookie.indexOf('=');
-    if (equals === -1 || cookie.slice(0, equals).trim() !== name) continue;
-
-    // A value that contains `=` after a space or a quotation mark looks like the next cookie, as in
-    // `sid= YWJj=`.
-    const value = cookie.slice(equals + 1);
-    const [separator = ';', nextCookie = ''] = pieces.slice(i + 1);
-    const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
-    return cookieValue(isSplit ? value + separator + nextCookie : value);
+    if (equals !== -1 && cookie.slice(0, equals).trim() === name) return cookieValueAt(pieces, i);
   }
   return undefined;
+}
+
+/** Returns the values of all cookies in a Cookie field that a server could read as `name`. */
+export function cookiesReadAs(field: string, name: string): readonly string[] {
+  const pieces = splitCookies(field);
+  const values: string[] = [];
+  for (let i = 0; i < pieces.length; i += 2) {
+    const cookie = nameAt(pieces, i);
+    const [given = ''] = cookie.split('=', 1);
+    if (!isCookieReadAs(given.trim(), name)) continue;
+    values.push(given === cookie ? '' : cookieValueAt(pieces, i));
+  }
+  return values;
+}
+
+/** Returns the normalized value of the cookie at `index` in the result of {@link splitCookies}. */
+function cookieValueAt(pieces: readonly string[], index: number): string {
+  const cookie = nameAt(pieces, index);
+  const value = cookie.slice(cookie.indexOf('=') + 1);
+
+  // A value that contains `=` after a space or a quotation mark looks like the next cookie, as in
+  // `sid= YWJj=`.
+  const [separator = ';', nextCookie = ''] = pieces.slice(index + 1, index + 3);
+  const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
+  return cookieValue(isSplit ? value + separator + nextCookie : value);
+}
+
+function isCookieReadAs(given: string, name: string): boolean {
+  return isReadAs(percentDecoded(given), name) || isReadAs(bareName(given), name);
 }
 
 /** A value in quotes, or up to a space: Python's http.cookies ignores what follows. */
@@ -189,8 +211,7 @@ function firstCookies(value: string, names: readonly string[], seen: Set<string>
     const cookie = nameAt(pieces, i);
     const equals = cookie.indexOf('=');
     const given = (equals === -1 ? cookie : cookie.slice(0, equals)).trim();
-    const bare = bareName(given);
-    if (names.some((name) => isReadAs(percentDecoded(given), name) || isReadAs(bare, name))) {
+    if (names.some((name) => isCookieReadAs(given, name))) {
       if (equals === -1 || !names.includes(given) || seen.has(given)) continue;
       seen.add(given);
     }

@@ -82,6 +82,17 @@ export interface LimitedRequest {
    * @throws AmbiguousField if there are too many different values
    */
   queryValues(names: readonly string[]): readonly string[];
+  /**
+   * Returns every value that some server could read for a field, with repetitions and look-alike
+   * names. For a field of the body, these are the values in the query.
+   */
+  sentValues(field: SentField): readonly string[];
+}
+
+/** A field that a client can send several times, and under several spellings of its name. */
+export interface SentField {
+  readonly kind: 'header' | 'cookie' | 'query' | 'body';
+  readonly name: string;
 }
 
 /** The body of a request, which is a JSON object or a form. */
@@ -100,10 +111,12 @@ export interface RequestFields {
    */
   field(path: string): string | number | boolean | undefined;
   /**
-   * Returns a value only if every server reads it at this path. Unlike {@link field}, it finds
-   * neither another spelling of the name nor an element of an array.
+   * Returns the different values of a field that a condition reads, under any spelling of its name.
+   * Returns `undefined` if a value has not been read, such as an object or a text above 64 kB.
    */
-  exactField(path: string): string | number | boolean | undefined;
+  values(path: string): readonly string[] | undefined;
+  /** Returns whether the name occurs once, in exactly this spelling, and not with an array. */
+  isExact(path: string): boolean;
 }
 
 /** What keys can use of the sender of a request, once its credentials have been checked. */

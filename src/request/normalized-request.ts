@@ -8,7 +8,6 @@ import { RequestHead } from '../http/http-message.ts';
 import { isReadAs } from '../http/http-syntax.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { CLIENT_ERROR, HTTP_ERRORS } from '../http/problems/http-errors.ts';
-import { readingsOf } from './body/form-fields.ts';
 import { foldedName } from './body/json-fields.ts';
 import {
   findCookie,
@@ -19,13 +18,14 @@ import {
 } from './credential-spellings.ts';
 import { nameAt, valueAt } from './flat-fields.ts';
 import { readHost } from './host.ts';
-import type { LimitedRequest, RequestFields } from './limited-request.ts';
+import type { LimitedRequest, RequestFields, SentField } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
 import { paramOf, sentParamOf } from './path-params.ts';
 import { parseTarget } from './request-target.ts';
+import { cookieValuesIn, headerValuesIn, isReadAsField, parameterValuesIn } from './sent-values.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
 /** Bounds the work for one request, because each value is hashed in several spellings. */
@@ -273,6 +273,13 @@ export class NormalizedRequest implements LimitedRequest {
     throw new AmbiguousField(`The query must have ${most}: a rate limit depends on them.`);
   }
 
+  /** Returns every value that some server could read for a field, outside the body. */
+  sentValues({ kind, name }: SentField): readonly string[] {
+    if (kind === 'header') return headerValuesIn(this.head.raw, name);
+    if (kind === 'cookie') return cookieValuesIn(this.head.raw, name);
+    return parameterValuesIn(this.search, name, kind === 'body' ? isReadAsField : isReadAs);
+  }
+
   /** Finds the only parameter for which `isSpelling` says that a server could read it as `name`. */
   #parameter(
     name: string,
@@ -353,9 +360,4 @@ const SEMICOLON = ';'.charCodeAt(0);
 /** Whether some server ends a parameter of the query at this character. */
 function isSeparator(code: number): boolean {
   return code === AMPERSAND || code === SEMICOLON;
-}
-
-/** Whether a server could read the parameter `given` as the field at `path`. */
-function isReadAsField(given: string, path: string): boolean {
-  return isReadAs(given, path) || readingsOf(given).includes(foldedName(path));
 }

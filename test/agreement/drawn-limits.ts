@@ -38,7 +38,12 @@ export function sometimes<const T extends readonly unknown[]>(
   );
 }
 
-const CONDITIONS = [{ method: 'POST' }, { path: '/b' }, { 'header:x-kind': 'bot' }, [{ path: '/b' }, { method: 'POST', 'header:x-kind': 'bot' }]];
+const CONDITIONS = [
+  { method: 'POST' },
+  { path: '/b' },
+  { 'header:x-kind': 'bot' },
+  [{ path: '/b' }, { method: 'POST', 'header:x-kind': 'bot' }],
+];
 const NUMBERS = [
   { rate: '4/10s' },
   { rate: '6/10s', burst: 3 },

@@ -99,6 +99,11 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     paramValues: () => [],
     sentParam: () => undefined,
     queryField: (path) => own(parts.query, path),
+    sentValues: ({ kind, name }) => {
+      const { headers, cookies, query } = parts;
+      const value = own({ header: headers, cookie: cookies, query, body: query }[kind], name);
+      return value === undefined ? [] : [value];
+    },
     queryValues: (names) => names.flatMap((name) => own(parts.query, name) ?? []),
   };
 }

@@ -178,6 +178,10 @@ class Reader {
         this.#report(entry.keyAt, path, name.error);
         continue;
       }
+      if (keys !== undefined && isEmpty(entry.value)) {
+        this.#report(entry.keyAt, path, messages.FIELD_WITHOUT_VALUE);
+        continue;
+      }
 
       const innerPath = childPath(path, key);
       this.places.setKey(innerPath, entry.keyAt);
@@ -259,6 +263,11 @@ class Reader {
     this.#errors.add(offset, path, error);
     this.#errorCount += 1;
   }
+}
+
+/** Returns whether a key has no value. */
+function isEmpty(written: unknown): boolean {
+  return !isNode(written) || (isScalar(written) && written.value === null);
 }
 
 /** Returns the known key that is most similar to `key`, and prefers keys that are not set. */

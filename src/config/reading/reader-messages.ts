@@ -74,6 +74,13 @@ export function missingValue(path: string, setting: Setting): ErrorDescription {
   };
 }
 
+/** Omits the name, which contains the value if a space is missing: `query:key:secret`. */
+export const FIELD_WITHOUT_VALUE: ErrorDescription = {
+  code: 'wrong-type',
+  message: 'this field has no value',
+  hint: 'write a colon, a space and a pattern after it',
+};
+
 /** Describes a node of the wrong kind, such as a list in the place of a map. */
 export function wrongKind(node: Node, setting: Setting): ErrorDescription {
   return {

@@ -50,12 +50,14 @@ export interface LimitOptions {
    */
   readonly key?: string | readonly string[];
   /**
-   * Adapters: the limit applies only to requests for which each part of a key matches one of its
-   * patterns, such as `{ 'header:user-agent': '*bot*' }`. Case is ignored.
+   * Adapters: the limit applies only to requests for which each field matches one of its patterns,
+   * such as `{ 'header:user-agent': '*bot*' }`. Of a list, one entry is enough. Case is ignored.
    */
-  readonly match?: Readonly<Record<string, string | readonly string[]>>;
+  readonly match?:
+    | Readonly<Record<string, string | readonly string[]>>
+    | readonly Readonly<Record<string, string | readonly string[]>>[];
   /** Adapters: like `match`, for requests to which the limit does not apply. Case matters. */
-  readonly except?: Readonly<Record<string, string | readonly string[]>>;
+  readonly except?: NonNullable<LimitOptions['match']>;
   /** Default: `sliding-window` */
   readonly algorithm?: 'sliding-window' | 'fixed-window' | 'token-bucket' | 'concurrency';
   /** `sliding-window`: precision, from 12 to 60. Default: 36 */

@@ -5,12 +5,11 @@ import type { KeySource, LimitConfig } from '../../config/config.ts';
 import type { Caller } from '../../customers/callers.ts';
 import { isCredential } from '../../request/credential-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import { AmbiguousField } from '../../request/limited-request.ts';
 import type { EntryTest } from './entry-tests.ts';
 import { exceptTest, matchTest } from './entry-tests.ts';
 
 /** What a condition reads. Keys and plans that an application gives do not matter to it. */
-interface Subject {
+export interface ConditionSubject {
   readonly request: LimitedRequest;
   readonly caller: Caller;
 }
@@ -31,7 +30,6 @@ const TARGET_KINDS: ReadonlySet<string> = new Set([
   'param',
   'query',
   'method',
-  'route',
   'body',
 ]);
 
@@ -68,49 +66,39 @@ export class Condition {
     this.requiresBody = this.#match.flat().some(({ readsBody }) => readsBody);
   }
 
-  /**
-   * Returns whether the limit applies to a request.
-   *
-   * @throws AmbiguousField if the application could read another value than the limit
-   */
-  holds(subject: Subject): boolean {
-    // A request that `except` frees without its body must not be refused for a field of `match`.
-    if (this.requiresBody && !this.#mayHold(subject, isInHeader)) return false;
+  /** Returns whether the limit applies to a request. */
+  holds(subject: ConditionSubject): boolean {
     return this.#mayHold(subject, isAnyEntry);
   }
 
   /** Returns whether `except` frees a request, whether or not it fits `match`. */
-  excepts(subject: Subject): boolean {
+  excepts(subject: ConditionSubject): boolean {
     return this.#exceptionFor(subject, isAnyEntry) !== undefined;
   }
 
   /** Returns whether the limit can apply to a request, whatever its body contains. */
-  mayHoldBeforeBody(subject: Subject): boolean {
-    try {
-      return this.#mayHold(subject, isInHeader);
-    } catch (error) {
-      // The decision reads the value again, and refuses the request.
-      if (error instanceof AmbiguousField) return false;
-      throw error;
-    }
+  mayHoldBeforeBody(subject: ConditionSubject): boolean {
+    return this.#mayHold(subject, isInHeader);
   }
 
-  /**
-   * Returns whether the limit can apply to any request of the same sender.
-   *
-   * @throws AmbiguousField if the application could read another value than the limit
-   */
-  mayHoldForSender(subject: Subject): boolean {
+  /** Returns {@link requiresBody}, unless the request fits a map of `match` that reads no body. */
+  requiresBodyOf(subject: ConditionSubject | undefined): boolean {
+    if (!this.requiresBody || subject === undefined) return this.requiresBody;
+    return !this.#match.some(
+      (map) => map.every(isInHeader) && this.#failedEntry(map, subject, isAnyEntry) === undefined,
+    );
+  }
+
+  /** Returns whether the limit can apply to any request of the same sender. */
+  mayHoldForSender(subject: ConditionSubject): boolean {
     return this.#mayHold(subject, ({ describesSender }) => describesSender);
   }
 
   /**
    * Returns why the limit does not apply, or `undefined` if it does. The reason has neither values
    * nor patterns, which may be credentials.
-   *
-   * @throws AmbiguousField if the application could read another value than the limit
    */
-  whyNot(subject: Subject): string | undefined {
+  whyNot(subject: ConditionSubject): string | undefined {
     if (this.holds(subject)) return undefined;
     const exception = this.#exceptionFor(subject, isAnyEntry);
     if (exception !== undefined) {
@@ -127,11 +115,11 @@ export class Condition {
   }
 
   /** Tests the entries whose values are known, and assumes that the others let the limit apply. */
-  #mayHold(subject: Subject, isKnown: (entry: Entry) => boolean): boolean {
+  #mayHold(subject: ConditionSubject, isKnown: (entry: Entry) => boolean): boolean {
     return this.#mayMatch(subject, isKnown) && this.#exceptionFor(subject, isKnown) === undefined;
   }
 
-  #mayMatch(subject: Subject, isKnown: (entry: Entry) => boolean): boolean {
+  #mayMatch(subject: ConditionSubject, isKnown: (entry: Entry) => boolean): boolean {
     if (this.#match.length === 0) return true;
     return this.#match.some((map) => this.#failedEntry(map, subject, isKnown) === undefined);
   }
@@ -139,7 +127,7 @@ export class Condition {
   /** Returns the first entry of a map of `match` that is known not to hold. */
   #failedEntry(
     entries: EntryMap,
-    { request, caller }: Subject,
+    { request, caller }: ConditionSubject,
     isKnown: (entry: Entry) => boolean,
   ): Entry | undefined {
     const assumesClaims = caller.isUnverified && this.#matchesUnverified;
@@ -151,7 +139,7 @@ export class Condition {
 
   /** Returns the first map of `except` that the request is known to fit. */
   #exceptionFor(
-    { request, caller }: Subject,
+    { request, caller }: ConditionSubject,
     isKnown: (entry: Entry) => boolean,
   ): EntryMap | undefined {
     return this.#except.find((entries) =>

@@ -1,22 +1,27 @@
 /**
- * Compiles one entry of `match` or `except`. The value is read like a key with one part, and the
+ * Compiles one entry of `match` or `except`. Values are spelled like a key with one part, and the
  * patterns are those of overrides.
  *
- * Both settings err towards limiting. If upstreams may take a value for several others, `match`
- * holds if any of them matches, and `except` only if the value matches as it was sent.
+ * Both settings err towards limiting, and reject no request. `match` holds if any value that an
+ * upstream could read matches, or if a value has not been read. `except` holds only if the request
+ * has the field once, and the value matches as it was sent.
  */
+import assert from 'node:assert/strict';
 import { unescape as percentDecoded } from 'node:querystring';
 import type { ConditionEntry } from '../../config/conditions.ts';
 import type { KeySource } from '../../config/config.ts';
 import { IPV6_BITS } from '../../core/network/ip-address.ts';
 import { compileGlob } from '../../core/text/patterns.ts';
 import { possibleKeys } from '../../request/authorization.ts';
-import { folded } from '../../request/body/json-fields.ts';
-import { isAuthorization } from '../../request/credential-sources.ts';
+import { MAX_CONDITION_VALUES } from '../../request/body/field-values.ts';
+import { folded, MAX_TEXT } from '../../request/body/json-fields.ts';
+import { isAuthorization, isCredential, withoutBearer } from '../../request/credential-sources.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { hasHash } from '../../request/keys/key-hash.ts';
+import { readerOf } from '../../request/keys/key-sources.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
-import type { Identity, LimitedRequest } from '../../request/limited-request.ts';
+import type { Identity, LimitedRequest, SentField } from '../../request/limited-request.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
 import type { NormalPath } from '../../request/normalize-path.ts';
 import { normalizePath } from '../../request/normalize-path.ts';
 import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
@@ -24,71 +29,97 @@ import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
 import { isTypedPattern, typedPatternsOf } from './typed-patterns.ts';
 
-/**
- * Returns whether an entry holds for a request.
- *
- * @throws AmbiguousField if the application could read another value than the limit
- */
+/** Returns whether an entry holds for a request. */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
 
-/** The sources for which {@link otherReadingsOf} can find something, besides `Authorization`. */
-const KINDS_WITH_READINGS: ReadonlySet<string> = new Set(['path', 'method', 'param']);
+/** Returns values in the spelling of keys, or `undefined` if a value has not been read. */
+type TextsReader = (request: LimitedRequest, identity: Identity) => readonly string[] | undefined;
 
-/** Compiles an entry of `match`, which ignores case. */
+const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
+
+/** Compiles an entry of `match`, which ignores case. A claim has a source for each issuer. */
 export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
-  const reader = new KeyReader([part], IPV6_BITS);
-  const matchesKey = keyMatcher(patterns, reader);
-  const normalized = patterns.map((each) => reader.normalize(each));
-  const matchesFolded = anyGlob(normalized.map(foldedText));
-  const matchesTyped = anyTypedPattern(normalized);
-  const hasReadings = part.some(
-    (each) => KINDS_WITH_READINGS.has(each.kind) || isAuthorization(each),
-  );
-  const matches = (text: string, clientIp: string): boolean =>
-    matchesKey(text, clientIp) || matchesFolded(foldedText(text)) || matchesTyped(text);
+  const tests = part.map((source): EntryTest => {
+    const reader = new KeyReader([[source]], IPV6_BITS);
+    const textsOf = textsReaderOf(source, reader);
+    const matchesKey = keyMatcher(patterns, reader);
+    const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
+    const matchesFolded = anyGlob(foldedPatterns);
+    const matchesTyped = anyTypedPattern(foldedPatterns);
+    const matches = (text: string, clientIp: string): boolean => {
+      if (matchesKey(text, clientIp)) return true;
+      const plain = foldedText(text);
+      return matchesFolded(plain) || matchesTyped(plain);
+    };
 
-  return (request, identity) => {
-    const text = reader.read(request, identity);
-    if (text === undefined) return false;
-    if (matches(text, request.clientIp)) return true;
-    if (!hasReadings) return false;
-
-    const [source] = reader.sourcesOf(request, identity);
-    const readings = otherReadingsOf(source, request).map((reading) => tagIn(text) + reading);
-    if (reader.hasSchemes) readings.push(reader.bare(text), reader.withBearer(text));
-    return readings.some((reading) => matches(reading, request.clientIp));
-  };
+    return (request, identity) =>
+      textsOf(request, identity)?.some((text) => matches(text, request.clientIp)) ?? true;
+  });
+  return (request, identity) =>
+    tests.some((test) => unlessAmbiguous(test, request, identity) ?? true);
 }
 
 /** Compiles an entry of `except`, which respects case. */
 export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
+  const [source] = part;
+  assert(source !== undefined, 'an entry of except has one source');
   const reader = new KeyReader([part], IPV6_BITS);
   const matchesKey = keyMatcher(patterns, reader);
   const matchesHash = keyMatcher(patterns.filter(hasHash), reader);
   const matchesAsSent = anyGlob(patterns.map((each) => percentDecoded(each)));
 
-  return (request, identity) => {
+  const test: EntryTest = (request, identity) => {
+    // Keys have paths and fields of the body without their case.
+    if (source.kind === 'body') {
+      const value = exactFieldOf(request, source.name);
+      if (!value) return false;
+      return matchesAsSent(value) || matchesHash(escapeValue(folded(value)));
+    }
+    if (isSentField(source) && request.sentValues(source).length !== 1) return false;
+
     const text = reader.read(request, identity);
     if (text === undefined) return false;
 
-    // Keys have paths and fields of the body without their case.
-    const [source] = reader.sourcesOf(request, identity);
-    if (source?.kind === 'path') {
+    if (source.kind === 'path') {
       const path = pathOf(request);
       if (path === undefined || !hasPlainSegments(path)) return false;
-      return matchesAsSent(tagIn(text) + percentDecoded(path.match));
+      return matchesAsSent(percentDecoded(path.match));
     }
-    if (source?.kind === 'param') {
+    if (source.kind === 'param') {
       const value = request.sentParam(source.name);
-      return value !== undefined && matchesAsSent(tagIn(text) + value);
-    }
-    if (source?.kind === 'body') {
-      // A query parameter never fulfills `except`: the application may read only the body.
-      const value = request.body?.exactField(source.name);
-      return value !== undefined && (matchesAsSent(tagIn(text) + value) || matchesHash(text));
+      return value !== undefined && matchesAsSent(value);
     }
     return matchesKey(text, request.clientIp);
   };
+  return (request, identity) => unlessAmbiguous(test, request, identity) ?? false;
+}
+
+/** Runs a test. Returns `undefined` if servers disagree about the value that it reads. */
+function unlessAmbiguous(
+  test: EntryTest,
+  request: LimitedRequest,
+  identity: Identity,
+): boolean | undefined {
+  try {
+    return test(request, identity);
+  } catch (error) {
+    if (error instanceof AmbiguousField) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the value of a field of the body, if every server reads this value. */
+function exactFieldOf(request: LimitedRequest, name: string): string | undefined {
+  // Some applications read only the body, and others prefer a parameter of the query.
+  if (request.sentValues({ kind: 'body', name }).length > 0) return undefined;
+
+  const [value, ...others] = request.body?.values(name) ?? [];
+  if (value === undefined || others.length > 0 || value.includes('\0')) return undefined;
+  return request.body?.isExact(name) ? value : undefined;
+}
+
+function isSentField(source: KeySource): source is KeySource & SentField {
+  return SENT_KINDS.has(source.kind);
 }
 
 function keyMatcher(patterns: readonly string[], reader: KeyReader): OverrideLookup<boolean> {
@@ -101,18 +132,11 @@ function anyGlob(patterns: readonly string[]): (text: string) => boolean {
   return (text) => globs.some((matches) => matches(text));
 }
 
-/**
- * Compiles the patterns that are integers or booleans. A value can be long, so it is converted only
- * once, however many patterns there are.
- */
-function anyTypedPattern(patterns: readonly string[]): (text: string) => boolean {
-  const plainValueIn = (text: string): string => foldedText(text.slice(tagIn(text).length));
-  const typed = patterns.filter((pattern) => isTypedPattern(plainValueIn(pattern)));
-  if (typed.length === 0) return () => false;
-
-  const wanted = new Set(typed.map((pattern) => tagIn(pattern) + plainValueIn(pattern)));
-  return (text) =>
-    typedPatternsOf(plainValueIn(text)).some((each) => wanted.has(tagIn(text) + each));
+/** Compiles the folded patterns that are integers or booleans. */
+function anyTypedPattern(patterns: readonly string[]): (plain: string) => boolean {
+  const wanted = new Set(patterns.filter(isTypedPattern));
+  if (wanted.size === 0) return () => false;
+  return (plain) => typedPatternsOf(plain).some((each) => wanted.has(each));
 }
 
 /** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
@@ -120,24 +144,52 @@ function foldedText(text: string): string {
   return folded(percentDecoded(text));
 }
 
-/** Returns the tag at the start of the text of a key, such as `path=`, or '' if it has none. */
-function tagIn(text: string): string {
-  return text.slice(0, text.indexOf('=') + 1);
+/** Creates the reader of all values that applications may see for a source. */
+function textsReaderOf(source: KeySource, reader: KeyReader): TextsReader {
+  if (isSentField(source)) {
+    return (request) =>
+      valuesOf(source, request)?.flatMap((value) => spellingsOf(value, source, reader));
+  }
+
+  const read = readerOf(source, IPV6_BITS);
+  return (request, identity) => {
+    const value = read(request, identity);
+    return value ? [escapeValue(value), ...otherReadingsOf(source, request)] : [];
+  };
+}
+
+/** Returns the values of a field that are not empty, or `undefined` if some have not been read. */
+function valuesOf(field: SentField, request: LimitedRequest): readonly string[] | undefined {
+  const inBody = field.kind === 'body' && request.body ? request.body.values(field.name) : [];
+  const sent = new Set(request.sentValues(field));
+  if (inBody === undefined || sent.size > MAX_CONDITION_VALUES) return undefined;
+
+  // Some servers end a value at a zero byte.
+  return [...inBody, ...sent]
+    .flatMap((value) => (value.includes('\0') ? [value, ...value.split('\0', 1)] : value))
+    .filter((value) => value !== '');
+}
+
+/** Returns the text that a key has for a value, and the API keys that applications find in it. */
+function spellingsOf(value: string, source: KeySource, reader: KeyReader): readonly string[] {
+  // A hash in a pattern is that of a key, which is folded and short.
+  if (source.kind === 'body') return [escapeValue(value.length > MAX_TEXT ? value : folded(value))];
+
+  const text = reader.textOf([value]);
+  if (!isCredential(source)) return [text];
+
+  const hasScheme = isAuthorization(source) || withoutBearer(value) !== value;
+  const keys = hasScheme ? possibleKeys(value).map(escapeValue) : [];
+  return [text, ...keys, reader.bare(text), reader.withBearer(text)];
 }
 
 /** Returns the values that applications may see in place of the value of a source. */
-function otherReadingsOf(
-  source: KeySource | undefined,
-  request: LimitedRequest,
-): readonly string[] {
-  if (source?.kind === 'param') return request.paramValues(source.name).map(escapeValue);
-  if (source?.kind === 'header' && isAuthorization(source)) {
-    return possibleKeys(request.header(source.name) ?? '').map(escapeValue);
-  }
+function otherReadingsOf(source: KeySource, request: LimitedRequest): readonly string[] {
+  if (source.kind === 'param') return request.paramValues(source.name).map(escapeValue);
   // Applications handle HEAD like GET (RFC 9110, 9.3.2).
-  if (source?.kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
+  if (source.kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
 
-  const path = source?.kind === 'path' ? pathOf(request) : undefined;
+  const path = source.kind === 'path' ? pathOf(request) : undefined;
   if (path === undefined) return [];
   return allReadingsOf(path).flatMap((reading) => [reading, `${reading}/`]);
 }

@@ -6,10 +6,11 @@ import type { Steps } from '../../core/steps.ts';
 import { findByte, STEP_BYTES } from '../../core/steps.ts';
 import { parameterText } from '../credential-spellings.ts';
 import { remembered } from '../remembered.ts';
+import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
 import type { JsonField } from './json-fields.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
 
-/** Longer names and values are not decoded. A byte takes up to six characters: `%u0061`. */
+/** Longer names are not decoded. A byte takes up to six characters: `%u0061`. */
 export const MAX_ENCODED_BYTES = 6 * MAX_TEXT;
 
 /** The levels of a name such as `a[b][c]` that are compared. No limit reads a deeper field. */
@@ -22,6 +23,8 @@ type FormField = Pick<JsonField, 'names' | 'values' | 'value'>;
 export class FormFields {
   /** By folded name. Folding makes `user[name]` and `user.name` equal. */
   readonly #fields = new Map<string, FormField>();
+  /** All values of the fields that conditions read, by folded name. */
+  readonly #collected = new Map<string, FieldValues>();
   /** The names of the collected fields, as the form spells them. */
   readonly #spellings = new Set<string>();
 
@@ -32,6 +35,13 @@ export class FormFields {
     }
   }
 
+  /** Returns the collection to which {@link add} adds all values at one of the paths. */
+  collect(path: string): FieldValues {
+    const values = this.#collected.get(foldedName(path)) ?? new FieldValues();
+    this.#collected.set(foldedName(path), values);
+    return values;
+  }
+
   /** Returns what the form has at one of the paths that the constructor has received. */
   field(path: string): Readonly<FormField> {
     const field = this.#fields.get(foldedName(path));
@@ -40,12 +50,11 @@ export class FormFields {
   }
 
   /**
-   * Returns the value at a path if every server reads it there: the name occurs once, in exactly
-   * this spelling. A nested field has no such spelling: Rails reads `a[b]`, and Spring `a.b`.
+   * Returns whether every server reads a value at this path: the name occurs once, in exactly this
+   * spelling. A nested field has no such spelling: Rails reads `a[b]`, and Spring `a.b`.
    */
-  exactValue(path: string): FormField['value'] {
-    const { names, value } = this.field(path);
-    return names === 1 && this.#spellings.has(path) && !path.includes('.') ? value : undefined;
+  isExact(path: string): boolean {
+    return this.field(path).names === 1 && this.#spellings.has(path) && !path.includes('.');
   }
 
   /**
@@ -67,10 +76,12 @@ export class FormFields {
     if (field === undefined) return;
     field.names++;
     field.values++;
-    if (field.values > 1) return;
+    const collected = this.#collected.get(name);
+    if (field.values > 1 && !collected?.isComplete) return;
 
     const value = decode();
-    if (value !== undefined && Buffer.byteLength(value) <= MAX_TEXT) field.value = value;
+    collected?.add(value);
+    if (field.values === 1 && Buffer.byteLength(value ?? '') <= MAX_TEXT) field.value = value;
   }
 }
 
@@ -123,7 +134,7 @@ export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<bool
     // Some servers separate parameters at `;`, and others read it as a part of the value.
     const hasClearBounds = content[start - 1] !== SEMICOLON && content[end] !== SEMICOLON;
     const value = parameter.subarray(nameBytes + 1);
-    const isReadable = hasClearBounds && value.length <= MAX_ENCODED_BYTES;
+    const isReadable = hasClearBounds && value.length <= MAX_CONDITION_TEXT;
     fields.add(name, () => (isReadable ? parameterText(value.toString()) : undefined));
 
     if (end === content.length) return true;
@@ -144,28 +155,23 @@ const parameterPattern = remembered((name) => {
 });
 
 /**
- * Whether a field of a JSON body has another value if the body is read as a form, as Bottle does
+ * Finds the values that a field of a JSON body has if the body is read as a form, as Bottle does
  * whatever Content-Type says: `{"user":"decoy","x":"&user=ada&"}`.
  *
- * @param value what the JSON has at the path
+ * @returns undefined if there are too many values, or if a value is too long
  */
-export function* hasOtherValueAsForm(
-  content: Buffer,
-  path: string,
-  value: unknown,
-): Steps<boolean> {
+export function* findValuesAsForm(content: Buffer, path: string): Steps<string[] | undefined> {
   // A step also reads the beginning of the next step, because a parameter may lie in both.
   const windowBytes = STEP_BYTES + MAX_ENCODED_BYTES;
-  let count = 0;
+  const values: string[] = [];
   for (let at = 0; at < content.length; at += STEP_BYTES) {
     const text = content.toString('latin1', at, at + windowBytes);
     for (const [, found = ''] of text.matchAll(parameterPattern(path))) {
-      count++;
-      const other = parameterText(Buffer.from(found, 'latin1').toString());
-      if (other !== String(value) || count > MAX_NAMES) return true;
+      if (found.length === MAX_TEXT || values.length === MAX_NAMES) return undefined;
+      values.push(parameterText(Buffer.from(found, 'latin1').toString()));
       yield;
     }
     yield;
   }
-  return false;
+  return values;
 }

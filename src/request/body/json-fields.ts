@@ -3,14 +3,16 @@
  * usage from responses. It also counts how often a name occurs, which `JSON.parse` would hide.
  */
 import { Buffer } from 'node:buffer';
+import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
 
-/** Longer texts are not kept. */
+/** Longer texts are not kept, unless a condition reads them. */
 export const MAX_TEXT = 1_024;
 /**
  * A single object with more names where fields are wanted is invalid, because comparing them takes
  * time. Responses have no such bound, because a client could hide their usage behind many answers.
  */
 export const MAX_NAMES = 1_000;
+const MAX_CONDITION_TOKEN = MAX_CONDITION_TEXT + '""'.length;
 const MAX_DEPTH = 1_000;
 /** Responses repeat parts of their request further down, which must not hide their usage. */
 const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
@@ -84,6 +86,8 @@ export class JsonPaths {
 /** What the text has at a wanted field. */
 interface Place extends JsonField {
   readonly wanted: WantedField;
+  /** All values, if {@link JsonFields.collect} has asked for them. */
+  readonly collected: FieldValues | undefined;
   /** The name as the text has last spelled it. */
   spelling?: string;
   /** Where the last member with this name lies. */
@@ -105,6 +109,7 @@ export class JsonFields {
   readonly #root: Place;
   /** The wanted fields that the current object has named so far. */
   readonly #places = new Map<WantedField | undefined, Place>();
+  readonly #collected = new Map<WantedField | undefined, FieldValues>();
   readonly #onObject: (() => void) | undefined;
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
@@ -136,6 +141,14 @@ export class JsonFields {
     this.#place = this.#root;
   }
 
+  /** Returns the collection to which later writes add all values at one of the wanted paths. */
+  collect(path: string): FieldValues {
+    const wanted = this.#paths.at(path);
+    const values = this.#collected.get(wanted) ?? new FieldValues();
+    this.#collected.set(wanted, values);
+    return values;
+  }
+
   /** Returns what was found at one of the wanted paths. */
   field(path: string): Readonly<JsonField> {
     return this.#places.get(this.#paths.at(path)) ?? NONE;
@@ -146,18 +159,23 @@ export class JsonFields {
     return this.#places.get(this.#paths.at(path))?.span;
   }
 
-  /**
-   * Returns the value at a path if every server reads it there: each name on the way occurs once,
-   * in exactly this spelling, and not with an array. Returns `undefined` otherwise.
-   */
+  /** Returns the value at a path if {@link isExact} holds for it, and `undefined` otherwise. */
   exactValue(path: string): JsonField['value'] {
+    return this.isExact(path) ? this.field(path).value : undefined;
+  }
+
+  /**
+   * Returns whether every server reads a value at this path: each name on the way occurs once, in
+   * exactly this spelling, and not with an array.
+   */
+  isExact(path: string): boolean {
     let place = this.#root;
     for (const name of path.split('.')) {
       const member = this.#places.get(place.wanted.members.get(foldedName(name)));
-      if (member?.names !== 1 || member.spelling !== name || member.arrays > 0) return undefined;
+      if (member?.names !== 1 || member.spelling !== name || member.arrays > 0) return false;
       place = member;
     }
-    return place.value;
+    return true;
   }
 
   /**
@@ -173,9 +191,6 @@ export class JsonFields {
     const tokens = text.match(TOKENS) ?? [];
     const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];
     if (rest !== '') tokens.pop();
-    // A token that is too long is replaced by a short one of its kind that is still too long.
-    this.#rest =
-      rest.length > MAX_TEXT ? rest.slice(0, 1).padEnd(MAX_TEXT + 1, 'x') + backslash : rest;
 
     let at = 0;
     for (const token of tokens) {
@@ -186,6 +201,10 @@ export class JsonFields {
       this.#read(token);
       this.#cutBytes = 0;
     }
+
+    // A token that is too long is replaced by a short one of its kind that is still too long.
+    const max = this.#place?.collected?.isComplete ? MAX_CONDITION_TOKEN : MAX_TEXT;
+    this.#rest = rest.length > max ? rest.slice(0, 1).padEnd(max + 1, 'x') + backslash : rest;
     this.#cutBytes += rest.length - this.#rest.length;
     if (rest !== '' && this.#open.length === 0) this.#read(rest);
   }
@@ -220,6 +239,7 @@ export class JsonFields {
   #readValue(token: string): void {
     if (token === '{') {
       this.#found(undefined);
+      this.#place?.collected?.add(undefined);
       this.#enter('}', 'name');
     } else if (token === '[') {
       if (this.#place !== undefined) this.#place.arrays++;
@@ -228,9 +248,16 @@ export class JsonFields {
       this.state = /^["\w.+-]/.test(token) ? 'separator' : 'invalid';
       const isFirstValue = this.#place?.values === 0;
       this.#found(isFirstValue ? this.#parse(token) : undefined);
+      if (this.#place?.collected?.isComplete) this.#addValue(token, this.#place.collected);
       if (this.#place !== undefined) this.#measure(token, this.#place);
       this.#extendSpan(this.#place);
     }
+  }
+
+  /** Adds a string or a literal to the values of its field. `null` counts as missing. */
+  #addValue(token: string, values: FieldValues): void {
+    const value = this.#parse(token, MAX_CONDITION_TOKEN);
+    if (value !== null) values.add(value?.toString());
   }
 
   /** Notes that a value of a place ends with the current token. */
@@ -281,7 +308,7 @@ export class JsonFields {
     const wanted = parent.wanted.members.get(foldedName(String(name)));
     if (wanted === undefined) return;
 
-    this.#place = this.#places.get(wanted) ?? emptyPlace(wanted);
+    this.#place = this.#places.get(wanted) ?? emptyPlace(wanted, this.#collected.get(wanted));
     this.#places.set(wanted, this.#place);
     this.#place.names++;
     this.#place.spelling = String(name);
@@ -297,8 +324,8 @@ export class JsonFields {
   }
 
   /** Returns the value of a string or literal, or undefined if it is too long or invalid. */
-  #parse(token: string): JsonField['value'] {
-    if (token.length > MAX_TEXT) return undefined;
+  #parse(token: string, maxLength = MAX_TEXT): JsonField['value'] {
+    if (token.length > maxLength) return undefined;
     if (/^"[\w-]*"$/.test(token)) return token.slice(1, -1);
     try {
       return JSON.parse(Buffer.from(token, 'latin1').toString());
@@ -309,9 +336,15 @@ export class JsonFields {
   }
 }
 
-function emptyPlace(wanted: WantedField): Place {
-  return { wanted, ...NONE };
+function emptyPlace(wanted: WantedField, collected?: FieldValues): Place {
+  return { wanted, collected, ...NONE };
 }
+
+/**
+ * Normalization sorts each run of combining marks, in quadratic time, so it gets a text in pieces.
+ * No language has more than 30 marks in a row (Unicode Standard Annex 15, section 13).
+ */
+const NORMALIZED_PIECE = /.{1,32}/gsu;
 
 /**
  * A text as the most lenient servers and databases compare it: without case, accents and invisible
@@ -319,7 +352,9 @@ function emptyPlace(wanted: WantedField): Place {
  */
 export function folded(text: string): string {
   if (/^[!-~]*$/.test(text)) return text.toLowerCase();
-  const plain = text.normalize('NFKD').replace(/[\u0300-\u036f\p{C}]/gu, '');
+  const isAscii = !/[^\0-\x7f]/.test(text);
+  const decomposed = isAscii ? text : text.replace(NORMALIZED_PIECE, (it) => it.normalize('NFKD'));
+  const plain = decomposed.replace(/[\u0300-\u036f\p{C}]/gu, '');
   // `ı` and `i` differ in lower case only.
   return plain.toUpperCase().toLowerCase().trim();
 }

@@ -3,6 +3,7 @@ import { Buffer, isAscii } from 'node:buffer';
 import type { Steps } from '../../core/steps.ts';
 import { STEP_BYTES } from '../../core/steps.ts';
 import { parameterText } from '../credential-spellings.ts';
+import { MAX_CONDITION_TEXT } from './field-values.ts';
 import type { FormFields } from './form-fields.ts';
 import { MAX_ENCODED_BYTES } from './form-fields.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
@@ -112,7 +113,7 @@ function readPart(part: Buffer, fields: FormFields): boolean {
 
 /** Returns the value of a part, or undefined if it is too long or depends on the charset. */
 function textOf(value: Buffer, lines: readonly string[]): string | undefined {
-  if (value.length > MAX_TEXT) return undefined;
+  if (value.length > MAX_CONDITION_TEXT) return undefined;
   const isUtf8 = !lines.some((line) => ASCII_TYPE.test(line));
   return isUtf8 || isAscii(value) ? value.toString() : undefined;
 }

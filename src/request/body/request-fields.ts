@@ -13,7 +13,8 @@ import { joinedValues } from '../flat-fields.ts';
 import type { LimitedRequest, RequestFields } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
 import { findFiles } from './embedded-files.ts';
-import { FormFields, hasOtherValueAsForm, readUrlEncoded } from './form-fields.ts';
+import type { FieldValues } from './field-values.ts';
+import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields, JsonPaths } from './json-fields.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
@@ -30,8 +31,10 @@ export interface NeededBody {
    * because the rest of a body can have megabytes.
    */
   readonly paths: readonly string[];
-  /** The paths of keys. JSON is rejected if it has other values for them when read as a form. */
+  /** The paths of keys and conditions, for which JSON is also read as a form. */
   readonly keyPaths: readonly string[];
+  /** The paths of conditions, which read all values of a field, and longer texts. */
+  readonly conditionPaths?: readonly string[];
   /** Whether limits need to know the files that the body embeds. */
   readonly needsFiles?: boolean;
   /** Whether servers read the body of a request as JSON, whatever its Content-Type says. */
@@ -82,9 +85,10 @@ export function readFields(
 
 function* readJson(
   content: Buffer,
-  { paths, keyPaths, needsFiles }: NeededBody,
+  { paths, keyPaths, conditionPaths = [], needsFiles }: NeededBody,
 ): Steps<RequestFields | undefined> {
   const json = new JsonFields(new JsonPaths(paths));
+  const collected = new Map(conditionPaths.map((path) => [path, json.collect(path)]));
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
     json.write(content.subarray(at, at + STEP_BYTES));
     yield;
@@ -93,7 +97,11 @@ function* readJson(
 
   const hidden = new Set<string>();
   for (const path of keyPaths) {
-    if (yield* hasOtherValueAsForm(content, path, json.field(path).value)) hidden.add(path);
+    // `undefined` stands for values that have not been read.
+    for (const value of (yield* findValuesAsForm(content, path)) ?? [undefined]) {
+      if (value !== String(json.field(path).value)) hidden.add(path);
+      collected.get(path)?.add(value);
+    }
   }
 
   const files = needsFiles ? yield* findFiles(content) : [];
@@ -102,15 +110,23 @@ function* readJson(
     const rule = `The body must not contain "&${path}="`;
     throw new AmbiguousField(`${rule}: a rate limit depends on this field.`);
   };
-  return { content, files, json, field, exactField: (path) => json.exactValue(path) ?? undefined };
+  return {
+    content,
+    files,
+    json,
+    field,
+    values: (path) => valuesAt(collected, path),
+    isExact: (path) => json.isExact(path),
+  };
 }
 
 function* readForm(
   format: BodyFormat,
   content: Buffer,
-  { paths }: NeededBody,
+  { paths, conditionPaths = [] }: NeededBody,
 ): Steps<RequestFields | undefined> {
   const form = new FormFields(paths);
+  const collected = new Map(conditionPaths.map((path) => [path, form.collect(path)]));
   const isValid =
     format.kind === 'multipart'
       ? yield* readMultipart(content, format.boundary, form)
@@ -122,8 +138,18 @@ function* readForm(
     files: [],
     json: undefined,
     field: (path) => singleValue(form, path),
-    exactField: (path) => form.exactValue(path) ?? undefined,
+    values: (path) => valuesAt(collected, path),
+    isExact: (path) => form.isExact(path),
   };
+}
+
+/** A field that has not been collected has no values, because its limit did not need the body. */
+function valuesAt(
+  collected: ReadonlyMap<string, FieldValues>,
+  path: string,
+): ReturnType<RequestFields['values']> {
+  const values = collected.get(path);
+  return values === undefined ? [] : values.all();
 }
 
 /** @throws AmbiguousField if the field is repeated, an object, or too long */
@@ -150,7 +176,8 @@ export function failedFields(error: unknown): RequestFields {
   };
   return {
     field: fail,
-    exactField: fail,
+    values: fail,
+    isExact: fail,
     get json() {
       return fail();
     },

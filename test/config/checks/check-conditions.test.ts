@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { loadConfig } from '../../../src/config/load-config.ts';
 import { findingsOf } from './findings.ts';
 
 const BOTS = 'key: ip, match: { header:user-agent: "*bot*" }';
@@ -68,4 +69,38 @@ it('an except for a host with capital letters is rejected, because hosts have no
   assert.deepEqual(findings('except: { host: Shop.example, ip: 10.0.0.1 }'), ['idle-condition']);
   assert.deepEqual(findings('except: { host: shop.example, ip: 10.0.0.1 }'), []);
   assert.deepEqual(findings('match: { host: Shop.example }'), []);
+});
+
+it('each entry of a list is checked on its own', () => {
+  const findings = (conditions: string): string[] =>
+    findingsOf({ a: `key: ip, ${conditions}`, all: 'key: ip' });
+  assert.deepEqual(findings('except: [{ ip: 10.0.0.1 }, { method: GET }]'), ['open-except']);
+  assert.deepEqual(findings('match: [{ ip: 10.0.0.1 }, { path: login }]'), ['idle-condition']);
+
+  const both = '[{ ip: 10.0.0.1 }, { ip: 10.0.0.2 }]';
+  assert.deepEqual(findings(`match: ${both}, except: { ip: 10.0.0.1 }`), []);
+  assert.deepEqual(findings(`match: ${both}, except: ${both}`), ['never-denies']);
+});
+
+it('a condition reads neither the route nor alternatives', () => {
+  for (const field of ['route', 'header:x-id|ip']) {
+    assert.deepEqual(findingsOf({ a: `key: ip, match: { ${field}: x }` }), ['bad-key-part']);
+  }
+});
+
+it('an error about a mistyped condition does not show its secret', () => {
+  for (const except of [
+    '{ header:x-api-key:top-secret }',
+    '{ header:x-api-key=top-secret }',
+    '{ query:key:top-secret }',
+    '{ header:x-api-key: first, top-secret }',
+    '[header:x-api-key:top-secret]',
+    '[{ header:x-api-key:top-secret|ip }]',
+    '{ header:x-api-key: "top-secret }',
+  ]) {
+    const limits = `limits: { a: { key: ip, rate: 1/1s, except: ${except} } }`;
+    const result = loadConfig(`routes: [{ respond: {}, limits: [a] }]\n${limits}`, 'a.yaml', {});
+    assert.ok('errors' in result, except);
+    assert.doesNotMatch(JSON.stringify(result.errors), /top-secret/);
+  }
 });

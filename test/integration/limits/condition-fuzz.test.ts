@@ -1,6 +1,6 @@
 /**
  * No spelling that a common framework reads as the same value escapes a `match`. Each limit here is
- * used up, so a request must be refused, or reach the upstream without the value.
+ * used up, so a request must be refused.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -167,9 +167,7 @@ describe('a used-up limit with match', () => {
         );
         const reply = await send({ path: `/${query}`, headers });
 
-        const status = { counted: 429, 'bad-request': 400, removed: 200 }[spelling.expected];
-        assert.equal(reply.status, status, `${spelling.title}: ${query} ${flat.join(' ')}`);
-        if (status === 200) assert.ok(!reply.text().includes(value), reply.text());
+        assert.equal(reply.status, 429, `${spelling.title}: ${query} ${flat.join(' ')}`);
       }
     });
     await fc.assert(property, { numRuns: randomRuns(3), endOnFailure: true });

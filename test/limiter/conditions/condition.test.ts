@@ -69,6 +69,12 @@ describe('match', () => {
     assert.ok(await applies(config, { target: `/?q=${'x'.repeat(5_000)}caf%C3%A9%2C%20bar` }));
   });
 
+  it('is not evaded by padding that applications remove', async () => {
+    const target = `/?q=${'%E2%80%8B'.repeat(1_100)}%C3%81da`;
+    assert.ok(await applies(conditional({ 'query:q': ['ada'] }), { target }));
+    assert.ok(await applies(conditional({ 'query:q': ['ada'] }), { target: '/?q=ada%00x' }));
+  });
+
   it('covers the paths and methods that frameworks read as the pattern', async () => {
     const config = conditional({ path: ['/login', '/api/*', '/café'], method: ['GET'] });
     const paths = ['/Login/', '/login;x', '/login.json', '/index.php/login', '//l%6Fgin', '/api/'];
@@ -117,10 +123,6 @@ describe('match', () => {
       for (const value of same) assert.ok(await matches(value), value);
       for (const value of others) assert.ok(!(await matches(value)), value);
     }
-
-    const second = conditional({ 'header:x-id|query:q': ['query:q=42'] });
-    assert.ok(await applies(second, { target: '/?q=042' }));
-    assert.ok(!(await applies(second, { fields: ['x-id', '042'] })));
   });
 
   it('is asked before a missing key is denied', async () => {
@@ -219,12 +221,62 @@ describe('the gateway', () => {
   }
   const TEXT = 'Content-Type: text/plain';
 
-  it('rejects or removes what has two readings', async (t) => {
-    const post = await start(t, conditional({ 'header:x-tier': ['free'] }));
-    assert.equal((await post('/', '', 'X-Tier: free\r\nX-Tier: paid')).status, 400);
+  it('takes repeated and look-alike fields as further values', async (t) => {
+    const maps = ['header:x-tier', 'cookie:tier', 'query:tier'].map((name) => ({ [name]: ['a'] }));
+    const matching = await start(t, conditional(maps));
+    const excepting = await start(t, conditional({}, maps));
+    await matching('/?tier=a', '');
+    await excepting('/', '');
 
-    const echoed: Echoed = JSON.parse((await post('/', '', 'X_Tier: free')).body);
-    assert.deepEqual(values(echoed.rawHeaders, 'x_tier'), []);
+    for (const [target, fields] of [
+      ['/', 'X-Tier: b\r\nX-Tier: a'],
+      ['/', 'X-Tier: a\r\nX-Tier: a'],
+      ['/', 'X-Tier: a\r\nX_Tier: b'],
+      ['/', 'X_Tier: a'],
+      ['/', 'Cookie: tier=b; tier=a'],
+      ['/', 'Cookie: tier=a\r\nCookie: Tier=b'],
+      ['/?tier=b&tier=a', TEXT],
+      ['/?tier=a&Tier[]=b', TEXT],
+      ['/?x=1;tier=a', TEXT],
+    ] as const) {
+      assert.equal((await matching(target, '', fields)).status, 429, target + fields);
+      assert.equal((await excepting(target, '', fields)).status, 429, target + fields);
+    }
+
+    const others = await matching('/?tier=b&tier=c', '', 'X-Tier: b\r\nX-Tier: c\r\nX_Tier: d');
+    const echoed: Echoed = JSON.parse(others.body);
+    assert.deepEqual(values(echoed.rawHeaders, 'x_tier'), ['d']);
+  });
+
+  it('reads texts up to 64 kB, and applies the limit to longer texts', async (t) => {
+    const condition = { 'body:query': ['*mutation'] };
+    const matching = await start(t, conditional(condition));
+    const excepting = await start(t, conditional({}, condition));
+    await matching('/', '{"query":"mutation"}');
+    await excepting('/', '{}');
+
+    const part = '--b\r\nContent-Disposition: form-data; name="query"\r\n\r\n';
+    for (const [type, bodyOf] of [
+      ['application/json', (query: string) => JSON.stringify({ query })],
+      ['application/x-www-form-urlencoded', (query: string) => `query=${query}`],
+      ['multipart/form-data; boundary=b', (query: string) => `${part}${query}\r\n--b--`],
+    ] as const) {
+      const statusesOf = async (end: string, length: number) => {
+        const sent = ['/', bodyOf(end.padStart(length, 'x')), `Content-Type: ${type}`] as const;
+        return [(await matching(...sent)).status, (await excepting(...sent)).status];
+      };
+      assert.deepEqual(await statusesOf('query', 65_536), [200, 429], type);
+      assert.deepEqual(await statusesOf('mutation', 65_536), [429, 200], type);
+      assert.deepEqual(await statusesOf('query', 65_537), [429, 429], type);
+      assert.deepEqual(await statusesOf('mutation', 200_000), [429, 429], type);
+    }
+  });
+
+  it('requires no body of a request that fits another entry of the list', async (t) => {
+    const post = await start(t, conditional([{ 'body:model': ['a'] }, { path: ['/upload'] }]));
+    assert.equal((await post('/chat', 'text', TEXT)).status, 415);
+    assert.equal((await post('/upload', 'text', TEXT)).status, 200);
+    assert.equal((await post('/upload', 'text', TEXT)).status, 429);
   });
 
   it('reads a body only if the other entries hold, and then requires it', async (t) => {
@@ -235,12 +287,21 @@ describe('the gateway', () => {
     assert.equal((await post('/chat?pass=secret&model=a&model=b', call, TEXT)).status, 200);
 
     assert.equal((await post('/chat', call, TEXT)).status, 415);
-    for (const body of [`[${call}]`, '{"model":["a","gpt-5"]}', '{"model":"a","Model":"gpt-5"}']) {
-      assert.equal((await post('/chat', body)).status, 400, body);
-    }
+    assert.equal((await post('/chat', `[${call}]`)).status, 400);
 
     assert.equal((await post('/chat', call)).status, 200);
-    assert.equal((await post('/chat', call)).status, 429);
+    for (const body of [
+      call,
+      '{"model":["a","gpt-5"]}',
+      '{"model":"a","Model":"gpt-5"}',
+      '{"model":"a","x":"&model=gpt-5&"}',
+      '{"model":{"name":"a"}}',
+      JSON.stringify({ model: Array.from({ length: 101 }, (_, i) => i) }),
+    ]) {
+      assert.equal((await post('/chat', body)).status, 429, body);
+    }
+    assert.equal((await post('/chat?model=gpt-5', '{"model":"a"}')).status, 429);
+    assert.equal((await post('/chat?model=c', '{"model":["a","b"]}')).status, 200);
     assert.equal((await post('/chat', '{"model":"llama"}')).status, 200);
   });
 
@@ -260,18 +321,18 @@ describe('the gateway', () => {
   });
 
   it('frees no request by another spelling of a parameter, cookie or header', async (t) => {
-    const patterns = ['true', 'cookie:dry_run=true', 'header:dry-run=true'];
-    const except = { 'query:dry_run|cookie:dry_run|header:dry-run': patterns };
+    const fields = ['query:dry_run', 'cookie:dry_run', 'header:dry-run'];
+    const except = fields.map((field) => ({ [field]: ['true'] }));
     const post = await start(t, conditional({}, except));
     await post('/', '');
 
     assert.equal((await post('/?dry_run=true', '')).status, 200);
     assert.equal((await post('/', '', 'Cookie: dry_run=true')).status, 200);
     for (const query of ['DRY_RUN=true', 'dry.run=true', 'dry_run[]=true', 'a=1;dry_run=true']) {
-      assert.notEqual((await post(`/?${query}`, '')).status, 200, query);
+      assert.equal((await post(`/?${query}`, '')).status, 429, query);
     }
     for (const field of ['Cookie: DRY_RUN=true', 'Cookie: dry.run=true', 'Dry_Run: true']) {
-      assert.notEqual((await post('/', '', field)).status, 200, field);
+      assert.equal((await post('/', '', field)).status, 429, field);
     }
   });
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
+import { folded, JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
@@ -165,4 +165,10 @@ test('reads several objects with other text between them', () => {
     assert.deepEqual(values, [1, undefined, 2]);
     assert.equal(fields.state, 'start');
   }
+});
+
+test('normalizes a text in pieces, because sorting a run of marks takes quadratic time', (t) => {
+  const normalize = t.mock.method(String.prototype, 'normalize');
+  assert.equal(folded(`É${'\u0345'.repeat(3_800)}${'\u0334'.repeat(3_800)}`), 'e');
+  assert.ok(normalize.mock.calls.every((call) => String(call.this).length <= 64));
 });

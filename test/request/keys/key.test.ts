@@ -63,7 +63,8 @@ describe('a key', () => {
           content: Buffer.of(),
           files: [],
           field: () => value,
-          exactField: () => value,
+          values: () => [],
+          isExact: () => true,
         },
       });
     for (const value of ['ada', 'Ada ', 'ＡＤＡ', 'a\u200bda', 'ádà'])

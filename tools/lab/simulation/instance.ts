@@ -150,6 +150,7 @@ export class Instance {
       sentParam: () => undefined,
       queryField: () => undefined,
       queryValues: () => [],
+      sentValues: () => [],
     };
     const waiting = this.#limits.mayWait ? { signal, current: () => this.#limits } : undefined;
     return this.#limits.decide(request, { trace, waiting });
