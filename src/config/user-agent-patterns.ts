@@ -11,6 +11,11 @@ import type { ClientPattern } from './key-sources.ts';
 export const MAX_BLOCK_PATTERNS = 100;
 /** Patterns are not hashed, so they become part of the IDs of records. */
 const MAX_PATTERN_LENGTH = 200;
+/**
+ * Bounds the time that one request can cost. A client gains nothing by padding its user agent,
+ * because it could as well send another one.
+ */
+const MAX_COMPARED_LENGTH = 1_024;
 
 /** Replaces a literal `*` during matching. No header can contain this character. */
 const LITERAL_STAR = '\0';
@@ -57,11 +62,21 @@ export function isUserAgentPattern({ source, value }: ClientPattern): boolean {
   return source.kind === 'header' && source.name === 'user-agent' && value.includes('*');
 }
 
-/** Compiles a pattern into a test for the value of a User-Agent header. */
-export function compileUserAgentPattern(pattern: string): (userAgent: string) => boolean {
+/** Compiles patterns into a search that returns the keys of those that a user agent fits. */
+export function compileUserAgentPatterns(
+  patterns: ReadonlyMap<string, string>,
+): (userAgent: string) => readonly string[] {
+  const tests = Array.from(patterns, ([key, pattern]) => ({ key, fits: globOf(pattern) }));
+  return (userAgent) => {
+    const text = comparable(userAgent.slice(0, MAX_COMPARED_LENGTH));
+    return tests.filter(({ fits }) => fits(text)).map(({ key }) => key);
+  };
+}
+
+/** Compiles a pattern into a test for the results of {@link comparable}. */
+function globOf(pattern: string): (text: string) => boolean {
   const pieces = pattern.split('*').map((piece) => comparable(percentDecoded(piece)));
-  const fits = compileGlob(pieces.join('*'));
-  return (userAgent) => fits(comparable(userAgent));
+  return compileGlob(pieces.join('*'));
 }
 
 function comparable(text: string): string {
@@ -88,7 +103,7 @@ export function wildcardErrorOf(
   if (percentDecoded(client.value).length > MAX_PATTERN_LENGTH) {
     return { message: `a pattern has at most ${MAX_PATTERN_LENGTH} characters`, hint };
   }
-  if (COMMON_BROWSERS.some(compileUserAgentPattern(client.value))) {
+  if (COMMON_BROWSERS.map(comparable).some(globOf(client.value))) {
     return { message: 'this pattern would block common browsers', hint };
   }
   return undefined;

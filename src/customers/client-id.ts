@@ -11,7 +11,7 @@
 import type { ParseResult } from '../config/addresses.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, readClient, readKeyPart } from '../config/key-sources.ts';
-import { compileUserAgentPattern, isUserAgentPattern } from '../config/user-agent-patterns.ts';
+import { compileUserAgentPatterns, isUserAgentPattern } from '../config/user-agent-patterns.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { IPV4_BITS, IPV6_BITS, ipv4Bits } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
@@ -181,7 +181,7 @@ function countedSpellings(key: string): readonly string[] {
 
 /**
  * Returns what a client is known by, such as `credential` or `ip/24`. One reader finds all IDs of a
- * kind. Each pattern is a kind of its own.
+ * kind. Each pattern is a kind of its own, and is found by {@link patternReader}.
  */
 export function kindOfClient(id: string): string {
   if (isPatternId(id)) return id;
@@ -198,8 +198,6 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
     return ({ clientIp }) => idsOf(clientIp);
   }
 
-  if (isPatternId(id)) return patternReader(id);
-
   const kind = kindOfClient(id);
   if (kind === 'credential' && list === 'block') return blockedKeyReader();
 
@@ -209,13 +207,13 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
   return combined(sources.map((source) => clientReader(source)));
 }
 
-/** Creates a reader that returns the ID of a pattern if the user agent of a request fits it. */
-function patternReader(id: string): ClientReader {
-  const fits = compileUserAgentPattern(id.slice(USER_AGENT_PREFIX.length));
-  const ids = [id];
+/** Creates a reader that returns the IDs of those patterns that a request's user agent fits. */
+export function patternReader(ids: readonly string[]): ClientReader {
+  const patterns = new Map(ids.map((id) => [id, id.slice(USER_AGENT_PREFIX.length)]));
+  const search = compileUserAgentPatterns(patterns);
   return (request) => {
     const userAgent = request.header('user-agent');
-    return userAgent && fits(userAgent) ? ids : NO_IDS;
+    return userAgent ? search(userAgent) : NO_IDS;
   };
 }
 

@@ -5,7 +5,7 @@
  * time and rejects ambiguous credentials, so it ends when the last such client leaves its list.
  */
 import type { ClientReader } from './client-id.ts';
-import { kindOfClient, readerLike } from './client-id.ts';
+import { isPatternId, kindOfClient, patternReader, readerLike } from './client-id.ts';
 import type { ClientRecordId, RecordId } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
@@ -26,7 +26,11 @@ export interface ListReaders {
 
 /** Creates one reader for each kind of client, such as `credential` or `ip/24`, in each list. */
 export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
-  const blocked = readersByKind(listed.filter(({ kind }) => kind === 'block'));
+  const blocks = listed.filter(({ kind }) => kind === 'block');
+  const blocked = readersByKind(blocks.filter(({ client }) => !isPatternId(client)));
+  const patterns = blocks.map(({ client }) => client).filter(isPatternId);
+  if (patterns.length > 0) blocked.set('patterns', patternReader(patterns));
+
   const exempt = readersByKind(listed.filter(({ kind }) => kind === 'exemption'));
   const kinds = [...blocked.keys(), ...exempt.keys()];
   const isClaim = (kind: string): boolean => /^jwt[:@]/.test(kind);

@@ -8,7 +8,6 @@ import { effectiveRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
 import { customersOf } from '../config.ts';
-import { formatSource } from '../key-sources.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import {
   isUserAgentPattern,
