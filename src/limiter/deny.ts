@@ -1,8 +1,9 @@
 /** `deny: true` refuses the requests to which a limit applies, without a counter. */
 import type { KeySource, LimitConfig } from '../config/config.ts';
 import { hasNameOfCredential } from '../config/secret-names.ts';
+import type { Caller } from '../customers/callers.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import { isPreflight } from './demands/preflight.ts';
-import type { Subject } from './demands/subject.ts';
 
 /** The `deny` of a limit. */
 export interface Deny {
@@ -38,7 +39,7 @@ function isMissingFromPreflights(source: KeySource): boolean {
  */
 export function refusalKindOf(
   deny: Deny,
-  { request, caller }: Subject,
+  { request, caller }: { readonly request: LimitedRequest; readonly caller: Caller },
 ): 'deny' | 'unverified-token' | undefined {
   if (deny.passesPreflights && isPreflight(request)) return undefined;
   return deny.readsToken && caller.isUnverified ? 'unverified-token' : 'deny';
