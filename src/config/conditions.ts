@@ -9,7 +9,7 @@ const FIELD_HINT =
   'query:<name>, param:<name>, body:<field>, jwt:<claim> or customer:team, ' +
   'followed by a colon and a space';
 
-/** One field in a map of `match` or `except`. It holds if the value of the part matches one pattern. */
+/** One field in a map of `match` or `except`. It holds if its value matches one pattern. */
 export interface ConditionEntry {
   /** The part as it is written, which is also the last segment of the entry's place in the file. */
   readonly written: string;

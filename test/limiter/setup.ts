@@ -115,6 +115,7 @@ export function jsonBody(content: Buffer, paths: readonly string[]): RequestFiel
       isRequired: false,
       paths,
       keyPaths: [],
+      conditionPaths: paths,
       needsFiles: true,
     }),
   );

@@ -13,7 +13,6 @@ import { joinedValues } from '../flat-fields.ts';
 import type { LimitedRequest, RequestFields } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
 import { findFiles } from './embedded-files.ts';
-import type { FieldValues } from './field-values.ts';
 import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields, JsonPaths } from './json-fields.ts';
 import type { Boundary } from './multipart-fields.ts';
@@ -115,7 +114,7 @@ function* readJson(
     files,
     json,
     field,
-    values: (path) => valuesAt(collected, path),
+    values: (path) => collected.get(path)?.all(),
     isExact: (path) => json.isExact(path),
   };
 }
@@ -138,18 +137,9 @@ function* readForm(
     files: [],
     json: undefined,
     field: (path) => singleValue(form, path),
-    values: (path) => valuesAt(collected, path),
+    values: (path) => collected.get(path)?.all(),
     isExact: (path) => form.isExact(path),
   };
-}
-
-/** A field that has not been collected has no values, because its limit did not need the body. */
-function valuesAt(
-  collected: ReadonlyMap<string, FieldValues>,
-  path: string,
-): ReturnType<RequestFields['values']> {
-  const values = collected.get(path);
-  return values === undefined ? [] : values.all();
 }
 
 /** @throws AmbiguousField if the field is repeated, an object, or too long */
