@@ -122,16 +122,17 @@ export function readKeyPart(text: string): ParseResult<readonly KeySource[]> {
 }
 
 /**
- * Reads a client to block or exempt: an address, an address block, or `jwt:sub=42`. Messages do not
- * contain credentials.
+ * Reads a client to block or exempt: an address or an address block, with or without `ip=`, or
+ * `jwt:sub=42`. Messages do not contain credentials.
  */
 export function readClient(text: string): ParseResult<ClientPattern> {
-  const equals = text.indexOf('=');
-  if (equals === -1 && /[.:]/.test(text)) {
-    const block = readCidr(text);
+  const address = text.replace(/^ip=/, '');
+  if (!address.includes('=') && /[.:]/.test(address)) {
+    const block = readCidr(address);
     return 'error' in block ? block : { value: { source: { kind: 'ip' }, value: block.value } };
   }
 
+  const equals = text.indexOf('=');
   const source = readSource(text.slice(0, equals));
   const value = text.slice(equals + 1);
   if (typeof source === 'object' && identifiesClient(source) && value !== '') {

@@ -41,7 +41,7 @@ const USER_AGENT_PREFIX = 'header:user-agent=';
 
 /** Reads a client as it is written in `block`, or as an ID. */
 export function readClientOrId(text: string): ParseResult<ClientPattern> {
-  return readClient(text.replace(/^ip=/, '').replace(/^credential=/, 'header:x-api-key='));
+  return readClient(text.replace(/^credential=/, 'header:x-api-key='));
 }
 
 /** Parses one exact client as {@link readClientOrId} does. Returns its ID, or an error. */

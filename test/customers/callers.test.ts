@@ -239,3 +239,8 @@ describe('tokens', () => {
     assert.equal((await find(by('other'))).customer, undefined);
   });
 });
+
+it('the file takes an address with ip=, as the admin API does', () => {
+  assert.deepEqual(pattern('ip=203.0.113.7'), pattern('203.0.113.7'));
+  assert.deepEqual(pattern('ip=2001:db8::/32'), pattern('2001:db8::/32'));
+});
