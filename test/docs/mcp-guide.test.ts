@@ -69,15 +69,16 @@ describe('the guide to MCP', () => {
     assert.equal((await client.listTools()).tools.length, 2);
   });
 
-  it('rejects batches and calls with two readings', async () => {
+  it('rejects batches and ambiguous bodies, and counts a call with two methods', async () => {
     await using session = await openSession();
     const call = (id: number, more = ''): string =>
       `{"jsonrpc":"2.0","id":${id},${more}"method":"tools/call","params":{"name":"search"}}`;
 
-    assert.equal(await session.post(call(100)), 200);
     assert.equal(await session.post(`[${call(101)},${call(102)}]`), 400);
-    assert.equal(await session.post(call(103, '"method":"ping",')), 400);
+    assert.equal(await session.post(call(103, '"method":"ping",')), 200);
     assert.equal(await session.post(call(104, '"url":"/?a&method=b&",')), 400);
-    assert.deepEqual(session.calls, ['search']);
+    for (const id of [105, 106, 107, 108]) assert.equal(await session.post(call(id)), 200);
+    assert.equal(await session.post(call(109)), 429);
+    assert.equal(session.calls.length, 5);
   });
 });
