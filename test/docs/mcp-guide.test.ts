@@ -77,8 +77,10 @@ describe('the guide to MCP', () => {
     assert.equal(await session.post(`[${call(101)},${call(102)}]`), 400);
     assert.equal(await session.post(call(103, '"method":"ping",')), 200);
     assert.equal(await session.post(call(104, '"url":"/?a&method=b&",')), 400);
-    for (const id of [105, 106, 107, 108]) assert.equal(await session.post(call(id)), 200);
-    assert.equal(await session.post(call(109)), 429);
-    assert.equal(session.calls.length, 5);
+
+    // The rejected requests have cost a unit each, too.
+    for (const id of [105, 106]) assert.equal(await session.post(call(id)), 200);
+    assert.equal(await session.post(call(107)), 429);
+    assert.equal(session.calls.length, 3);
   });
 });
