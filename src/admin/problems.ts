@@ -26,15 +26,20 @@ export const ProblemSchema = Type.Object(
   { $id: 'Problem', description: 'Problem details, RFC 9457.' },
 );
 
-/** Converts a StoreError to a 503 response. */
-export async function orUnavailable<T>(result: Promise<T>): Promise<T> {
+/**
+ * Converts a StoreError to a 503 response.
+ *
+ * @param outcome what has happened, if the request may have been carried out in part
+ */
+export async function orUnavailable<T>(result: Promise<T>, outcome?: string): Promise<T> {
   try {
     return await result;
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
+    const cause = `the store is unreachable: ${reasonOf(error)}`;
     throw new ProblemError({
       status: 503,
-      detail: `the store is unreachable: ${reasonOf(error)}`,
+      detail: outcome === undefined ? cause : `${outcome}, because ${cause}`,
       hint: 'check the store, and sluice_store_errors_total',
     });
   }

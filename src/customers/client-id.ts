@@ -86,7 +86,7 @@ function addressId(addressOrBlock: string): string {
   const client = untranslated(address);
   if (isSingle) return `ip=${client}`;
 
-  // A block behind a translator stands for the block of the IPv4 addresses in its last 32 bits.
+  // A NAT64 network stands for the IPv4 network in its last 32 bits.
   const ipv4Length = Number(length) - (IPV6_BITS - IPV4_BITS);
   const isTranslated = client !== address && ipv4Length > 0;
   return `ip=${isTranslated ? networkOf(client, ipv4Length) : networkOf(address, Number(length))}`;

@@ -7,14 +7,22 @@ import { isPreflight } from './demands/preflight.ts';
 
 /** The `deny` of a limit. */
 export interface Deny {
-  /** Whether `except` reads a credential, which the preflight of an excepted request lacks. */
+  /** Whether `except` reads a credential or the body, which a preflight lacks. */
   readonly passesPreflights: boolean;
   /** Whether `match` or `except` reads a claim. */
   readonly readsToken: boolean;
+  /** Whether `except` reads a claim or the customer, which only a valid credential reveals. */
+  readonly exceptsByIdentity: boolean;
 }
 
 /** Browsers send none of these sources with a preflight, whatever their names are. */
-const CREDENTIAL_KINDS: ReadonlySet<string> = new Set(['cookie', 'jwt', 'customer', 'certificate']);
+const MISSING_KINDS: ReadonlySet<string> = new Set([
+  'cookie',
+  'jwt',
+  'customer',
+  'certificate',
+  'body',
+]);
 
 /** Returns the `deny` of a limit, or `undefined` if it has none. */
 export function compileDeny({ deny, match, except }: LimitConfig): Deny | undefined {
@@ -25,12 +33,16 @@ export function compileDeny({ deny, match, except }: LimitConfig): Deny | undefi
   return {
     passesPreflights: inExcept.some(isMissingFromPreflights),
     readsToken: [...inMatch, ...inExcept].some(({ kind }) => kind === 'jwt'),
+    exceptsByIdentity: inExcept.some(({ kind }) => kind === 'jwt' || kind === 'customer'),
   };
 }
 
-/** A preflight has the query of its request, including a credential in it. */
+/**
+ * A preflight has the query of its request, including a credential in it. It can also have any
+ * other header, from the browser or a proxy, and a forged preflight must not evade such a rule.
+ */
 function isMissingFromPreflights(source: KeySource): boolean {
-  return source.kind === 'header' ? hasNameOfCredential(source) : CREDENTIAL_KINDS.has(source.kind);
+  return source.kind === 'header' ? hasNameOfCredential(source) : MISSING_KINDS.has(source.kind);
 }
 
 /**

@@ -147,8 +147,8 @@ export class AwaitedBody implements BodyReader {
     const { request } = this.#downstream;
     const isEmpty = content.length === 0;
     // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-    const hasPrompt = parsing.needed.keyPaths.length > 0 && isKnownLlmCall(request);
-    const needed = hasPrompt ? { ...parsing.needed, keyPaths: [] } : parsing.needed;
+    const hasPrompt = parsing.needed.keyAndConditionPaths.length > 0 && isKnownLlmCall(request);
+    const needed = hasPrompt ? { ...parsing.needed, keyAndConditionPaths: [] } : parsing.needed;
     try {
       request.body = isEmpty ? undefined : yield* readFields(parsing.format, content, needed);
     } catch (error) {

@@ -1,6 +1,7 @@
 /** Customers, overrides, and blocked and exempt clients through the admin API. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { StoreError } from '../../src/core/errors.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Reply } from '../support/http.ts';
@@ -53,6 +54,25 @@ describe('records', () => {
     assert.equal((await api.send('DELETE', '/v1/blocked/203.0.113.7')).status, 404);
     const inFile = await api.send('DELETE', '/v1/blocked/192.0.2.0%2F24');
     assert.match(problemOf(inFile).hint ?? '', /configuration file/);
+  });
+
+  it('of blocks are reported as removed if the bans cannot be ended', async () => {
+    const fail = (): never => {
+      throw new StoreError('SLUICE_STORE_TIMEOUT', 'no answer');
+    };
+    const endBans = async () => fail();
+    await using api = await start({
+      keys: { peek: fail, reset: fail, remainingBanMs: fail, quotaOf: fail, endBans },
+    });
+    const path = '/v1/blocked/203.0.113.7';
+    await api.send('PUT', path, {});
+
+    const bans = 'bans may remain, because the store is unreachable: no answer';
+    assert.equal(
+      problemOf(await api.send('DELETE', path)).detail,
+      `the block is removed, but ${bans}`,
+    );
+    assert.equal(problemOf(await api.send('DELETE', path)).detail, bans);
   });
 
   it('end when they expire', async () => {

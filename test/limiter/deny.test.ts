@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { validateConfig } from '../../src/config/load-config.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { ANONYMOUS } from '../../src/customers/callers.ts';
+import { ANONYMOUS, refusedCaller } from '../../src/customers/callers.ts';
 import { createLimiter } from '../../src/library/index.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { FactParts } from './setup.ts';
@@ -95,11 +95,33 @@ describe('deny', () => {
     assert.deepEqual([await status({}, unknown), await status()], [429, 429]);
   });
 
-  it('passes a preflight only if except reads a credential', async () => {
+  it('bans no client whose expired token might have excepted it', async () => {
+    const jwt = { jwks: 'https://id.example/jwks', issuer: 'https://id.example/', audience: 'api' };
+    const { status } = site({ a: { ...TRAP, except: { 'jwt:role': 'admin' } } }, { jwt });
+    const expired = refusedCaller({ kind: 'invalid-token', problem: 'The token has expired.' });
+    const unknown = refusedCaller({ kind: 'unknown-customer' });
+
+    assert.deepEqual([await status(ENV, expired), await status()], [401, 200]);
+    assert.deepEqual([await status(ENV, unknown), await status()], [401, 429]);
+  });
+
+  it('finds and ends the ban of a key whose * is written as %2A', async () => {
+    const { compiled, status } = site({ a: { ...TRAP, key: 'header:x-api-key' } });
+    const headers = { 'x-api-key': 'a*b' };
+    await status({ ...ENV, headers });
+
+    assert.ok((await compiled.keys.remainingBanMs('a', 'a%2Ab')) > 0);
+    assert.equal(await compiled.keys.reset('a', 'a%2Ab'), true);
+    assert.equal(await status({ headers }), 200);
+  });
+
+  it('passes a preflight only if except reads a credential or the body', async () => {
     const statusWith = (except: object) => site({ a: { except, deny: true } }).status(PREFLIGHT);
 
     assert.equal(await statusWith({ 'header:x-admin-token': 'secret' }), 200);
     assert.equal(await statusWith({ 'cookie:beta': 'yes' }), 200);
+    assert.equal(await statusWith({ 'body:model': 'small' }), 200);
+    assert.equal(await statusWith({ 'header:sec-fetch-site': '*' }), 403);
     assert.equal(await statusWith({ ip: '192.168.0.0/16' }), 403);
   });
 

@@ -114,7 +114,7 @@ export function jsonBody(content: Buffer, paths: readonly string[]): RequestFiel
     readFields({ kind: 'json' }, content, {
       isRequired: false,
       paths,
-      keyPaths: [],
+      keyAndConditionPaths: [],
       conditionPaths: paths,
       needsFiles: true,
     }),

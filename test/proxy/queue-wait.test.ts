@@ -78,7 +78,7 @@ describe('a reload that makes a waiting request start again', () => {
     const limitsReading = (path: string): LimitSet => ({
       ...noLimits,
       mayWait: true,
-      body: { isRequired: true, paths: [path], keyPaths: [], needsFiles: false },
+      body: { isRequired: true, paths: [path], keyAndConditionPaths: [], needsFiles: false },
       // A request whose token has to be verified always starts again.
       identify: async () => ANONYMOUS,
       decide(request: LimitedRequest, options?: DecideOptions) {

@@ -43,7 +43,7 @@ async function startLimited(
   const { origin } = await startUpstream(t, echo);
   const limits = {
     ...limitSet(decide),
-    body: { isRequired, paths: ['username'], keyPaths: ['username'] },
+    body: { isRequired, paths: ['username'], keyAndConditionPaths: ['username'] },
   };
   return { ...(await startGateway(t, { servers: [origin], limits, ...options })), users };
 }

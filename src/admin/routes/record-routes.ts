@@ -188,7 +188,7 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
       requireAllForWideBlock(request, id, deps);
       const value = deps.records.read(id);
       const outcome = value && (await write(deps, by, [{ ...id, value: null }]));
-      const endedBans = await endBansOf(id, by, deps);
+      const endedBans = await endBansOf(id, { by, isRemoved: value !== undefined }, deps);
       if (endedBans.length > 0) return { ...value, ...outcome, endedBans };
       if (value === undefined) throw missing();
       return { ...value, ...outcome };
@@ -202,12 +202,13 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
  */
 async function endBansOf(
   id: RecordId,
-  by: string | undefined,
+  { by, isRemoved }: { readonly by: string | undefined; readonly isRemoved: boolean },
   { keys, logger }: AdminDeps,
 ): Promise<readonly string[]> {
   if (id.kind !== 'block' || !id.client.startsWith('ip=')) return [];
 
-  const limits = await orUnavailable(keys.endBans(id.client.slice('ip='.length)));
+  const outcome = isRemoved ? 'the block is removed, but bans may remain' : 'bans may remain';
+  const limits = await orUnavailable(keys.endBans(id.client.slice('ip='.length)), outcome);
   if (limits.length > 0) logger.info({ by, client: id.client, limits }, 'bans ended');
   return limits;
 }

@@ -93,7 +93,7 @@ export class Bans {
     const { demand, rates } = applied;
     // In an outage, an instance denies above its share, although the key may be within its limit.
     const exceeds = rates.some(isExcess) && failurePolicyOf(applied) === undefined;
-    if (!exceeds && !demand.isDenial) return false;
+    if (!exceeds && !demand.isRefusedByDeny) return false;
 
     const now = this.#clock.now();
     const denials = this.#denialsOf(check) ?? this.#startCounting(demand, settings, check);

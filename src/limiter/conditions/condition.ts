@@ -81,8 +81,11 @@ export class Condition {
     return this.#mayHold(subject, isInHeader);
   }
 
-  /** Returns {@link requiresBody}, unless the request fits a map of `match` that reads no body. */
-  requiresBodyOf(subject: ConditionSubject | undefined): boolean {
+  /**
+   * Returns whether this request must be refused if its body is unreadable. That is the case with
+   * {@link requiresBody}, unless the request already fits a map of `match` that reads no body.
+   */
+  refusesUnreadableBody(subject: ConditionSubject | undefined): boolean {
     if (!this.requiresBody || subject === undefined) return this.requiresBody;
     return !this.#match.some(
       (map) => map.every(isInHeader) && this.#failedEntry(map, subject, isAnyEntry) === undefined,

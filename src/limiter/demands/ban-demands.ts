@@ -1,6 +1,6 @@
 /** Creates the demands that have a ban and no rates: outside `match`, and for `deny`. */
 import { AmbiguousField } from '../../request/limited-request.ts';
-import { banOf } from '../bans/ban-check.ts';
+import { applicableBan } from '../bans/ban-check.ts';
 import type { Limit } from '../limit.ts';
 import type { Demand } from './demands.ts';
 import { isPreflight } from './preflight.ts';
@@ -19,7 +19,7 @@ export function demandOutsideMatch(limit: Limit, subject: Subject): Demand | und
 /** Returns the demand that counts a refusal by `deny` toward the ban of its limit. */
 export function demandOfDenial(limit: Limit, subject: Subject): Demand | undefined {
   const demand = banDemand(limit, subject);
-  return demand && { ...demand, isDenial: true };
+  return demand && { ...demand, isRefusedByDeny: true };
 }
 
 /** Returns `undefined` if the request cannot be banned, or if its key is missing or ambiguous. */
@@ -27,7 +27,7 @@ function banDemand(limit: Limit, subject: Subject): Demand | undefined {
   if (subject.caller.isExempt || isPreflight(subject.request)) return undefined;
 
   try {
-    const ban = banOf(limit, subject);
+    const ban = applicableBan(limit, subject);
     const found = ban && findPlan(limit, subject, false);
     if (found === undefined) return undefined;
 

@@ -6,7 +6,7 @@ import { decimalDollars } from '../../core/money.ts';
 import { calendarUnitOf, formatRate } from '../../core/units.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
-import { banOf } from '../bans/ban-check.ts';
+import { applicableBan } from '../bans/ban-check.ts';
 import type { Subject } from '../demands/subject.ts';
 import { findPlan } from '../demands/subject.ts';
 import type { RateCounter } from '../key-admin.ts';
@@ -60,7 +60,7 @@ async function readQuotas(limit: Limit, subject: Subject, clock: Clock): Promise
   const found = findPlan(limit, subject, false);
   if (found?.plan.rates === undefined) return [];
 
-  const ban = banOf(limit, subject);
+  const ban = applicableBan(limit, subject);
   const [counters, bannedMs] = await Promise.all([
     readCounters(limit, found.key, found.plan),
     ban === undefined ? 0 : readBanMs(limit, found.key, ban),

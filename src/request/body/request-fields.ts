@@ -31,7 +31,7 @@ export interface NeededBody {
    */
   readonly paths: readonly string[];
   /** The paths of keys and conditions, for which JSON is also read as a form. */
-  readonly keyPaths: readonly string[];
+  readonly keyAndConditionPaths: readonly string[];
   /** The paths of conditions, which read all values of a field, and longer texts. */
   readonly conditionPaths?: readonly string[];
   /** Whether limits need to know the files that the body embeds. */
@@ -84,7 +84,7 @@ export function readFields(
 
 function* readJson(
   content: Buffer,
-  { paths, keyPaths, conditionPaths = [], needsFiles }: NeededBody,
+  { paths, keyAndConditionPaths, conditionPaths = [], needsFiles }: NeededBody,
 ): Steps<RequestFields | undefined> {
   const json = new JsonFields(new JsonPaths(paths));
   const collected = new Map(conditionPaths.map((path) => [path, json.collect(path)]));
@@ -95,7 +95,7 @@ function* readJson(
   if (json.state !== 'complete' || !isUtf8(content)) return undefined;
 
   const hidden = new Set<string>();
-  for (const path of keyPaths) {
+  for (const path of keyAndConditionPaths) {
     // `undefined` stands for values that have not been read.
     for (const value of (yield* findValuesAsForm(content, path)) ?? [undefined]) {
       if (value !== String(json.field(path).value)) hidden.add(path);

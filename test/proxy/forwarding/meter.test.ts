@@ -113,7 +113,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
   const { decision, events } = metered(['{"a":1}', '{"a":1,"b":2}', undefined]);
   const limits = {
     ...limitSet(() => decision),
-    body: { isRequired: false, paths: ['original'], keyPaths: [] },
+    body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
   const { port } = await startGateway(t, { servers: [origin], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
@@ -127,7 +127,7 @@ test('a changed body has no digests or compression, unlike the next request', as
   const { origin } = await startUpstream(t, echo);
   const limits = {
     ...limitSet(() => metered(['{"changed":true}']).decision),
-    body: { isRequired: false, paths: ['original'], keyPaths: [] },
+    body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
   const { port } = await startGateway(t, { servers: [origin], limits });
   const request = [

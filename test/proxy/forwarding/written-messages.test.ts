@@ -209,7 +209,7 @@ async function checkRequests(
   const plain = limitSet(({ path }) => (path === '/denied' ? DENIED : UNLIMITED));
   const reading: LimitSet = {
     ...plain,
-    body: { paths: ['user'], keyPaths: [], isRequired: false },
+    body: { paths: ['user'], keyAndConditionPaths: [], isRequired: false },
   };
   const { port, events } = await startGateway(t, {
     servers: [oracle.origin],

@@ -19,7 +19,7 @@ function read(
 ): unknown {
   const format = formatOf(['Content-Type', type, ...fields]);
   if (format === undefined) return 415;
-  const needed = { isRequired: true, paths: [path], keyPaths: [path] };
+  const needed = { isRequired: true, paths: [path], keyAndConditionPaths: [path] };
   const found = runAtOnce(readFields(format, Buffer.from(body), needed));
   if (found === undefined) return 400;
   try {
@@ -291,7 +291,7 @@ test('converts only small parts of a large body to text, in many steps', (t) => 
 
     const format = formatOf(['Content-Type', type]);
     assert.ok(format);
-    const needed = { isRequired: true, paths: ['username'], keyPaths: ['username'] };
+    const needed = { isRequired: true, paths: ['username'], keyAndConditionPaths: ['username'] };
     toText.mock.resetCalls();
     for (const _ of readFields(format, Buffer.from(body), needed)) {
       let characters = 0;
