@@ -69,18 +69,23 @@ describe('the guide to MCP', () => {
     assert.equal((await client.listTools()).tools.length, 2);
   });
 
-  it('rejects batches and ambiguous bodies, and counts a call with two methods', async () => {
+  const call = (id: number, more = ''): string =>
+    `{"jsonrpc":"2.0","id":${id},${more}"method":"tools/call","params":{"name":"search"}}`;
+
+  it('rejects batches and ambiguous bodies', async () => {
     await using session = await openSession();
-    const call = (id: number, more = ''): string =>
-      `{"jsonrpc":"2.0","id":${id},${more}"method":"tools/call","params":{"name":"search"}}`;
 
+    assert.equal(await session.post(call(100)), 200);
     assert.equal(await session.post(`[${call(101)},${call(102)}]`), 400);
-    assert.equal(await session.post(call(103, '"method":"ping",')), 200);
-    assert.equal(await session.post(call(104, '"url":"/?a&method=b&",')), 400);
+    assert.equal(await session.post(call(103, '"url":"/?a&method=b&",')), 400);
+    assert.deepEqual(session.calls, ['search']);
+  });
 
-    // The rejected requests have cost a unit each, too.
-    for (const id of [105, 106]) assert.equal(await session.post(call(id)), 200);
-    assert.equal(await session.post(call(107)), 429);
-    assert.equal(session.calls.length, 3);
+  it('counts a call that also names another method', async () => {
+    await using session = await openSession();
+    const post = (id: number): Promise<number> => session.post(call(id, '"method":"ping",'));
+
+    for (let id = 100; id < 105; id++) assert.equal(await post(id), 200);
+    assert.equal(await post(105), 429);
   });
 });
