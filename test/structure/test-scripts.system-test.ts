@@ -52,6 +52,10 @@ async function run(
 const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
   'a test throws': [`it('a', () => { throw new Error('wrong'); });`, /Error: wrong/],
   'a file throws': [`throw new Error('cannot load');`, /Error: cannot load/],
+  'a test throws after its end': [
+    `it('a', () => { setTimeout(() => { throw new Error('too late'); }, 50); });`,
+    /Error: too late/,
+  ],
   'a test never ends': [
     `it('a', () => new Promise(() => setInterval(() => {}, 100)));`,
     /timed out/,

@@ -34,8 +34,13 @@ function needsAttention(event: TestEvent): boolean {
     case 'test:pass':
       return event.data.skip !== undefined || event.data.todo !== undefined;
     case 'test:diagnostic':
-      // The lines of the summary belong to no file.
-      return event.data.file === undefined || event.data.level !== 'info';
+      // The lines of the summary belong to no file. An uncaught error after the end of its test
+      // has the level `info`.
+      return (
+        event.data.file === undefined ||
+        event.data.level !== 'info' ||
+        event.data.message.startsWith('Error: ')
+      );
     default:
       return true;
   }
