@@ -8,7 +8,6 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { parseDocument } from 'yaml';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import type { Certificates } from '../support/certificates.ts';
@@ -16,6 +15,7 @@ import { createCertificates, withFiles } from '../support/certificates.ts';
 import { COUNTRIES } from '../support/mmdb.ts';
 import type { Block } from './markdown.ts';
 import { allPages } from './markdown.ts';
+import { completed } from './partial-config.ts';
 
 const ENV = {
   OPENAI_API_KEY: 'sk-provider',
@@ -41,23 +41,6 @@ function errorsOf(block: Block, name: string): readonly string[] {
 
   // The added keys can cause other warnings.
   return result.warnings.filter(({ code }) => code === 'forgotten-quota').map(formatConfigError);
-}
-
-/** Appends the required top-level keys that are missing. */
-function completed(text: string): string {
-  const given = parseDocument(text.replaceAll(/\$\{\w+\}/g, 'x')).toJS() as Record<string, unknown>;
-  const names = (key: string): string[] => Object.keys((given[key] ?? {}) as object);
-  const limits = 'limits' in given ? names('limits') : ['some'];
-  const upstream = names('upstreams')[0] ?? 'app';
-  const more = [text];
-  if (!('limits' in given)) more.push('limits: { some: { key: ip, rate: 100/1m } }');
-  if (!('upstreams' in given))
-    more.push('upstreams: { app: { servers: [http://127.0.0.1:3000] } }');
-  if (!('routes' in given))
-    more.push(`routes: [{ upstream: ${upstream}, limits: [${limits.join(', ')}] }]`);
-  if (!('redis' in given) && /sharing: redis|onFailure/.test(text))
-    more.push('redis: { url: redis://127.0.0.1 }');
-  return more.join('\n');
 }
 
 describe('YAML in the documentation', () => {

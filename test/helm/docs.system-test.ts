@@ -1,6 +1,6 @@
 /**
- * The chart in the documentation: its values render and are valid configurations, and its commands
- * exist in helm.
+ * The chart in the documentation: its values render and are valid configurations, it accepts the
+ * routes and limits of every page, and its commands exist in helm.
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
@@ -8,6 +8,7 @@ import { parse } from 'yaml';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { allPages } from '../docs/markdown.ts';
+import { completed } from '../docs/partial-config.ts';
 import type { Certificates } from '../support/certificates.ts';
 import { createCertificates, withFiles } from '../support/certificates.ts';
 import { ciFiles, configOf, helm, render } from './chart.ts';
@@ -39,6 +40,26 @@ describe('values in the documentation', { concurrency: 2 }, () => {
       const rendered = await render({ values: parse(text) as object });
       const result = loadConfig(withFiles(configOf(rendered), files), `${page}:${line}`, ENV);
       assert.deepEqual('errors' in result ? result.errors.map(formatConfigError) : [], []);
+    });
+  }
+});
+
+describe('routes and limits in the documentation', { concurrency: 2 }, () => {
+  const examples = blocks
+    .filter(({ info }) => info === 'yaml' || info === 'yaml partial')
+    .filter(({ text }) => /^(routes|limits):/m.test(text));
+
+  it('exist', () => assert.ok(examples.length > 0));
+  for (const { page, line, text } of examples) {
+    it(`${page}:${line} reach the pods unchanged`, async () => {
+      // In a flow mapping, the braces of a variable are not valid YAML.
+      const complete = completed(text).replaceAll(/\$\{\w+\}/g, 'a-variable');
+      const { upstreams, routes, limits } = parse(complete);
+      const rendered = await render({ values: { config: { upstreams, routes, limits } } });
+
+      const inPods = parse(configOf(rendered));
+      assert.deepEqual(inPods.routes, routes);
+      assert.deepEqual(inPods.limits, limits);
     });
   }
 });

@@ -111,14 +111,25 @@ true
 {{/* Fails if a route uses an unknown upstream or limit, because the first new pod would not start. Only Sluice can resolve ${NAME}. */}}
 {{- define "sluice.checkReferences" -}}
 {{- range $i, $route := .routes -}}
-{{- $upstreams := $.upstreams | default dict -}}
-{{- if and $route.upstream (not (or (hasKey $upstreams $route.upstream) (contains "${" $route.upstream))) -}}
-{{- fail (printf "config.routes[%d].upstream: upstream %q does not exist in config.upstreams (defined: %s)" $i $route.upstream (keys $upstreams | sortAlpha | join ", ")) -}}
+{{- include "sluice.checkRoute" (dict "config" $ "route" $route "path" (printf "config.routes[%d]" $i)) -}}
 {{- end -}}
-{{- range $route.limits -}}
-{{- if not (or (hasKey ($.limits | default dict) .) (contains "${" .)) -}}
-{{- fail (printf "config.routes[%d].limits: limit %q does not exist in config.limits" $i .) -}}
+{{- end }}
+
+{{/* Checks the references of one route, and of the alternative routes in its `otherwise`: dict "config" … "route" … "path" (for messages). */}}
+{{- define "sluice.checkRoute" -}}
+{{- $upstreams := .config.upstreams | default dict -}}
+{{- with .route.upstream -}}
+{{- if not (or (hasKey $upstreams .) (contains "${" .)) -}}
+{{- fail (printf "%s.upstream: upstream %q does not exist in config.upstreams (defined: %s)" $.path . (keys $upstreams | sortAlpha | join ", ")) -}}
 {{- end -}}
+{{- end -}}
+{{- range $i, $written := .route.limits -}}
+{{- $entry := ternary (dict "limit" $written) $written (kindIs "string" $written) -}}
+{{- if not (or (hasKey ($.config.limits | default dict) $entry.limit) (contains "${" $entry.limit)) -}}
+{{- fail (printf "%s.limits: limit %q does not exist in config.limits" $.path $entry.limit) -}}
+{{- end -}}
+{{- with $entry.otherwise -}}
+{{- include "sluice.checkRoute" (dict "config" $.config "route" . "path" (printf "%s.limits[%d].otherwise" $.path $i)) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}
