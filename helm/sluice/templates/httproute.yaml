@@ -24,4 +24,8 @@ spec:
     - backendRefs:
         - name: {{ include "sluice.fullname" . | quote }}
           port: {{ .Values.service.port }}
+      {{- with .Values.httpRoute.timeouts }}
+      timeouts:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
 {{- end }}
