@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Guide } from './guide.ts';
 import type { Release } from './release.ts';
-import { GATEWAYS, QUOTA_PER_KEY } from './release.ts';
+import { GATEWAYS, QUOTA_PER_KEY, REDIS_URL } from './release.ts';
 import { createRedisVolumes, hasDefaultStorageClass } from './volumes.ts';
 
 export interface Case {
@@ -70,9 +70,11 @@ export const CASES: readonly Case[] = [
     expected: 'of 102 requests, 100 get 200 and 2 get 429',
     async run(release) {
       await release.startUpstream();
-      release.saveValues(DEPLOY.values());
+      await release.startRedis();
+      release.saveValues({ config: { ...DEPLOY.values().config, redis: { url: REDIS_URL } } });
       await release.sandbox.run(DEPLOY.block('helm install'));
       await waitForAnswer(release);
+      await waitForRedis(release);
 
       const counts = await release.send('/v1/orders/1', { finalRequests: 102 });
       assert.deepEqual(counts, { 200: 100, 429: 2 });
@@ -94,12 +96,14 @@ export const CASES: readonly Case[] = [
     },
   },
   {
-    name: 'a rollout under load',
+    name: 'a rollout under load, from Redis to peers',
     expected: 'all pods are replaced, and at least 200 requests all get 200',
     async run(release) {
       const oldPods = await release.pods();
+      const { redis: _, ...withoutRedis } = DEPLOY.values().config;
+      release.saveValues({ config: withoutRedis });
       const rollOut = async (): Promise<void> => {
-        // This setting replaces the pods, and the next case needs it.
+        // The next case needs this setting.
         const change = '--set config.server.maxConnectionAge=5s';
         await release.sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`);
         await waitUntil('the old pods are gone', async () => {

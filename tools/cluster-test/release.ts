@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { StatusCounts, Traffic } from './client.ts';
 import type { GuideValues } from './guide.ts';
 import type { Sandbox } from './sandbox.ts';
+import { REDIS_IMAGE } from './volumes.ts';
 
 export const GATEWAYS = '-l app.kubernetes.io/component=gateway';
 /** What `/quota` allows for each key. Its window is a day, so nothing returns during a run. */
@@ -13,6 +14,9 @@ const CLIENT = readFileSync(join(import.meta.dirname, 'client.ts'), 'utf8');
 const UPSTREAM = `
   process.on('SIGTERM', () => process.exit());
   http.createServer((request, response) => response.end('ok')).listen(3000);`;
+
+/** The address of the Redis that `startRedis` starts. */
+export const REDIS_URL = 'redis://cache:6379';
 
 export interface Image {
   readonly repository: string;
@@ -36,6 +40,16 @@ export class Release {
        kubectl get service orders || kubectl expose pod orders --port 3000
        kubectl wait pod/orders --for condition=Ready --timeout 2m`,
       [`${this.#image.repository}:${this.#image.tag}`, UPSTREAM],
+    );
+  }
+
+  /** Starts the service `cache`, which stands for the Redis that a user already has. */
+  async startRedis(): Promise<void> {
+    await this.sandbox.run(
+      `kubectl run cache --image "$1" -- redis-server --protected-mode no --save ''
+       kubectl expose pod cache --port 6379
+       kubectl wait pod/cache --for condition=Ready --timeout 5m`,
+      [REDIS_IMAGE],
     );
   }
 

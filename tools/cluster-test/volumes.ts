@@ -8,7 +8,7 @@ import type { Sandbox } from './sandbox.ts';
 /** The claims, their size and the image are those of helm/examples/redis-cluster.yaml. */
 const CLAIMS = Array.from({ length: 6 }, (_, ordinal) => `data-redis-${ordinal}`);
 const CLAIM_SIZE = '1Gi';
-const IMAGE = 'docker.io/library/redis:7.4-alpine';
+export const REDIS_IMAGE = 'docker.io/library/redis:7.4-alpine';
 
 /** The default of the kubelet's `--root-dir`. */
 const KUBELET_ROOT = '/var/lib/kubelet';
@@ -23,7 +23,7 @@ const FOLDERS_POD = {
     containers: [
       {
         name: 'folders',
-        image: IMAGE,
+        image: REDIS_IMAGE,
         command: ['sleep', '86400'],
         // The kubelet creates only the folders that a container mounts.
         volumeMounts: CLAIMS.map((name) => ({ name, mountPath: `/${name}` })),
