@@ -170,7 +170,7 @@ export class RedisUsage {
     return this.#losses;
   }
 
-  /** Sends what is left, and logs the periods for which that fails. */
+  /** Sends what is left, and logs and tries to mark the periods for which that fails. */
   async stop(): Promise<void> {
     if (this.#timer === undefined) return;
     this.#timer.cancel();
@@ -189,6 +189,8 @@ export class RedisUsage {
     const hint = 'check invoices against the access log of this instance';
     const fields = { periods: periods.map(([name]) => name), hint };
     this.#options.logger.error(fields, 'usage: units were not stored before the shutdown');
+    const marking = Promise.all(periods.map(([name]) => this.#losses.store(name)));
+    await marking.catch((error: unknown) => this.#errors.reportIfBug('usage', error));
   }
 
   #usageOf(name: string): PeriodUsage {
@@ -211,7 +213,7 @@ export class RedisUsage {
       });
       this.#isBatchMissing = false;
     };
-    // After an error, the next call retries.
+    // The runner reports an error of Redis, and the next call retries.
     this.#sending ??= send()
       .catch((error: unknown) => this.#errors.reportIfBug('usage', error))
       .finally(() => {

@@ -40,7 +40,7 @@ interface LossFields {
 
 const REASONS = {
   lost: 'Redis has lost writes that it had confirmed',
-  unknown: 'Redis has restarted without AOF, or another node has taken over without a handover',
+  unknown: 'this process has not reached Redis for too long to tell whether it has lost writes',
   unwitnessed: 'Redis has restarted or failed over, and no instance can confirm all usage',
 };
 /** Units of a period reach Redis shortly after its end, too, and clocks differ. */
@@ -54,7 +54,8 @@ const LOSS_LIFETIME_MS = 132 * DAY_MS;
  * the doubt, which covers the losses of processes that have ended.
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
- * {@link countedSince} shows such a loss.
+ * {@link countedSince} shows such a loss. Nothing shows the loss of a process that has started and
+ * ended within the writes that a failover loses, unless another process has lost a mark.
  */
 export class UsageLosses {
   /** The time since which Redis holds usage, in Unix milliseconds. It is set by {@link check}. */
@@ -62,6 +63,7 @@ export class UsageLosses {
   readonly #options: UsageOptions;
   readonly #script = loadScript('usage_watch');
   readonly #markScript = loadScript('mark');
+  readonly #markPeriodScript = loadScript('usage_mark');
   /** When each loss was noticed, by its member in `usage_watch.lua`. */
   readonly #losses = new Map<string, number>();
   /** The losses that Redis may not have. */
@@ -87,8 +89,8 @@ export class UsageLosses {
 
   #judge(evidence: Evidence): void {
     this.#run = evidence.found.run.id;
-    // Other processes may have added usage after the mark, even if this process has not.
-    const verdict = verdictOf({ ...evidence, hasLaterWrites: true });
+    // A replaced server alone marks nothing: the doubt covers the writes after an intact mark.
+    const verdict = verdictOf({ ...evidence, hasLaterWrites: false });
     if (verdict.kind === 'unchanged' || this.#stage === 'unused') return;
 
     // Periods follow the clocks of instances, and marks the clock of Redis.
@@ -101,6 +103,16 @@ export class UsageLosses {
   /** Marks the named period as incomplete. The next {@link check} stores the mark. */
   add(name: string, reason: string): void {
     this.#note(`period ${name}`, { reason, period: name });
+  }
+
+  /**
+   * Marks the named period as incomplete in Redis at once, even if {@link check} fails.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  async store(name: string): Promise<void> {
+    const { runner, keys, clock } = this.#options;
+    await runner.run(this.#markPeriodScript, [keys.usageLosses], [name, Math.floor(clock.now())]);
   }
 
   #note(member: string, fields: LossFields): void {

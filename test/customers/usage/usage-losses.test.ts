@@ -93,17 +93,19 @@ describe('usage after a handover', () => {
 });
 
 describe('usage without a handover', () => {
-  it('is incomplete if a process that the replica never knew may have added some', async () => {
+  it('stays complete after a failover behind one address that loses nothing', async () => {
     const { redis, a, b } = await setUp();
-    await b.usage.stop();
-    a.link.isUp = false;
-    await redis.pass(1);
-    const cutOffAt = redis.clock.now();
-    await start(redis, 'unknown').usage.stop();
-    redis.data.undoSince(cutOffAt);
-    redis.promoteReplica();
-    a.link.isUp = true;
+    redis.restart({ wasReplica: true });
+    await redis.pass(SETTLED_SECONDS);
+    assert.deepEqual([await isIncomplete(a), await isIncomplete(b)], [false, false]);
+  });
 
+  it('is incomplete after a failover behind one address that loses writes', async () => {
+    const { redis, a } = await setUp();
+    const replicatedUntil = redis.clock.now();
+    await redis.pass(2);
+    redis.data.undoSince(replicatedUntil);
+    redis.restart({ wasReplica: true });
     await redis.pass(SETTLED_SECONDS);
     assert.equal(await isIncomplete(a), true);
   });
