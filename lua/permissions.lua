@@ -1,6 +1,6 @@
 --[[
-Checks the permissions of the user by running every command of the other scripts. It leaves no data
-in Redis.
+Checks that the server has every command of the other scripts, and that the user may run it. It
+leaves no data in Redis.
 
 KEYS[1]  a key that is not a counter
 
@@ -8,10 +8,12 @@ ARGV     none
 
 Reply    [1] names of the commands that the user may not run
          [2] names of the commands that may not access the key
+         [3] names of the commands that the server lacks, or does not offer to scripts
 ]]
 local key = KEYS[1]
 local denied_commands = {}
 local commands_without_access = {}
+local missing_commands = {}
 
 local function contains(text, part)
   return string.find(text, part, 1, true)
@@ -26,6 +28,8 @@ local function try(name, ...)
     denied_commands[#denied_commands + 1] = name
   elseif contains(message, 'access') and contains(message, 'key') then
     commands_without_access[#commands_without_access + 1] = name
+  elseif contains(message, 'command called from') or contains(message, 'allowed from script') then
+    missing_commands[#missing_commands + 1] = name
   end
 end
 
@@ -44,4 +48,4 @@ try('ZCARD', key)
 try('ZRANGE', key, 0, 0)
 try('ZREMRANGEBYSCORE', key, 2, 3)
 try('ZREM', key, 'm')
-return { denied_commands, commands_without_access }
+return { denied_commands, commands_without_access, missing_commands }

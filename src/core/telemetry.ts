@@ -222,8 +222,14 @@ export interface UpstreamError {
 /** `cached_denial`: denied from cache, without a round trip to the store. */
 export type LimitDecision = 'allowed' | 'denied' | 'shadow_denied' | 'cached_denial';
 
-/** Why a call to the shared store has failed. */
-export type StoreErrorKind = 'timeout' | 'connection' | 'reply' | 'circuit_open' | 'overloaded';
+/** Why a check in the shared store has failed, or `background` for any other call to Redis. */
+export type StoreErrorKind =
+  | 'timeout'
+  | 'connection'
+  | 'reply'
+  | 'circuit_open'
+  | 'overloaded'
+  | 'background';
 
 /**
  * The purpose of a message between peers: a sharing strategy, membership, a list of busiest keys

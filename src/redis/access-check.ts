@@ -79,10 +79,16 @@ function keyOnEachNode(runner: ScriptRunner, keys: RedisKeys): ReadonlyMap<strin
 /**
  * Examines the reply of `permissions.lua`.
  *
- * @throws StoreError SLUICE_STORE_REFUSED with the permissions to grant, if any are missing
+ * @throws StoreError SLUICE_STORE_REFUSED with the commands to enable or the permissions to grant
  */
 function requirePermissions(reply: unknown, { pattern }: RedisKeys): void {
-  const [commands, deniedForKey] = (Array.isArray(reply) ? reply : []) as unknown[];
+  const [commands, deniedForKey, unknown] = (Array.isArray(reply) ? reply : []) as unknown[];
+  const missing = namesIn(unknown).join(', ').toUpperCase();
+  if (missing !== '') {
+    const fix = `enable ${missing}, or use another server, ${SEE_REDIS_GUIDE}`;
+    throw accessError(`server does not support ${missing} in scripts: ${fix}`);
+  }
+
   const denied = namesIn(commands);
   if (denied.length > 0) {
     const grant = denied.map((name) => `+${name}`).join(' ');

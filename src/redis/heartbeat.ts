@@ -168,7 +168,7 @@ export class Heartbeat {
     if (reply.topWanted.length > 0) onTopWanted?.(reply.topWanted);
   }
 
-  /** Resolves with undefined after an error. The checks of requests report such errors. */
+  /** Resolves with undefined after an error. The runner reports the error. */
   #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
     const { runner, keys, instance, resetLog, marks } = this.#options;
     const mark = marks.fleetCall();

@@ -51,6 +51,23 @@ tests:
               summary: The 99th percentile of Redis calls is 47.56ms
               description: Requests wait for these calls, up to redis.timeout.
 
+  - name: failed background calls of an idle fleet only fire an alert if they persist
+    interval: 1m
+    input_series:
+      - { series: 'sluice_store_errors_total{job="broken",instance="a",kind="background"}', values: '0+60x20' }
+      - { series: 'sluice_store_errors_total{job="failover",instance="a",kind="background"}', values: '0x2 60 120x17' }
+      - { series: 'sluice_store_roundtrip_seconds_count{job="broken",instance="a"}', values: '0x20' }
+    alert_rule_test:
+      - { eval_time: 8m, alertname: SluiceBackgroundCallsFailing, exp_alerts: [] }
+      - { eval_time: 14m, alertname: SluiceStoreErrors, exp_alerts: [] }
+      - eval_time: 14m
+        alertname: SluiceBackgroundCallsFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broken }
+            exp_annotations:
+              summary: Background calls of broken to Redis keep failing
+              description: Usage for invoices may not be stored. The log names the script and the reason.
+
   - name: several fleets and both strategies with 64 partitions each, and a short change of leaders
     interval: 1m
     input_series:

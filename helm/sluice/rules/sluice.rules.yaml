@@ -71,16 +71,24 @@ groups:
           description: Several calls in a row failed. The instance probes Redis and reconnects by itself.
       - alert: SluiceStoreErrors
         expr: >-
-          sum by (cluster, namespace, job, kind) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m]))
+          sum by (cluster, namespace, job, kind) (rate(sluice_store_errors_total{kind!~"circuit_open|background"}[5m]))
           / ignoring (kind) group_left ()
           (sum by (cluster, namespace, job) (rate(sluice_store_roundtrip_seconds_count[5m]))
-          + sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind!="circuit_open"}[5m])))
+          + sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind!~"circuit_open|background"}[5m])))
           > 0.01
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the Redis calls fail ({{ $labels.kind }})'
           description: For checks in a failed call, the onFailure setting of their limit applies.
+      - alert: SluiceBackgroundCallsFailing
+        # A restart or a failover fails some of these calls, too, but not for ten minutes.
+        expr: sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind="background"}[3m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Background calls of {{ $labels.job }} to Redis keep failing'
+          description: Usage for invoices may not be stored. The log names the script and the reason.
       - alert: SluiceStoreSlow
         expr: sluice:store_seconds:p99_5m > 0.02
         for: 10m

@@ -178,7 +178,7 @@ export class Marks {
     return heartbeatIntervalMs(this.#options.liveInstances());
   }
 
-  /** Ignores errors, because the checks of requests report a node that fails. */
+  /** Ignores errors, because the runner reports them. */
   #renewInBackground(node: string, marks: readonly ProcessMark[]): void {
     void Promise.allSettled(this.#renew(node, marks));
   }

@@ -1,9 +1,12 @@
 /** The connection of an instance to Redis, and the parts that share limits through it. */
 import { hostname } from 'node:os';
 import type { RedisConfig } from '../../config/config.ts';
+import type { Timer } from '../../core/clock.ts';
+import { reasonOf } from '../../core/errors.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { accessError, checkRedisAccess, tryOut } from '../../redis/access-check.ts';
+import { BackgroundFailures } from '../../redis/background-failures.ts';
 import type { ManagedConnection, RedisClientOptions } from '../../redis/connections/connect.ts';
 import { accessOf, connect } from '../../redis/connections/connect.ts';
 import { RedisCredentials } from '../../redis/connections/redis-credentials.ts';
@@ -37,6 +40,9 @@ export interface RedisSharingOptions extends RedisClientOptions {
   readonly connect?: ((config: RedisConfig) => ManagedConnection) | undefined;
 }
 
+/** The pause before the permissions are checked again, while no node has replied. */
+const ACCESS_CHECK_PAUSE_MS = 5_000;
+
 /** All components that use Redis, created from the `redis` section of the configuration. */
 export class RedisSharing {
   readonly strategy: RedisStrategy;
@@ -50,10 +56,12 @@ export class RedisSharing {
   /** Lets a service keep counters of its own. See also {@link onStop}. */
   readonly access: RedisAccess;
   readonly credentials: RedisCredentials;
-  readonly #inheritedCredentials: RedisConfig | undefined;
+  readonly #options: RedisSharingOptions;
   readonly #connection: ManagedConnection;
   readonly #evictions: Evictions;
   readonly #stopListeners: (() => void)[] = [];
+  #accessCheckTimer: Timer | undefined;
+  #isDisconnected = false;
 
   constructor(config: RedisConfig, options: RedisSharingOptions) {
     const { clock, instance, top } = options;
@@ -61,12 +69,13 @@ export class RedisSharing {
     const onFailure = (): void => this.credentials.connectionFailed();
     // Counters use the connection itself: they have their own deadlines, and need late replies.
     const connection = options.connect?.(config) ?? connect(config, options, onFailure);
-    const runner = new TimedRunner(connection, clock, timeoutMs);
+    const failures = new BackgroundFailures(options);
+    const runner = failures.watch(new TimedRunner(connection, clock, timeoutMs));
     const keys = redisKeys(config.keyPrefix);
     this.#evictions = new Evictions({ ...options, runner, keys });
     const strategy = new RedisStrategy({
       ...options,
-      store: new RedisStore(connection, keys),
+      store: new RedisStore(connection, keys, {}, failures.watch(connection)),
       timeoutMs,
       onMissing: (counter) => {
         // The counter was evicted, or its shard has lost data. The mark that this process keeps
@@ -82,7 +91,7 @@ export class RedisSharing {
     this.strategy = strategy;
     this.access = { ...options, runner: connection, strategy, timeoutMs };
 
-    this.#inheritedCredentials = options.inheritedCredentials;
+    this.#options = options;
     this.credentials = new RedisCredentials(config, {
       clock,
       logger: options.logger,
@@ -115,15 +124,29 @@ export class RedisSharing {
 
   /**
    * Connects. Resolves even if Redis is unreachable.
-   * @throws StoreError SLUICE_STORE_REFUSED if credentials, permissions or the database are wrong
+   * @throws StoreError SLUICE_STORE_REFUSED if credentials, permissions or the database are wrong,
+   *   or if Redis lacks a command
    */
   async start(): Promise<void> {
-    const fileError = this.credentials.start(this.#inheritedCredentials);
+    const fileError = this.credentials.start(this.#options.inheritedCredentials);
     await this.#connection.start();
     if (fileError !== undefined) throw accessError(`${fileError}; write it before Sluice starts`);
 
-    await checkRedisAccess(this.runner, this.keys);
+    await this.#checkAccess();
     await this.strategy.start();
+  }
+
+  /** Repeats itself until a node replies. A running instance only logs what would end a start. */
+  async #checkAccess(): Promise<void> {
+    const { clock, logger } = this.#options;
+    const failure = await checkRedisAccess(this.runner, this.keys);
+    if (failure === undefined || this.#isDisconnected) return;
+
+    this.#accessCheckTimer = clock.after(ACCESS_CHECK_PAUSE_MS, () => {
+      this.#checkAccess().catch((error: unknown) =>
+        logger.error({ reason: reasonOf(error) }, 'redis: access check failed'),
+      );
+    });
   }
 
   /** Calls `listener` during {@link stop}, while the strategy and the connection still work. */
@@ -140,6 +163,8 @@ export class RedisSharing {
 
   /** Closes the connection. Call it after {@link stop}, when its other users have finished. */
   disconnect(): void {
+    this.#isDisconnected = true;
+    this.#accessCheckTimer?.cancel();
     this.#evictions.close();
     this.credentials.close();
     this.#connection.close();

@@ -150,8 +150,9 @@ export function createFamilies() {
     ),
     storeErrors: new CounterFamily(
       'sluice_store_errors_total',
-      'Total number of failed calls to the store (timeout, connection, reply) and of checks ' +
-        'that were not sent (circuit_open, overloaded), by kind.',
+      'Total number of failed calls to the store (timeout, connection, reply), of checks ' +
+        'that were not sent (circuit_open, overloaded), and of failed calls to Redis that decide ' +
+        'on no request (background), by kind.',
       ['kind'],
     ),
     fallbacks: new CounterFamily(

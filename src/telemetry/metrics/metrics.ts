@@ -484,7 +484,10 @@ function declareFixedLabels(families: Families): void {
   for (const sharing of SHARING_NAMES) families.evicted.series(sharing);
   const fixed = [
     [families.peerRejections, PEER_REJECTIONS],
-    [families.storeErrors, ['timeout', 'connection', 'reply', 'circuit_open', 'overloaded']],
+    [
+      families.storeErrors,
+      ['timeout', 'connection', 'reply', 'circuit_open', 'overloaded', 'background'],
+    ],
     [
       families.connectionsClosed,
       ['pipelining', 'client_limit', 'total_limit', 'memory', 'flood', 'tls'],

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -109,6 +110,24 @@ describe('usage for invoices', () => {
 
     await using app = await start(replica);
     assert.ok((await usageOf(app, 2)).incompleteSince !== undefined);
+  });
+
+  it('is incomplete if a script fails until the shutdown, which is not silent', async () => {
+    await using redis = await startRedis();
+    const { usageServer } = redisKeys('sluice');
+    await redis.cli('SET', usageServer, 'another type');
+    {
+      await using failing = await start(redis);
+      await spend(failing, 3);
+      await eventually('it is logged', () => hasLogged(failing, 'redis: background call failed'));
+      const metrics = (await request({ port: failing.adminPort, path: '/metrics' })).text();
+      assert.match(metrics, /^sluice_store_errors_total\{kind="background"\} [1-9]/m);
+      assert.match(metrics, /^sluice_store_circuit_state\{state="closed"\} 1$/m);
+    }
+
+    await redis.cli('DEL', usageServer);
+    await using app = await start(redis);
+    assert.ok((await usageOf(app, 0)).incompleteSince !== undefined);
   });
 
   it('stays complete after a restart with AOF', async () => {

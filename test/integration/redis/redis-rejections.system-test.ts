@@ -67,6 +67,15 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
     );
   });
 
+  it('the server does not support TIME', async () => {
+    await using renamed = await startRedis({ args: ['--rename-command', 'TIME', ''] });
+    await assertRejected(
+      { url: renamed.url },
+      'server does not support TIME in scripts: enable TIME, or use another server, ' +
+        'see docs/guides/set-up-redis.md',
+    );
+  });
+
   const DENIED: readonly (readonly [name: string, rules: readonly string[], message: string])[] = [
     [
       'evalsha',
@@ -139,6 +148,19 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
       .split('\n')
       .filter((key) => !/^$|^team:(\{fleet\}|probe|recovery)/.test(key));
     assert.deepEqual(left, []);
+  });
+});
+
+describe('Redis is unreachable at start, and lacks a command', () => {
+  it('logs the command when Redis returns, and keeps running', async () => {
+    await using redis = await startRedis({ args: ['--rename-command', 'SETRANGE', ''] });
+    await redis.kill9();
+    await using gateway = await startGateway({ config: configOf({ url: redis.url }) });
+    await redis.restart();
+    await eventually('the command is logged', () =>
+      gateway.stdout().includes('server does not support SETRANGE'),
+    );
+    assert.equal(gateway.exit(), undefined);
   });
 });
 

@@ -162,9 +162,12 @@ function upstreamsPart(snapshot) {
  * @param {Snapshot} snapshot
  * @returns {Part}
  */
-function redisPart({ store, limits }) {
+function redisPart({ store, limits, decisions }) {
   if (!store) return { problems: [] };
-  return { name: 'Redis', problems: [...storeProblems(store, limits), ...evictionProblems(store)] };
+  return {
+    name: 'Redis',
+    problems: [...storeProblems(store, limits, decisions), ...evictionProblems(store)],
+  };
 }
 
 /**
@@ -268,13 +271,18 @@ const WITHOUT_REDIS = {
 /**
  * @param {NonNullable<Snapshot['store']>} store
  * @param {Snapshot['limits']} limits
+ * @param {Snapshot['decisions']} decisions
  * @returns {Problem[]}
  */
-function storeProblems({ circuit, errorsPerSecond, instances, countsWorkers }, limits) {
+function storeProblems({ circuit, errorsPerSecond, instances, countsWorkers }, limits, decisions) {
   if (circuit === 'closed') {
     if (errorsPerSecond === 0) return [];
     const title = 'Calls to Redis failed in the last minute';
-    return [warn(title, 'Some requests were decided without Redis')];
+    const effect =
+      decisions.fallbackPerSecond > 0
+        ? 'Some requests were decided without Redis'
+        : 'Usage and changes to customers may be delayed; if this persists, see the log';
+    return [warn(title, effect)];
   }
 
   const effects = Object.entries(WITHOUT_REDIS).map(([onFailure, effect]) => {

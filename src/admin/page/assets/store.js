@@ -22,6 +22,7 @@ const FAILURES = {
   reply: 'answered with an error',
   circuit_open: 'skipped while Redis was unreachable',
   overloaded: 'skipped because too many were waiting',
+  background: 'in the background',
 };
 
 /** The panel with the state, latency, calls and errors of Redis. */
