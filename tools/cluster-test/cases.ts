@@ -64,6 +64,22 @@ async function waitForRedis(release: Release): Promise<void> {
   }
 }
 
+/** Deletes all pods of the Redis Cluster at once, and waits until they are gone. */
+async function replaceRedisPods({ sandbox }: Release): Promise<void> {
+  const readUids = async (): Promise<string[]> => {
+    const script = `kubectl get pods -l app=redis -o jsonpath='{.items[*].metadata.uid}'`;
+    return (await sandbox.run(script)).split(' ');
+  };
+  const oldUids = await readUids();
+
+  // kubectl 1.34 can take a new pod of a StatefulSet for the deleted one, and then waits forever:
+  // https://github.com/kubernetes/kubernetes/issues/135562
+  await sandbox.run('kubectl delete pods -l app=redis --wait=false');
+  await waitUntil('the old pods of Redis are gone', async () => {
+    return (await readUids()).every((uid) => !oldUids.includes(uid));
+  });
+}
+
 export const CASES: readonly Case[] = [
   {
     name: 'the steps of the guide',
@@ -183,7 +199,7 @@ export const CASES: readonly Case[] = [
       assert.deepEqual(before, { 200: QUOTA / 2 });
 
       const deletedAt = Date.now();
-      await release.sandbox.run('kubectl delete pods -l app=redis');
+      await replaceRedisPods(release);
       await waitForRedis(release);
       const outageSeconds = Math.round((Date.now() - deletedAt) / 1000);
 
