@@ -36,8 +36,17 @@ export const bundleOptions = {
   },
 } satisfies BuildOptions;
 
+/** Describes what the bundles are shipped in. */
+interface Distribution {
+  /** The image and the executables include Node.js. The npm package does not. */
+  readonly includesNode: boolean;
+}
+
 /** Replaces the contents of the folder `dist` with the bundles, their types, licenses and SBOM. */
-export async function buildBundles(dist: string): Promise<void> {
+export async function buildBundles(
+  dist: string,
+  distribution: Distribution = { includesNode: true },
+): Promise<void> {
   rmSync(dist, { recursive: true, force: true });
 
   // Commands load only the chunks that they need. Chunks that workers and threads start from are in
@@ -84,7 +93,7 @@ export async function buildBundles(dist: string): Promise<void> {
 
   const packages = bundledPackages(program.metafile, library.metafile);
   writeFileSync(join(dist, 'THIRD-PARTY-LICENSES'), licenses(packages));
-  writeFileSync(join(dist, 'sbom.cdx.json'), sbom(packages));
+  writeFileSync(join(dist, 'sbom.cdx.json'), sbom(packages, distribution));
 }
 
 interface BundledPackage {
@@ -142,9 +151,10 @@ export function licenses(packages: readonly BundledPackage[]): string {
 }
 
 /**
- * All packages in a bundle, and the Node.js that runs this script and ships with it, as CycloneDX.
+ * Lists the packages of a bundle as CycloneDX. A distribution that includes Node.js is assumed to
+ * include the version that runs this script.
  */
-export function sbom(packages: readonly BundledPackage[]): string {
+export function sbom(packages: readonly BundledPackage[], { includesNode }: Distribution): string {
   const component = (
     type: string,
     { name, version, license }: Omit<BundledPackage, 'folder' | 'sources'>,
@@ -162,7 +172,8 @@ export function sbom(packages: readonly BundledPackage[]): string {
     version: node,
     cpe: `cpe:2.3:a:nodejs:node.js:${node}:*:*:*:*:*:*:*`,
   };
-  const components = [runtime, ...packages.map((each) => component('library', each))];
+  const libraries = packages.map((each) => component('library', each));
+  const components = includesNode ? [runtime, ...libraries] : libraries;
   const document = {
     bomFormat: 'CycloneDX',
     specVersion: '1.6',

@@ -23,9 +23,7 @@ const COPIED = ['bin', 'config/examples', 'README.md', 'CHANGELOG.md', 'LICENSE'
 export async function buildNpmPackage(output: string, repositoryUrl?: string): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-npm-'));
   try {
-    await buildBundles(join(folder, 'dist'));
-    // The SBOM names the Node.js of the image, which the package does not contain.
-    rmSync(join(folder, 'dist/sbom.cdx.json'));
+    await buildBundles(join(folder, 'dist'), { includesNode: false });
 
     for (const path of COPIED) cpSync(path, join(folder, path), { recursive: true });
     const published = JSON.stringify(publishedManifest(repositoryUrl), undefined, 2);
