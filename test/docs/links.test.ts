@@ -7,7 +7,7 @@ import type { Page } from './markdown.ts';
 import { allPages, parsePage, ROOT, readPage } from './markdown.ts';
 
 /** Files of the reader that pages mention. */
-const OUTSIDE = ['sluice.yaml'];
+const OUTSIDE = ['sluice.yaml', '/etc/sluice/sluice.yaml'];
 
 const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
 /** Matches a path from the root of the repository, such as `test/vectors/<name>.json`. */

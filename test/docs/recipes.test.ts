@@ -185,7 +185,9 @@ describe('the configurations in the guides', () => {
 
   it('HTTPS: accepts HTTPS, and redirects plain HTTP', async () => {
     const port = await freePort();
-    await using app = await start(readRecipe('Set up HTTPS', HTTPS), `127.0.0.1:${port}`);
+    const withoutData = (text: string): string => text.replace(/^data:.*/m, '');
+    const recipe = readRecipe('Set up HTTPS', HTTPS);
+    await using app = await start(recipe, `127.0.0.1:${port}`, withoutData);
     const ca = readFileSync(files.ca);
     const status = await new Promise((resolve, reject) => {
       const sent = httpsRequest(

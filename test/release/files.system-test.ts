@@ -3,7 +3,7 @@
  * image.
  */
 import assert from 'node:assert/strict';
-import { execFile, execFileSync } from 'node:child_process';
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import {
   cpSync,
   mkdirSync,
@@ -31,6 +31,12 @@ const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 };
 
 const isRoot = process.getuid?.() === 0;
+
+/** Returns the names of the components in a CycloneDX document. */
+function componentsOf(sbom: string): readonly string[] {
+  const { components } = JSON.parse(sbom) as { components: readonly { name: string }[] };
+  return components.map(({ name }) => name);
+}
 
 describe('the files of a release', () => {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-release-test-'));
@@ -67,6 +73,12 @@ describe('the files of a release', () => {
       assert.equal(manifest.repository.url, 'git+https://github.com/Example/Sluice.git');
       const values = parse(inArchive(`sluice-${version}.tgz`, 'sluice/values.yaml'));
       assert.equal(values.image.repository, 'ghcr.io/example/sluice');
+    });
+
+    it('include an SBOM in the npm package, which does not list Node.js', () => {
+      const sbom = inArchive(`sluice-gateway-${version}.tgz`, 'package/dist/sbom.cdx.json');
+      assert.ok(componentsOf(sbom).includes('fastify'));
+      assert.ok(!componentsOf(sbom).includes('node'));
     });
 
     it('include notes whose links work outside the repository', () => {
@@ -115,6 +127,30 @@ describe('the files of a release', () => {
     configure(202, '9/1h');
     await eventually('the changed file applies', async () => (await status()) === 202);
     assert.equal(gateway.stderrWithoutGreeting(), '');
+  });
+
+  it('list Node.js in the SBOM of the executable', { skip: !isRoot && 'not built' }, async () => {
+    await executable;
+    const sbom = readFileSync(join(dir, `sluice-linux-${process.arch}.cdx.json`), 'utf8');
+    assert.ok(componentsOf(sbom).includes('node'));
+  });
+
+  it('include a valid systemd unit', { skip: !isRoot && 'not built' }, async () => {
+    const analyze = requireServer('systemd-analyze');
+    await executable;
+    const archive = join(dir, `sluice-linux-${process.arch}.tar.gz`);
+    const unit = execFileSync('tar', ['-xzOf', archive, 'sluice.service'], { encoding: 'utf8' });
+
+    // systemd requires that the programs of a unit exist.
+    const file = join(dir, 'sluice.service');
+    writeFileSync(
+      file,
+      unit.replaceAll(/\/usr\/local\/bin\/sluice|\/bin\/kill/g, process.execPath),
+    );
+    const { status, stderr } = spawnSync(analyze, ['verify', file], { encoding: 'utf8' });
+    assert.equal(status, 0, stderr);
+    // An unknown setting is only a warning.
+    assert.doesNotMatch(stderr, /sluice\.service/);
   });
 });
 

@@ -29,6 +29,7 @@ const SERVERS = {
   nft: { debianPackages: ['nftables'] },
   ip: { debianPackages: ['iproute2'] },
   buildah: { debianPackages: ['buildah'] },
+  'systemd-analyze': { debianPackages: ['systemd'] },
   // Optional, because only Grafana's repository has this package.
   'grafana-server': { debianPackages: ['grafana'] },
   haproxy: { debianPackages: ['haproxy'] },
@@ -142,6 +143,7 @@ const SYSTEM_SERVERS: readonly ServerName[] = [
   'jakarta-annotation-api',
   'java-compiler',
   'buildah',
+  'systemd-analyze',
   'pip3',
 ];
 

@@ -1,8 +1,9 @@
 /**
- * Builds the program for machines without Node.js: an archive with one executable file and its
- * licenses. It contains the Node.js that runs this script.
+ * Builds the program for machines without Node.js: an archive with one executable file, its
+ * licenses and a systemd unit. It contains the Node.js that runs this script.
  *
- * Run it with Node.js 24: newer versions need libatomic, which Debian and Ubuntu lack.
+ * Run it with Node.js 24, as `npm run executable` does: newer versions need libatomic, which Debian
+ * and Ubuntu lack.
  */
 import { execFileSync } from 'node:child_process';
 import {
@@ -16,7 +17,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { arch, execPath, platform } from 'node:process';
+import { arch, execPath, platform, stdout } from 'node:process';
 import { Command } from 'commander';
 import { build } from 'esbuild';
 import { bundledPackages, bundleOptions, licenses, sbom } from '../build.ts';
@@ -71,9 +72,14 @@ try {
     join(folder, 'THIRD-PARTY-LICENSES'),
     [licenses(packages), ...nodeLicense].join('\n'),
   );
-  writeFileSync(join(output, `${name}.cdx.json`), sbom(packages));
-  const contents = ['-C', folder, 'sluice', 'THIRD-PARTY-LICENSES', '-C', resolve('.'), 'LICENSE'];
-  run('tar', '-czf', join(output, `${name}.tar.gz`), ...contents);
+  writeFileSync(join(output, `${name}.cdx.json`), sbom(packages, { includesNode: true }));
+  copyFileSync('LICENSE', join(folder, 'LICENSE'));
+  copyFileSync('config/sluice.service', join(folder, 'sluice.service'));
+
+  const archive = join(output, `${name}.tar.gz`);
+  const contents = ['sluice', 'sluice.service', 'LICENSE', 'THIRD-PARTY-LICENSES'];
+  run('tar', '-czf', archive, '-C', folder, ...contents);
+  stdout.write(`${archive}\n`);
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
