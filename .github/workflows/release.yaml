@@ -115,6 +115,9 @@ jobs:
         with:
           subject-name: ${{ steps.registry.outputs.image }}
           subject-digest: ${{ steps.registry.outputs.image-digest }}
+          # Admission controllers look for the attestation next to the image.
+          push-to-registry: true
+          create-storage-record: false # would need another permission
       - name: Sign the Helm chart
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:

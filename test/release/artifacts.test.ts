@@ -7,8 +7,9 @@ import { parse } from 'yaml';
 const WORKFLOW = new URL('../../.github/workflows/release.yaml', import.meta.url);
 
 interface Step {
+  readonly name?: string;
   readonly uses?: string;
-  readonly with?: { readonly name?: string };
+  readonly with?: { readonly name?: string; readonly 'push-to-registry'?: boolean };
 }
 
 describe('the release workflow', () => {
@@ -26,6 +27,12 @@ describe('the release workflow', () => {
 
   it('builds after the tests have ended, so that they cannot replace an artifact', () => {
     assert.equal(jobs.build.needs, 'test');
+  });
+
+  it('pushes the attestation of the image to the registry', () => {
+    const steps: readonly Step[] = jobs.publish.steps;
+    const signing = steps.find((step) => step.name === 'Sign the image');
+    assert.equal(signing?.with?.['push-to-registry'], true);
   });
 
   it('publishes with an exact version of npm', () => {
