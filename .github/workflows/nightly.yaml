@@ -58,6 +58,9 @@ jobs:
           SEED: ${{ inputs.seed }}
         run: npm run fuzz -- --seconds 600 ${SEED:+--seed "$SEED"}
 
+  upgrade:
+    uses: ./.github/workflows/upgrade.yaml
+
   coverage:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -18,9 +18,12 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yaml
 
+  upgrade:
+    uses: ./.github/workflows/upgrade.yaml
+
   build:
     # The tests run third-party code, which could replace an artifact of this job while they run.
-    needs: test
+    needs: [test, upgrade]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]

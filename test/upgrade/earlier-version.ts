@@ -1,0 +1,48 @@
+/** Unpacks an earlier version of Sluice from Git, so that it can run next to this version. */
+import { execFileSync } from 'node:child_process';
+import { readFileSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+
+const ROOT = join(import.meta.dirname, '../..');
+
+interface LockedPackage {
+  readonly integrity?: string;
+  readonly dev?: boolean;
+}
+
+/** Returns whether `ref` names a commit of this clone. */
+export function isCommit(ref: string): boolean {
+  try {
+    execFileSync('git', ['cat-file', '-e', `${ref}^{commit}`], { cwd: ROOT, stdio: 'ignore' });
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Puts the sources of `ref` and their dependencies into `folder`. Returns the command to run. */
+export function unpackVersion(ref: string, folder: string): readonly string[] {
+  const archive = join(folder, 'sources.tar');
+  execFileSync('git', ['archive', '--output', archive, ref], { cwd: ROOT });
+  execFileSync('tar', ['-xf', archive], { cwd: folder });
+
+  if (hasDependenciesOf(folder)) {
+    symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
+  } else {
+    const options = ['--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund'];
+    execFileSync('npm', ['ci', ...options], { cwd: folder, stdio: 'inherit' });
+  }
+  return [process.execPath, join(folder, 'src/main.ts')];
+}
+
+/** Returns whether this clone locks the same packages that the sources in `folder` need to run. */
+function hasDependenciesOf(folder: string): boolean {
+  const installed = lockedPackages(ROOT);
+  return Object.entries(lockedPackages(folder)).every(
+    ([path, { dev, integrity }]) => dev === true || installed[path]?.integrity === integrity,
+  );
+}
+
+function lockedPackages(folder: string): Readonly<Record<string, LockedPackage>> {
+  return JSON.parse(readFileSync(join(folder, 'package-lock.json'), 'utf8')).packages;
+}
