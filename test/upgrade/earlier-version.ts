@@ -29,7 +29,8 @@ export function unpackVersion(ref: string, folder: string): readonly string[] {
   if (hasDependenciesOf(folder)) {
     symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
   } else {
-    const options = ['--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund'];
+    // --include=prod overrides the `include=dev` of .npmrc.
+    const options = ['--omit=dev', '--include=prod', '--ignore-scripts', '--no-audit', '--no-fund'];
     execFileSync('npm', ['ci', ...options], { cwd: folder, stdio: 'inherit' });
   }
   return [process.execPath, join(folder, 'src/main.ts')];
