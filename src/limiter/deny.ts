@@ -16,7 +16,7 @@ export interface Deny {
 }
 
 /** Browsers send none of these sources with a preflight, whatever their names are. */
-const MISSING_KINDS: ReadonlySet<string> = new Set([
+const KINDS_ABSENT_FROM_PREFLIGHTS: ReadonlySet<string> = new Set([
   'cookie',
   'jwt',
   'customer',
@@ -42,7 +42,9 @@ export function compileDeny({ deny, match, except }: LimitConfig): Deny | undefi
  * other header, from the browser or a proxy, and a forged preflight must not evade such a rule.
  */
 function isMissingFromPreflights(source: KeySource): boolean {
-  return source.kind === 'header' ? hasNameOfCredential(source) : MISSING_KINDS.has(source.kind);
+  return source.kind === 'header'
+    ? hasNameOfCredential(source)
+    : KINDS_ABSENT_FROM_PREFLIGHTS.has(source.kind);
 }
 
 /**

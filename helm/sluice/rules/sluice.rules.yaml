@@ -82,7 +82,7 @@ groups:
           summary: '{{ $value | humanizePercentage }} of the Redis calls fail ({{ $labels.kind }})'
           description: For checks in a failed call, the onFailure setting of their limit applies.
       - alert: SluiceBackgroundCallsFailing
-        # A restart or a failover fails some of these calls, too, but not for ten minutes.
+        # A restart or a failover fails some of these calls, too, but not for several minutes.
         expr: sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind="background"}[3m])) > 0
         for: 10m
         labels: { severity: warning }

@@ -189,7 +189,7 @@ export class RedisUsage {
     const hint = 'check invoices against the access log of this instance';
     const fields = { periods: periods.map(([name]) => name), hint };
     this.#options.logger.error(fields, 'usage: units were not stored before the shutdown');
-    const marking = Promise.all(periods.map(([name]) => this.#losses.store(name)));
+    const marking = Promise.all(periods.map(([name]) => this.#losses.markIncompleteNow(name)));
     await marking.catch((error: unknown) => this.#errors.reportIfBug('usage', error));
   }
 

@@ -54,8 +54,8 @@ const LOSS_LIFETIME_MS = 132 * DAY_MS;
  * the doubt, which covers the losses of processes that have ended.
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
- * {@link countedSince} shows such a loss. Nothing shows the loss of a process that has started and
- * ended within the writes that a failover loses, unless another process has lost a mark.
+ * {@link countedSince} shows such a loss. If a failover loses every write of a short-lived
+ * process, only the lost mark of another process reveals it.
  */
 export class UsageLosses {
   /** The time since which Redis holds usage, in Unix milliseconds. It is set by {@link check}. */
@@ -89,7 +89,8 @@ export class UsageLosses {
 
   #judge(evidence: Evidence): void {
     this.#run = evidence.found.run.id;
-    // A replaced server alone marks nothing: the doubt covers the writes after an intact mark.
+    // `hasLaterWrites` is deliberately false, so that a replaced server alone marks nothing. The
+    // doubt covers the writes after an intact mark.
     const verdict = verdictOf({ ...evidence, hasLaterWrites: false });
     if (verdict.kind === 'unchanged' || this.#stage === 'unused') return;
 
@@ -110,7 +111,7 @@ export class UsageLosses {
    *
    * @throws StoreError if Redis is unavailable
    */
-  async store(name: string): Promise<void> {
+  async markIncompleteNow(name: string): Promise<void> {
     const { runner, keys, clock } = this.#options;
     await runner.run(this.#markPeriodScript, [keys.usageLosses], [name, Math.floor(clock.now())]);
   }

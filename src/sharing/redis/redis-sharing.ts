@@ -136,7 +136,7 @@ export class RedisSharing {
     await this.strategy.start();
   }
 
-  /** Repeats itself until a node replies. A running instance only logs what would end a start. */
+  /** Retries until a node replies. A refusal fails the start; on a retry, it is only logged. */
   async #checkAccess(): Promise<void> {
     const { clock, logger } = this.#options;
     const failure = await checkRedisAccess(this.runner, this.keys);
