@@ -1,24 +1,33 @@
-/** Checks that nginx and Sluice do the same work for the realistic requests of the benchmark. */
+/** Checks that the proxies of the benchmark do the same work. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { StartProxy } from '../../tools/bench/contestant.ts';
+import type { Running, Setting, StartProxy } from '../../tools/bench/contestant.ts';
+import { startEnvoy } from '../../tools/bench/contestants/envoy.ts';
 import { startNginx, startUpstream } from '../../tools/bench/contestants/nginx.ts';
 import { startSluice } from '../../tools/bench/contestants/sluice.ts';
+import { startTraefik } from '../../tools/bench/contestants/traefik.ts';
+import { statusOf } from '../../tools/bench/process.ts';
 import { API_REQUEST, BROWSER_REQUEST, formatTemplate } from '../../tools/bench/request-shapes.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import { Connection } from '../support/http.ts';
+import { startRedis } from '../support/redis.ts';
+import type { ServerName } from '../support/servers.ts';
+import { missingServers } from '../support/servers.ts';
 
 const REQUESTS = [BROWSER_REQUEST, API_REQUEST].map((shape) =>
   formatTemplate(shape, 'localhost').replace('{path}', '/').replaceAll('{client}', 'client-1'),
 );
 
-/** Sends the requests through a proxy, and returns the lines of its access log. */
-async function accessLogOf(start: StartProxy): Promise<object[]> {
-  await using cleanup = new AsyncDisposableStack();
+/** Starts a proxy with an upstream of its own. `cleanup` stops them and removes their files. */
+async function startWithUpstream(
+  cleanup: AsyncDisposableStack,
+  start: StartProxy,
+  setting: Pick<Setting, 'redisPort' | 'counters' | 'limit' | 'accessLog'>,
+): Promise<Running & { readonly dir: string }> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
   cleanup.defer(() => rmSync(dir, { recursive: true, force: true }));
   const certificate = await createCertificates();
@@ -26,18 +35,20 @@ async function accessLogOf(start: StartProxy): Promise<object[]> {
   mkdirSync(join(dir, 'upstream'));
   const upstream = await startUpstream(join(dir, 'upstream'));
   cleanup.defer(() => upstream.stop());
-  const proxy = await start({
-    dir,
-    upstream,
-    certificate,
+  const proxy = await start({ ...setting, dir, upstream, certificate, http2: false, tls: false });
+  cleanup.defer(() => proxy.stop());
+  return { ...proxy, dir };
+}
+
+/** Sends the requests through a proxy, and returns the lines of its access log. */
+async function accessLogOf(start: StartProxy): Promise<object[]> {
+  await using cleanup = new AsyncDisposableStack();
+  const proxy = await startWithUpstream(cleanup, start, {
     redisPort: 0,
     counters: 'local',
     limit: 100,
-    http2: false,
-    tls: false,
     accessLog: true,
   });
-  cleanup.defer(() => proxy.stop());
 
   await using connection = await Connection.open(proxy.port);
   for (const request of REQUESTS) {
@@ -45,7 +56,7 @@ async function accessLogOf(start: StartProxy): Promise<object[]> {
     assert.equal((await connection.readReply()).status, 200);
   }
 
-  const readLog = () => readFileSync(join(dir, 'access.log'), 'utf8');
+  const readLog = () => readFileSync(join(proxy.dir, 'access.log'), 'utf8');
   await eventually('the last request is logged', () => /"POST".*\n/.test(readLog()));
   const lines = readLog().trimEnd().split('\n');
   return lines.slice(-REQUESTS.length).map((line) => JSON.parse(line));
@@ -59,3 +70,31 @@ test('nginx and Sluice forward the requests, and log the same fields', async () 
   const sharedFields = (line: object) => Object.keys(line).filter((name) => name !== 'decisionMs');
   assert.deepEqual(ofNginx.map(sharedFields), ofSluice.map(sharedFields));
 });
+
+const WITH_REDIS: readonly { name: string; start: StartProxy; needs: ServerName[] }[] = [
+  { name: 'nginx', start: startNginx, needs: ['nginx-lua', 'lua-nginx-redis'] },
+  { name: 'Sluice', start: startSluice, needs: [] },
+  { name: 'Traefik', start: startTraefik, needs: ['traefik'] },
+  { name: 'Envoy', start: startEnvoy, needs: ['envoy', 'ratelimit'] },
+];
+
+for (const { name, start, needs } of WITH_REDIS) {
+  const missing = missingServers(needs);
+  const skip = missing.length > 0 && `not installed: ${missing.join(', ')}`;
+
+  test(`two instances of ${name} share the limit of a key through Redis`, { skip }, async () => {
+    await using redis = await startRedis();
+    await using cleanup = new AsyncDisposableStack();
+    const setting = { redisPort: redis.port, counters: 'redis', limit: 3 } as const;
+    const first = await startWithUpstream(cleanup, start, setting);
+    const second = await startWithUpstream(cleanup, start, setting);
+
+    const statuses: number[] = [];
+    for (const { port } of [first, second, first, second]) {
+      statuses.push(await statusOf(port, 'client-1'));
+    }
+
+    assert.deepEqual(statuses, [200, 200, 200, 429]);
+    assert.equal(await statusOf(second.port, 'client-2'), 200);
+  });
+}

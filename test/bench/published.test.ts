@@ -3,7 +3,30 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { formatPlot } from '../../tools/bench/plot.ts';
-import { PUBLISHED_FILES, pageWith, readPublished } from '../../tools/bench/published.ts';
+import {
+  PUBLISHED_FILES,
+  pageWith,
+  readmeWith,
+  readPublished,
+  withLoads,
+} from '../../tools/bench/published.ts';
+import type { Report } from '../../tools/bench/results.ts';
+import { formatTable, reportsOf } from '../../tools/bench/results.ts';
+
+/** Returns the reports of one round, from the CPU time of each proxy in each scenario. */
+function reportsFrom(micros: Record<string, Record<string, number>>): Report[] {
+  const rest = { redisMicros: 0, requestsPerSecond: 1_000, p50Ms: 0.5, p99Ms: 2, residentMb: 1 };
+  const scenarios = Object.entries(micros).map(([id, proxies]) => ({
+    id,
+    title: id,
+    proxies: Object.fromEntries(
+      Object.entries(proxies).map(([name, proxyMicros]) => [name, [{ ...rest, proxyMicros }]]),
+    ),
+  }));
+  return reportsOf({ machine: 'a machine', seconds: 1, scenarios });
+}
+
+const MARKED_TEXT = 'Before\n\n[loads-start]: #\n\nold table\n\n[loads-end]: #\n\nAfter\n';
 
 it('the page has the published results, and names the machine of each', () => {
   const reports = readPublished();
@@ -11,6 +34,38 @@ it('the page has the published results, and names the machine of each', () => {
 
   assert.equal(page, pageWith(reports));
   for (const { machine } of reports) assert.ok(page.includes(machine), machine);
+});
+
+it('the README has the published results', () => {
+  assert.equal(readFileSync(PUBLISHED_FILES.readme, 'utf8'), readmeWith(readPublished()));
+});
+
+it('the table of all scenarios has the median and the p99 of the latency', () => {
+  const table = formatTable(reportsFrom({ 'redis-ordinary': { nginx: 200 } }));
+
+  assert.match(table, /\| ratio \| median in ms \| p99 in ms \|/);
+  assert.match(table, /\| 200\.0 \| 1 \| 0\.50 \| 2\.0 \|/);
+});
+
+it('the table of both loads replaces the text between its markers', () => {
+  const reports = reportsFrom({
+    'redis-browser': { nginx: 100, Sluice: 90 },
+    'redis-ordinary': { nginx: 200, Sluice: 300 },
+  });
+  const text = withLoads(MARKED_TEXT, reports);
+
+  assert.ok(text.includes('| Sluice | 90 µs (× 0.90) | 300 µs (× 1.50) | 0.5 ms, 2.0 ms |'), text);
+  assert.equal(text.replace(/^\|.*\|$/ms, 'old table'), MARKED_TEXT);
+  assert.equal(withLoads(text, reports), text);
+});
+
+it('the table of both loads refuses a proxy without a result at full load', () => {
+  const reports = reportsFrom({
+    'redis-browser': { nginx: 100 },
+    'redis-ordinary': { nginx: 200, Traefik: 300 },
+  });
+
+  assert.throws(() => withLoads(MARKED_TEXT, reports), /Traefik has no result at full load/);
 });
 
 it('the chart has the published results, and says which direction is better', () => {

@@ -4,16 +4,18 @@
 -- whose header {path} and {client} are replaced. With a delay, all connections are open before the
 -- first request. Prints one line at the end: BENCH and the results, with latencies in microseconds.
 local requests, at = {}, 0
-local CONNECT_MS = 1000
+-- The time to open one connection. A longer wait would add idle time to the measurement.
+local CONNECT_MS = 1
 
 function init(args)
-  local pause, opening = tonumber(args[2]), tonumber(args[3])
+  local pause, connections = tonumber(args[2]), tonumber(args[3])
+  local opening = connections
   -- If this function exists, wrk calls it before each request, including the first one of a
   -- connection.
   if pause > 0 then
     delay = function()
       opening = opening - 1
-      return math.random(0, 2 * pause) + (opening >= 0 and CONNECT_MS or 0)
+      return math.random(0, 2 * pause) + (opening >= 0 and connections * CONNECT_MS or 0)
     end
   end
   local file = assert(io.open(args[4], "rb"))

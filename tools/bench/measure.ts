@@ -7,6 +7,7 @@ import type { StartProxy, Upstream } from './contestant.ts';
 import { assertNegotiated } from './negotiation.ts';
 import { cpuMicroseconds, residentMegabytes } from './process.ts';
 import { TINY_REQUEST } from './request-shapes.ts';
+import type { Load } from './run-load.ts';
 import { runLoad } from './run-load.ts';
 import type { Scenario } from './scenarios.ts';
 
@@ -61,6 +62,19 @@ function paths({ large, throttled }: Scenario): string[] {
   ]).flat();
 }
 
+/**
+ * Sends requests without pauses over `connections`, until a compiler has optimized the proxy. A
+ * load with a fixed rate then runs once as it is, so that heaps and pools adapt to the rate.
+ */
+async function warmUp(load: Load, connections: number): Promise<void> {
+  const withoutPauses = { ...load, connections, rate: undefined };
+  let requests = 0;
+  for (let i = 0; i < MAX_WARM_UPS && requests < WARM_UP_REQUESTS; i++) {
+    requests += (await runLoad(withoutPauses, WARM_UP_SECONDS)).requests;
+  }
+  if (load.rate !== undefined) await runLoad(load, STEADY_SECONDS);
+}
+
 let started = 0;
 
 /** A proxy that is warmed up. */
@@ -82,6 +96,7 @@ export async function prepare(
     http2 = false,
     tls = false,
     connections = 64,
+    warmUpConnections = connections,
     rate,
     throttled = 'none',
     request = TINY_REQUEST,
@@ -115,11 +130,9 @@ export async function prepare(
     http2,
     connections,
     request,
+    rate,
   };
-  let warmUps = 0;
-  for (let i = 0; i < MAX_WARM_UPS && warmUps < WARM_UP_REQUESTS; i++) {
-    warmUps += (await runLoad({ ...load, rate: undefined }, WARM_UP_SECONDS)).requests;
-  }
+  await warmUp(load, warmUpConnections);
   const cpuTimes = (): [number, number] => [
     proxy.pids.reduce((sum, pid) => sum + cpuMicroseconds(pid), 0),
     cpuMicroseconds(redis.pid),
@@ -127,10 +140,7 @@ export async function prepare(
   return {
     async sample() {
       const [proxyBefore, redisBefore] = cpuTimes();
-      const result = await runLoad(
-        { ...load, rate },
-        rate === undefined ? seconds : seconds + STEADY_SECONDS,
-      );
+      const result = await runLoad(load, rate === undefined ? seconds : seconds + STEADY_SECONDS);
       const [proxyAfter, redisAfter] = cpuTimes();
       const { requests, failed, denied } = result;
       // Proxies deny requests if Redis fails, so none looks fast because it decided without Redis.

@@ -2,18 +2,22 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Report } from './results.ts';
-import { formatTable } from './results.ts';
+import { formatLoads, formatTable } from './results.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
 export const PUBLISHED_FILES = {
   reports: join(ROOT, 'tools/bench/published.json'),
   page: join(ROOT, 'docs/concepts/benchmarks.md'),
+  readme: join(ROOT, 'README.md'),
   chart: join(ROOT, 'docs/images/benchmark.svg'),
 };
 
 /** Invisible link definitions enclose the part of the page that is generated. */
 const GENERATED = /(?<=^\[results-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[results-end\]: )/m;
+
+/** The same kind of markers encloses the small table of both loads, in the page or the README. */
+const LOADS = /(?<=^\[loads-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[loads-end\]: )/m;
 
 /** Returns the published results in the order of the page. */
 export function readPublished(): Report[] {
@@ -21,7 +25,7 @@ export function readPublished(): Report[] {
 }
 
 /**
- * Returns the text of the page with a table of these results.
+ * Returns the text of the page with the tables of these results.
  *
  * @throws Error if the page has lost the markers around its table.
  */
@@ -30,5 +34,16 @@ export function pageWith(reports: readonly Report[]): string {
   if (!GENERATED.test(page)) {
     throw new Error(`${PUBLISHED_FILES.page} needs [results-start] and [results-end]`);
   }
-  return page.replace(GENERATED, () => formatTable(reports));
+  const withTable = page.replace(GENERATED, () => formatTable(reports));
+  return withLoads(withTable, reports);
+}
+
+/** Returns the text of the project's README with these results. */
+export function readmeWith(reports: readonly Report[]): string {
+  return withLoads(readFileSync(PUBLISHED_FILES.readme, 'utf8'), reports);
+}
+
+/** Puts the table of both loads between its markers. A text without the markers stays as it is. */
+export function withLoads(text: string, reports: readonly Report[]): string {
+  return text.replace(LOADS, () => formatLoads(reports));
 }

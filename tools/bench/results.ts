@@ -30,6 +30,8 @@ export interface Summary {
   readonly name: string;
   /** Medians over the rounds. CPU time is that of the proxy, its limiter and Redis. */
   readonly micros: number;
+  /** The median latency. Published results may lack it. */
+  readonly p50Ms?: number;
   readonly p99Ms: number;
   /** CPU time relative to the first proxy in the same round. */
   readonly ratio: number;
@@ -64,6 +66,7 @@ export function summarize({ proxies }: ScenarioResult): Summary[] {
       {
         name,
         micros: median(samples.map(totalMicros)),
+        p50Ms: median(samples.map(({ p50Ms }) => p50Ms)),
         p99Ms: median(samples.map(({ p99Ms }) => p99Ms)),
         ratio: median(ratios),
         minRatio: Math.min(...ratios),
@@ -94,25 +97,70 @@ export function machineLetters(reports: readonly Report[]): Map<string, string> 
 /** Returns a table with a row for each proxy in each scenario, and a list of the machines. */
 export function formatTable(reports: readonly Report[]): string {
   const letters = machineLetters(reports);
+  const hasMedians = reports.some(({ proxies }) => proxies[0]?.p50Ms !== undefined);
+  const medianCell = (text: string): string[] => (hasMedians ? [text] : []);
   const rows = reports.flatMap(({ title, machine, rounds, proxies }) =>
-    proxies.map(({ name, micros, ratio, minRatio, maxRatio, p99Ms }, i) => [
+    proxies.map(({ name, micros, ratio, minRatio, maxRatio, p50Ms, p99Ms }, i) => [
       i === 0 ? title : '',
       name,
       micros.toFixed(1),
       i === 0 ? '1' : `**${ratio.toFixed(2)}** (${minRatio.toFixed(2)} to ${maxRatio.toFixed(2)})`,
+      ...medianCell(p50Ms?.toFixed(2) ?? ''),
       p99Ms.toFixed(1),
       i === 0 ? rounds : '',
       letters.get(machine),
     ]),
   );
   const head = [
-    ['', 'proxy', 'CPU µs per request', 'ratio', 'p99 in ms', 'rounds', 'machine'],
-    ['---', '---', '---:', '---', '---:', '---:', '---'],
+    [
+      '',
+      'proxy',
+      'CPU µs per request',
+      'ratio',
+      ...medianCell('median in ms'),
+      'p99 in ms',
+      'rounds',
+      'machine',
+    ],
+    ['---', '---', '---:', '---', ...medianCell('---:'), '---:', '---:', '---'],
   ];
 
   const table = [...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`);
   const legend = [...letters].map(([machine, letter]) => `- Machine ${letter}: ${machine}.`);
   return [...table, '', ...legend].join('\n');
+}
+
+/**
+ * Returns a small table with a row for each proxy, at full load and at ordinary load.
+ *
+ * @throws Error if a proxy of the ordinary load lacks a result at full load, or if there are no
+ *   results at ordinary load.
+ */
+export function formatLoads(reports: readonly Report[]): string {
+  const full = reports.find(({ id }) => id === 'redis-browser');
+  const ordinary = reports.find(({ id }) => id === 'redis-ordinary');
+  const hint = 'measure redis-browser and redis-ordinary with the same proxies';
+  if (ordinary === undefined) throw new Error(`there are no results at ordinary load; ${hint}`);
+
+  const cpuTime = ({ micros, ratio }: Summary): string =>
+    `${micros.toFixed(0)} µs (× ${ratio.toFixed(2)})`;
+  const rows = ordinary.proxies.map((atOrdinaryLoad) => {
+    const { name, p50Ms, p99Ms } = atOrdinaryLoad;
+    const atFullLoad = full?.proxies.find((each) => each.name === name);
+    if (atFullLoad === undefined) throw new Error(`${name} has no result at full load; ${hint}`);
+    const latency = `${p50Ms?.toFixed(1)} ms, ${p99Ms.toFixed(1)} ms`;
+    return [name, cpuTime(atFullLoad), cpuTime(atOrdinaryLoad), latency];
+  });
+  const head = [
+    [
+      'proxy',
+      'CPU time per request at full load',
+      'CPU time at 1,000 requests/s',
+      'median and p99 latency at 1,000 requests/s',
+    ],
+    ['---', '---:', '---:', '---:'],
+  ];
+  return [...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
 /** Writes samples or reports as JSON, with four significant digits. */

@@ -11,6 +11,7 @@ import { dirname, join } from 'node:path';
 import { Command } from 'commander';
 import { createCertificates } from '../../test/support/certificates.ts';
 import { startRedis } from '../../test/support/redis.ts';
+import { findServer } from '../../test/support/servers.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Setting } from './contestant.ts';
 import { startUpstream } from './contestants/nginx.ts';
@@ -118,10 +119,11 @@ async function runScenario(
           const sample = await proxy.sample();
           const samples = result.proxies[name];
           if (samples !== undefined) samples[round] = sample;
-          const { proxyMicros, redisMicros, requestsPerSecond, p99Ms, residentMb } = sample;
+          const { proxyMicros, redisMicros, requestsPerSecond, p50Ms, p99Ms, residentMb } = sample;
           say(
             `${scenario.id}, ${name}: ${proxyMicros.toFixed(1)} + ${redisMicros.toFixed(1)} µs, ` +
-              `${Math.round(requestsPerSecond)}/s, p99 ${p99Ms.toFixed(1)} ms, ` +
+              `${Math.round(requestsPerSecond)}/s, ` +
+              `median ${p50Ms.toFixed(2)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
               `${Math.round(residentMb)} MB`,
           );
         });
@@ -140,6 +142,7 @@ async function main(): Promise<void> {
       `--only matches nothing; scenarios: ${SCENARIOS.map(({ id }) => id).join(', ')}`,
     );
   install();
+  if (findServer('traefik') === undefined) say('Traefik is not installed, and is skipped.');
   const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
   const upstreamDir = join(dir, 'upstream');
   mkdirSync(upstreamDir);

@@ -1,4 +1,5 @@
 /** The scenarios: proxies and load. */
+import { findServer } from '../../test/support/servers.ts';
 import type { Setting, StartProxy } from './contestant.ts';
 import { startCaddy } from './contestants/caddy.ts';
 import { startEnvoy } from './contestants/envoy.ts';
@@ -7,6 +8,7 @@ import { startHaproxy } from './contestants/haproxy.ts';
 import { startHttpProxy } from './contestants/http-proxy.ts';
 import { startNginx } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
+import { startTraefik } from './contestants/traefik.ts';
 import type { RequestShape } from './request-shapes.ts';
 import { API_REQUEST, BROWSER_REQUEST, UPLOAD_REQUEST } from './request-shapes.ts';
 
@@ -19,7 +21,9 @@ export interface Scenario
   readonly proxies: Readonly<Record<string, StartProxy>>;
   /** Default 64. With HTTP/2, each has ten concurrent streams. */
   readonly connections?: number;
-  /** Requests per second. Default: as many as the proxy can serve. */
+  /** The connections that keep the proxy busy during the warm-up. Default: `connections`. */
+  readonly warmUpConnections?: number;
+  /** Requests per second, at random times. Default: as many as the proxy can serve. */
   readonly rate?: number;
   /** Responses have 64 KiB instead of 20 bytes. */
   readonly large?: boolean;
@@ -40,6 +44,14 @@ function logging(start: StartProxy): StartProxy {
 const startSluiceWithHttp2Upstream: StartProxy = (setting) =>
   startSluice({ ...setting, upstreamHttp2: true });
 
+/** The proxies that are compared at both loads. Traefik takes part only if it is installed. */
+const AT_BOTH_LOADS: Scenario['proxies'] = {
+  'nginx + Lua': startNginx,
+  Sluice: startSluice,
+  ...(findServer('traefik') === undefined ? {} : { Traefik: startTraefik }),
+  'Envoy + ratelimit': startEnvoy,
+};
+
 export const SCENARIOS: readonly Scenario[] = [
   {
     id: 'redis',
@@ -57,7 +69,17 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "Limit in Redis, browser's header",
     counters: 'redis',
     request: BROWSER_REQUEST,
-    proxies: { 'nginx + Lua': startNginx, Sluice: startSluice },
+    proxies: AT_BOTH_LOADS,
+  },
+  {
+    id: 'redis-ordinary',
+    title: "Limit in Redis, browser's header, 1,000 requests/s",
+    counters: 'redis',
+    request: BROWSER_REQUEST,
+    rate: 1_000,
+    // With more connections, requests arrive together, and the code for batches is optimized.
+    warmUpConnections: 2,
+    proxies: AT_BOTH_LOADS,
   },
   {
     id: 'redis-api',

@@ -1,0 +1,53 @@
+/** Starts Traefik as a contestant of the proxy benchmark. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { eventually } from '../../../test/support/eventually.ts';
+import { freePort } from '../../../test/support/free-port.ts';
+import { requireServer } from '../../../test/support/servers.ts';
+import type { Running, Setting } from '../contestant.ts';
+import { WINDOW_SECONDS } from '../contestant.ts';
+import { startServer, statusOf } from '../process.ts';
+
+/** The size of the pools of connections to Redis and to the upstream, as in nginx. */
+const POOL_SIZE = 1_024;
+
+/** Starts Traefik on a free port. Its middleware `rateLimit` keeps token buckets in Redis. */
+export async function startTraefik({ dir, upstream, redisPort, limit }: Setting): Promise<Running> {
+  const port = await freePort();
+  const rateLimit = {
+    average: limit,
+    burst: limit,
+    period: `${WINDOW_SECONDS}s`,
+    sourceCriterion: { requestHeaderName: 'x-api-key' },
+    redis: { endpoints: [`127.0.0.1:${redisPort}`], poolSize: POOL_SIZE },
+  };
+  const http = {
+    routers: { all: { rule: 'PathPrefix(`/`)', middlewares: ['per-key'], service: 'backend' } },
+    middlewares: { 'per-key': { rateLimit } },
+    services: {
+      backend: { loadBalancer: { servers: [{ url: `http://127.0.0.1:${upstream.port}` }] } },
+    },
+  };
+  const config = join(dir, 'traefik-routes.yaml');
+  writeFileSync(config, JSON.stringify({ http }));
+
+  const args = [
+    `--entrypoints.web.address=127.0.0.1:${port}`,
+    `--providers.file.filename=${config}`,
+    '--providers.file.watch=false',
+    `--serverstransport.maxidleconnsperhost=${POOL_SIZE}`,
+    '--global.checknewversion=false',
+  ];
+  const traefik = await startServer(requireServer('traefik'), args, port, { GOMAXPROCS: '1' });
+  try {
+    // Traefik listens before it has read its routes, and responds with 404 until then.
+    await eventually(
+      'Traefik has its routes',
+      async () => (await statusOf(port, 'ready-probe')) !== 404,
+    );
+  } catch (error) {
+    await traefik.stop();
+    throw error;
+  }
+  return traefik;
+}
