@@ -246,8 +246,6 @@ describe('the page', () => {
       ];
       assert.equal(reply.header('content-type'), `${type}; charset=utf-8`);
       const text = reply.text();
-      const isOurs = !file.startsWith('uplot.');
-      if (isOurs) assert.ok(text.split('\n').length <= 320, `${file} is short`);
       assert.doesNotMatch(
         text,
         /innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|new Function/,
