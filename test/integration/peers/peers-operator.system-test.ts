@@ -148,10 +148,10 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
         file,
         readFileSync(file, 'utf8').replace('"sharing": "local"', '"sharing": "gossip"'),
       );
-      const reply = await admin(instance, 'POST', '/v1/reload');
-      assert.deepEqual(
-        [reply.status, reply.json()],
-        [200, { result: 'success', changes: ['limit alone: sharing local → gossip'] }],
+      // The file watcher may apply the edit first, so only the log is sure to name the change.
+      assert.equal((await admin(instance, 'POST', '/v1/reload')).status, 200);
+      await eventually('the change is logged', () =>
+        instance.gateway.stdout().includes('limit alone: sharing local → gossip'),
       );
     }
     const [a, b] = pair(cluster);

@@ -18,6 +18,9 @@ function workersOf({ pid }: Gateway): number[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ').map(Number);
 }
 
+/** The report on an edit that is in force. The file watcher may have applied it before the call. */
+const APPLIED = /"result":"(?:success|unchanged)"/;
+
 async function reload({ adminUrl }: Gateway): Promise<unknown> {
   return (await fetch(`${adminUrl}/v1/reload`, { method: 'POST' })).json();
 }
@@ -223,7 +226,7 @@ describe('two workers', { concurrency: 3 }, () => {
       return (await request({ port: gateway.port })).status === 429;
     });
     process.kill(victim, 'SIGKILL');
-    assert.match(JSON.stringify(await reloaded), /"result":"success"/);
+    assert.match(JSON.stringify(await reloaded), APPLIED);
     await eventually(
       'both workers run',
       async () => (await metric(gateway.adminUrl, /^sluice_workers /)) === 2,
@@ -307,7 +310,7 @@ describe('two workers', { concurrency: 3 }, () => {
     assert.ok(gateway.configFile);
     const changed = config({ upstreams: { shop: { servers: [slow.url] } } });
     writeFileSync(gateway.configFile, JSON.stringify(changed));
-    assert.match(JSON.stringify(await reload(gateway)), /"result":"success"/);
+    assert.match(JSON.stringify(await reload(gateway)), APPLIED);
     const connections = await Promise.all(
       Array.from({ length: 6 }, () => Connection.open(gateway.port)),
     );
