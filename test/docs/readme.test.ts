@@ -35,7 +35,8 @@ it('the README has the excess, the latency and the messages that the lab measure
     const latency = p99 === '0' ? 'none' : `one round trip, ${p99}`;
     return [[`\`${sharing}\``, exact, latency, messages]];
   });
-  const { rows } = readPage('README.md');
+  // The rows of the other table start with the name of a proxy, which is not code.
+  const rows = readPage('README.md').rows.filter(([name = '']) => name.startsWith('`'));
   const shown = rows.map(([sharing, , exact, latency, messages]) => {
     return [sharing, exact, latency, messages];
   });
