@@ -33,6 +33,7 @@ interface Panel {
     readonly defaults: FieldDefaults;
     readonly overrides: readonly { readonly matcher: { readonly options: string } }[];
   };
+  readonly options?: { readonly graphMode?: string };
   readonly targets?: readonly Target[];
 }
 interface Dashboard {
@@ -89,6 +90,12 @@ describe('the Grafana dashboards', () => {
         const { unit, max, color, thresholds, custom } = fieldConfig?.defaults ?? {};
         if (type === 'stat') assert.ok(color ?? thresholds, title);
         else if (unit === 'percentunit') assert.ok(max ?? custom?.axisSoftMax, title);
+      }
+    });
+
+    it(`${board.uid}: no curve crosses a number`, () => {
+      for (const { type, title, options } of panels) {
+        if (type === 'stat') assert.equal(options?.graphMode, 'none', title);
       }
     });
 

@@ -2,6 +2,7 @@
  * The common parts of all dashboards: filters, a grid of panels, their colors and their axes.
  */
 import {
+  BigValueGraphMode,
   LegendDisplayMode,
   LegendPlacement,
   ScaleDistribution,
@@ -166,7 +167,8 @@ function choice(name: string, label: string, selector: string): QueryVariableBui
 
 /** Always sets the colors, because Grafana's default is green below 80 and red from there. */
 function stat(panel: Stat): StatBuilder {
-  const builder = new StatBuilder();
+  // By default, Grafana draws a curve through the number.
+  const builder = new StatBuilder().graphMode(BigValueGraphMode.None);
   fill(builder, panel);
   if (panel.redFrom === undefined) return builder.colorScheme(fixedColor('blue'));
 

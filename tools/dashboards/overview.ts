@@ -83,9 +83,10 @@ export const overview: Board = {
         },
         {
           kind: 'stat',
-          title: 'Client addresses, at least',
+          title: 'Unique client IPs',
           description:
-            'Estimated distinct addresses in the last minute, on the instance that saw the most.',
+            'Estimated distinct addresses in the last minute, on the instance that saw the most. ' +
+            'All instances together can have seen more.',
           unit: 'short',
           queries: [{ expr: `max(${ADDRESSES})`, legend: 'addresses' }],
         },
@@ -115,7 +116,7 @@ export const overview: Board = {
         },
         {
           kind: 'graph',
-          title: 'Client addresses',
+          title: 'Unique client IPs by instance',
           description:
             'Estimated distinct addresses in the last minute. Instances can see the same ' +
             'addresses, so do not add the lines. The dashboard on the admin listener shows the ' +
@@ -126,15 +127,12 @@ export const overview: Board = {
         },
         {
           kind: 'graph',
-          title: 'Waiting requests by limit',
+          title: 'Added latency',
           description:
-            'Requests in the queues of each limit with wait. ' +
-            'The dashboard of the limits shows how long they wait.',
-          unit: 'short',
-          min: 0,
-          queries: [
-            { expr: `sum by (limit) (sluice_queue_length{${CHOSEN}})`, legend: '{{limit}}' },
-          ],
+            '99th percentile of the time to check the limits of a request, by sharing strategy.',
+          unit: 's',
+          logarithmic: true,
+          queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
         },
         {
           kind: 'graph',
@@ -150,12 +148,15 @@ export const overview: Board = {
         },
         {
           kind: 'graph',
-          title: 'Decision duration',
+          title: 'Waiting requests by limit',
           description:
-            '99th percentile of the time to check the limits of a request, by sharing strategy.',
-          unit: 's',
-          logarithmic: true,
-          queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
+            'Requests in the queues of each limit with wait. ' +
+            'The dashboard of the limits shows how long they wait.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            { expr: `sum by (limit) (sluice_queue_length{${CHOSEN}})`, legend: '{{limit}}' },
+          ],
         },
       ],
     },
