@@ -36,9 +36,7 @@ export class FleetTraffic {
     this.#deps = deps;
     // A report lists only the busiest limits, but an instance knows all of its own.
     const isAlone = reported.every(({ id }) => id === deps.instance);
-    this.#included = isAlone
-      ? [{ id: deps.instance, host: '', ...deps.history.summary(Number.POSITIVE_INFINITY) }]
-      : reported;
+    this.#included = isAlone ? [ownTraffic(deps)] : reported;
     this.#knownInstances = Math.max(this.#included.length, knownInstances(deps, fleet));
 
     if (reported.length === 0) this.#scope = 'instance';
@@ -103,7 +101,8 @@ export class FleetTraffic {
 
     return this.#included.map((instance) => {
       const decisions = listed?.get(instance) ?? { allowedPerSecond: 0, deniedPerSecond: 0 };
-      return { id: instance.id, host: instance.host, ...decisions };
+      const { id, host, peerAddress } = instance;
+      return { id, host, ...definedFields({ peerAddress }), ...decisions };
     });
   }
 
@@ -124,6 +123,12 @@ export class FleetTraffic {
       return [{ sharing, perSecond, ...definedFields({ latency }) }];
     });
   }
+}
+
+function ownTraffic(deps: AdminDeps): InstanceTraffic {
+  const peerAddress = deps.peers()?.self.address;
+  const summary = deps.history.summary(Number.POSITIVE_INFINITY);
+  return { id: deps.instance, host: '', peerAddress, ...summary };
 }
 
 /** Counts the instances that should report their traffic. */

@@ -6,6 +6,12 @@ import { Quantiles } from './schemas.ts';
 export const PerSecond = Type.Number({ minimum: 0, description: 'Per second.' });
 const Steps = Type.Array(PerSecond);
 const Decisions = { allowedPerSecond: PerSecond, deniedPerSecond: PerSecond };
+const InstanceDecisions = Type.Object({
+  id: Type.String(),
+  host: Type.String(),
+  peerAddress: Type.Optional(Type.String({ description: 'Its address in `peers`.' })),
+  ...Decisions,
+});
 
 /** The schema of the decisions of one sharing strategy. */
 export const SharingDecisions = Type.Object({
@@ -37,7 +43,7 @@ export const LimitTrafficSchema = Type.Object(
   {
     ...Decisions,
     byInstance: Type.Optional(
-      Type.Array(Type.Object({ id: Type.String(), host: Type.String(), ...Decisions }), {
+      Type.Array(InstanceDecisions, {
         description: 'The busiest instances, sorted by ID. Only for the busiest limits.',
       }),
     ),

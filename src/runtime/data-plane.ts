@@ -18,6 +18,7 @@ import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
 import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
+import type { TrafficSummary } from '../diagnosis/traffic/traffic-summary.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';
 import type { RequestDecider } from '../forward-auth/forward-auth.ts';
 import {
@@ -103,6 +104,10 @@ export class DataPlane {
     const geoIp = GeoIp.read(config.geoip);
     const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
     const history = new History({ clock, metrics, addressCount: () => crowd.addressCount() });
+    const traffic = (): TrafficSummary => ({
+      ...history.summary(),
+      peerAddress: limiter.sharing.peers?.membership.self.address,
+    });
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,
@@ -110,11 +115,11 @@ export class DataPlane {
       supervisorStrategies,
       inheritedCredentials: options.inheritedCredentials,
       overviewExtras: {
-        ofInstance: () => ({ crowd: crowd.ofInstance(), traffic: history.summary() }),
+        ofInstance: () => ({ crowd: crowd.ofInstance(), traffic: traffic() }),
         ofProcess: () => ({
           crowd: crowd.ofProcess(),
           // The traffic of a supervisor is that of its workers, which publish their own.
-          ...(!options.isSupervisor && { traffic: history.summary() }),
+          ...(!options.isSupervisor && { traffic: traffic() }),
         }),
       },
     });

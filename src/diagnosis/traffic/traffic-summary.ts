@@ -2,7 +2,16 @@
  * What an instance reports about its recent traffic, so that one dashboard can show the fleet.
  * A summary travels as JSON with the overview of the top keys, and only on request.
  */
-import { amount, array, boolean, lenient, object, text, where } from '../../core/json-readers.ts';
+import {
+  amount,
+  array,
+  boolean,
+  lenient,
+  object,
+  optional,
+  text,
+  where,
+} from '../../core/json-readers.ts';
 
 /** A summary lists at most this many limits, so that it stays at a few kilobytes. */
 export const MAX_LIMITS_IN_SUMMARY = 50;
@@ -38,6 +47,8 @@ export interface SharingTraffic {
 
 /** The traffic of one instance. Everything except `history` covers the last minute. */
 export interface TrafficSummary {
+  /** The address by which peers know the instance, if it has peers. Workers have none. */
+  readonly peerAddress?: string | undefined;
   /** Requests per second in each step, the oldest first. */
   readonly history: ByResult<readonly number[]>;
   readonly perSecond: ByResult<number>;
@@ -75,6 +86,7 @@ const readSharing = where(
 /** Validates the summary of another instance. Returns undefined if it is absent or invalid. */
 export const readTraffic = lenient(
   object<TrafficSummary>({
+    peerAddress: optional(text),
     history: object({ successful: readSteps, throttled: readSteps, failed: readSteps }),
     perSecond: object({ successful: amount, throttled: amount, failed: amount }),
     limits: array(readLimit, MAX_LIMITS_IN_SUMMARY),

@@ -75,7 +75,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page } = watched;
 
-    await shows(page, '#shares-panel', /on all 2 /);
+    await shows(page, '#fleet-choice', /^all workers \(2\)$/);
     assert.match(await textOf(page, '#shares-summary'), /^2 workers share this limit/);
     await shows(page, '#status', /2 workers/);
     assert.doesNotMatch((await page.textContent('body')) ?? '', /2 instances|instances \(2\)/);
@@ -98,6 +98,33 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
 
     const response = await fetch(`${gateway.adminUrl}/v1/top?limit=shared&fleet=true`);
     assert.match(await response.text(), /"missing":\[\],"sampledFrom":3000/);
+  });
+
+  it('gives an instance the same name in the overview and among its peers', async (t) => {
+    const redis = await startRedis();
+    t.after(() => redis.stop());
+    await using upstream = await startUpstream();
+    await using fleet = await startPeerFleet({
+      sharing: 'mesh',
+      limit: { rate: '2/1h' },
+      upstream: upstream.url,
+      instances: 2,
+      more: { redis: { url: redis.url } },
+    });
+    await fleet.together();
+    const [first] = fleet.instances;
+    assert.ok(first !== undefined);
+    await using watched = await openPage(browser, first.gateway.adminUrl, { httpCredentials });
+    const { page } = watched;
+    const namesIn = async (rows: string) =>
+      (await page.locator(`${rows} th`).allTextContents()).toSorted();
+
+    await shows(page, '#share-sum', /Together/);
+    assert.deepEqual(await namesIn('#share-rows'), await namesIn('#peers tbody'));
+
+    await page.uncheck('#fleet');
+    await page.waitForSelector('#share-sum tr', { state: 'detached' });
+    assert.deepEqual(await namesIn('#share-rows'), [first.peerAddress]);
   });
 
   it('asks peers while Redis fails, and says if one of them does not respond', async (t) => {

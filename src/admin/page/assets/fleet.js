@@ -80,6 +80,15 @@ export function trafficScope(snapshot) {
 }
 
 /**
+ * Names the instances that `traffic` covers, unless they are all, as the checkbox already states.
+ * @param {Snapshot} snapshot
+ * @returns {string} on 2 of 3 instances
+ */
+export function scopeNote(snapshot) {
+  return snapshot.traffic.scope === 'all' ? '' : `on ${trafficScope(snapshot)}`;
+}
+
+/**
  * @param {Snapshot['fleet']} fleet
  * @param {string} noun
  */

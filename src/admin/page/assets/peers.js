@@ -44,7 +44,7 @@ export class Peers {
           'table',
           {},
           el('caption', { class: 'hidden' }, 'Instances as seen by this one'),
-          el('thead', {}, el('tr', {}, th('Address'), th('State'), th('Since'), th('Leader for'))),
+          el('thead', {}, el('tr', {}, th('Instance'), th('State'), th('Since'), th('Leader for'))),
           el('tbody', {}, ...lines),
         ),
       ];

@@ -1,6 +1,6 @@
 /** How the decisions of the instances add up for the busiest limit. */
-import { byId, el, rebuild, setText } from './dom.js';
-import { fleetNoun, trafficScope } from './fleet.js';
+import { byId, el, rebuild, setAddressText, setText } from './dom.js';
+import { fleetNoun, scopeNote } from './fleet.js';
 import { amount, plural } from './format.js';
 import { limitAddress } from './navigation.js';
 
@@ -28,7 +28,7 @@ export class Shares {
     const { name, mode, traffic } = limit;
     const noun = fleetNoun(snapshot);
     rebuild(byId('shares-limit'), name, () => [el('a', { href: limitAddress(name) }, name)]);
-    setText(byId('shares-scope'), `on ${trafficScope(snapshot)}`);
+    setText(byId('shares-scope'), scopeNote(snapshot));
     setText(byId('shares-summary'), summaryOf(limit, snapshot.traffic.knownInstances, noun));
     setText(byId('shares-part'), noun === 'worker' ? 'Worker' : 'Instance');
     setText(byId('shares-denied'), mode === 'shadow' ? 'Would throttle/s' : 'Throttled/s');
@@ -71,18 +71,21 @@ function summaryOf({ rates, max, key, sharing }, instances, noun) {
 }
 
 /**
- * Returns the rates of each instance. Instances on the same host are numbered. The host is empty if
- * the snapshot has only this instance.
+ * Returns the rates of each instance. An instance with peers is named by its address, as in the
+ * table of instances. Others are named by their host, and numbered if they share it. The host is
+ * empty if the snapshot has only this instance.
  * @param {Traffic} traffic
  * @param {string} noun
  */
 function partsOf({ byInstance = [], others }, noun) {
-  const parts = [...Map.groupBy(byInstance, ({ host }) => host)].flatMap(([host, instances]) =>
+  const byName = Map.groupBy(byInstance, ({ peerAddress, host }) => peerAddress ?? host);
+  const parts = [...byName].flatMap(([name, instances]) =>
     instances.map((rates, i) => ({
       ...rates,
-      label: instances.length === 1 ? host || 'This instance' : `${host} #${i + 1}`,
+      label: instances.length === 1 ? name || 'This instance' : `${name} #${i + 1}`,
     })),
   );
+  parts.sort((a, b) => a.label.localeCompare(b.label));
   if (others === undefined) return parts;
   return [...parts, { ...others, label: plural(others.instances, `other ${noun}`) }];
 }
@@ -101,5 +104,7 @@ function row({ label, allowedPerSecond, deniedPerSecond }, total) {
   const segments = [segment('successful', allowedPerSecond), segment('throttled', deniedPerSecond)];
   const bar = el('span', { class: 'segments', 'aria-hidden': 'true' }, ...segments);
   const cells = [allowedPerSecond, deniedPerSecond].map((rate) => el('td', {}, amount(rate)));
-  return el('tr', {}, el('th', { scope: 'row' }, label, bar), ...cells);
+  const name = el('span');
+  setAddressText(name, label);
+  return el('tr', {}, el('th', { scope: 'row' }, name, bar), ...cells);
 }
