@@ -43,7 +43,8 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     for (const path of 'aaaaaabbbb') await request({ port: gateway.port, path: `/${path}` });
     await shows(watched.page, '#throttled', /^127\.0\.0\.1 8 requests a, b since/);
-    assert.match(await textOf(watched.page, '#throttled-panel .head'), /their throttled requests/);
+    await watched.page.hover('#throttled-panel .tip');
+    await shows(watched.page, '#throttled-panel .head', /their throttled requests/);
 
     for (let i = 0; i < 3; i++) await request({ port: gateway.port, path: '/both' });
     await shows(watched.page, '#throttled', /^127\.0\.0\.1 at least 10 requests/);
@@ -65,10 +66,16 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     const { page, errors } = watched;
     for (let i = 0; i < 20; i++) await request({ port: busy.port });
 
-    await shows(page, '#requests-panel', /on all 2 instances .* throttled \S+ 75%/);
+    await shows(page, '#requests-panel', /throttled \S+ 75%/);
     await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
     await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
-    assert.match(await textOf(page, '#requests-panel'), /leaves out stopped instances/);
+    assert.equal(await textOf(page, '#fleet-choice'), 'all instances (2)');
+
+    assert.equal(await page.locator('[role=tooltip]:visible').count(), 0);
+    await page.press('#fleet', 'Tab');
+    await shows(page, '#requests-panel', /leaves out stopped instances/);
+    await page.keyboard.press('Escape');
+    assert.equal(await page.locator('[role=tooltip]:visible').count(), 0);
 
     const minute = await page.locator('#charts').boundingBox();
     const longer = await page.locator('#throttled-panel').boundingBox();
@@ -78,6 +85,9 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     await page.hover('#requests .u-over');
     await shows(page, '#requests .pointed', /^\d\d:\d\d:\d\d$/);
+
+    await page.uncheck('#fleet');
+    await shows(page, '#requests-scope', /^on this instance$/);
     assert.deepEqual(errors, []);
   });
 });

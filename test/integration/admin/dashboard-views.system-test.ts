@@ -1,7 +1,7 @@
 /** The views of the dashboard and their addresses, in a browser. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Browser } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
@@ -23,6 +23,22 @@ function startWithLimits(length: number): Promise<RunningApp> {
 
 async function send({ port }: RunningApp, path: string, times: number): Promise<void> {
   for (let i = 0; i < times; i++) await request({ port, path });
+}
+
+/** Returns the labels of the visible buttons that take several lines, or stick out of their box. */
+function wrappedButtons(page: Page): Promise<string[]> {
+  return page.evaluate(`[...document.querySelectorAll('button')].filter((button) => {
+    // A user agent is text that can be clicked, and needs several lines.
+    if (!button.checkVisibility() || button.matches('#agent-rows .key')) return false;
+    const label = document.createRange();
+    label.selectNodeContents(button);
+    const lines = [...label.getClientRects()];
+    const isWrapped = lines.some((line) => line.top >= lines[0].top + lines[0].height / 2);
+    const isSpilling =
+      getComputedStyle(button).overflowX === 'visible' && button.scrollWidth > button.clientWidth;
+    const box = button.closest('dialog, .panel, body').getBoundingClientRect();
+    return isWrapped || isSpilling || button.getBoundingClientRect().right > box.right;
+  }).map((button) => button.textContent)`);
 }
 
 describe('the views of the dashboard', { timeout: 240_000 }, () => {
@@ -55,7 +71,23 @@ describe('the views of the dashboard', { timeout: 240_000 }, () => {
           assert.equal(await page.locator('.view:visible').count(), 1);
           const overflow = await page.evaluate('document.documentElement.scrollWidth - innerWidth');
           assert.equal(overflow, 0, address);
+          assert.deepEqual(await wrappedButtons(page), [], address);
           assert.deepEqual(await accessibilityErrors(page), [], address);
+        }
+
+        await openView(page, 'Clients');
+        await page.click('#client-add');
+        await page.fill('#c-client', 'header:x-api-key=a-key-that-is-listed-by-its-long-hash');
+        await page.click('[data-list=blocked]');
+        await page.waitForSelector('#clients button');
+        await page.keyboard.press('Escape');
+        assert.deepEqual(await wrappedButtons(page), [], 'the list of blocked clients');
+
+        for (const opener of ['#client-add', '#busiest-rows .key']) {
+          await page.click(opener);
+          await page.waitForSelector('#client[open]');
+          assert.deepEqual(await wrappedButtons(page), [], opener);
+          await page.click('#client-close');
         }
         assert.deepEqual(errors, []);
       });

@@ -108,8 +108,7 @@ export class TimeChart {
     const step = this.#plot.cursor.idx ?? -1;
     const time = this.#plot.data[0]?.[step];
     const means = time === undefined ? this.#lastMinute : undefined;
-    const period = means === undefined ? '' : 'Mean of the last minute';
-    setText(this.#period, time === undefined ? period : clockText(time, 'medium'));
+    setText(this.#period, time === undefined ? '' : clockText(time, 'medium'));
 
     const values = means ?? this.#values.map((series) => series.at(step) ?? null);
     const total = values.filter((value) => value !== null).reduce((sum, value) => sum + value, 0);

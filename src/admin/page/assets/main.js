@@ -23,6 +23,7 @@ import { Shares } from './shares.js';
 import { Status } from './status.js';
 import { Store } from './store.js';
 import { Throttled } from './throttled.js';
+import { startTooltips } from './tooltips.js';
 import { Upstreams } from './upstreams.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -82,7 +83,7 @@ async function update() {
   setText(byId('link'), isLost ? 'no connection, retrying' : 'live');
   status.show(last, isLost);
   if (last === undefined || isLost || isHidden) return;
-  setText(byId('instance'), `${last.version} · ${last.instance}`);
+  setText(byId('version'), last.version);
   document.body.dataset['may'] = last.may.join(' ');
   draw();
 }
@@ -105,6 +106,7 @@ document.addEventListener('visibilitychange', () => {
   if (!document.hidden) void update();
 });
 startNavigation(draw);
+startTooltips();
 explainBox();
 clientDialog();
 void run();

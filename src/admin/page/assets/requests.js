@@ -1,10 +1,12 @@
 /** Successful, throttled and failed requests of the last 15 minutes. */
 import { TimeChart } from './chart.js';
-import { byId, el, setText } from './dom.js';
-import { trafficScope } from './fleet.js';
+import { byId, setText } from './dom.js';
+import { scopeNote } from './fleet.js';
 import { amount, latencyText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
+
+const NO_REQUESTS = 'No requests in the last minute. Check that clients use the address of Sluice.';
 
 /** The chart of requests per second, on all instances together. */
 export class Requests {
@@ -19,11 +21,9 @@ export class Requests {
     format: amount,
     minTop: 2,
   });
-  #facts = el('p', { class: 'quiet' });
-  #stopped = el('p', { class: 'quiet' }, 'The chart leaves out stopped instances.');
 
   constructor() {
-    byId('requests').append(this.#chart.element, this.#stopped, this.#facts);
+    byId('requests').append(this.#chart.element);
   }
 
   /** @param {Snapshot} snapshot */
@@ -36,9 +36,13 @@ export class Requests {
       values: [history.successful, history.throttled, history.failed],
       lastMinute: [perSecond.successful, perSecond.throttled, perSecond.failed],
     });
-    setText(byId('requests-scope'), `on ${trafficScope(snapshot)}`);
-    this.#stopped.hidden = snapshot.fleet === undefined;
-    setText(this.#facts, factsOf(requests, fleetTop));
+    setText(byId('requests-scope'), scopeNote(snapshot));
+    byId('requests-stopped').hidden = snapshot.fleet === undefined;
+    setText(byId('requests-latency'), durationText(requests, fleetTop));
+
+    const hasRequests = Object.values(perSecond).some((rate) => rate > 0);
+    const isIdle = !fleetTop && !hasRequests && requests.latency === undefined;
+    setText(byId('no-requests'), isIdle ? NO_REQUESTS : '');
   }
 }
 
@@ -46,11 +50,7 @@ export class Requests {
  * @param {Snapshot['requests']} requests
  * @param {boolean} isInFleet
  */
-function factsOf({ latency }, isInFleet) {
-  if (latency !== undefined) {
-    const where = isInFleet ? ' on this instance' : '';
-    return `Response time${where} in the last minute: ${latencyText(latency)}`;
-  }
-  if (isInFleet) return 'This instance got no requests in the last minute.';
-  return 'No requests in the last minute. Check that clients use the address of Sluice.';
+function durationText({ latency }, isInFleet) {
+  if (latency === undefined) return '';
+  return `Request duration${isInFleet ? ' on this instance' : ''}: ${latencyText(latency)}.`;
 }

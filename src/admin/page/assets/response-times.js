@@ -32,9 +32,10 @@ export class ResponseTimes {
     this.#chart.show({ at, stepSeconds, values: [latency.p50, latency.p99] });
 
     const unanswered = upstreams.reduce((sum, { slow }) => sum + (slow?.unanswered ?? 0), 0);
-    const missing = unanswered > 0 ? ` Not yet included: ${unansweredText(unanswered)}.` : '';
+    const missing = unanswered > 0 ? `Not yet included: ${unansweredText(unanswered)}.` : '';
     const meaning = `Time until the response header. Each value covers ${stepSeconds} seconds.`;
-    setText(this.#facts, meaning + missing);
+    setText(byId('response-times-tip'), meaning);
+    setText(this.#facts, missing);
   }
 }
 
