@@ -173,6 +173,11 @@ export interface RequestEvent {
   readonly bytesOut: number;
   /** Code of the error, as in the access log: `upstream_timeout`, `client_aborted`, … */
   readonly error: string | undefined;
+  /**
+   * The name of the upstream, if the client has given up while that upstream left most requests
+   * unanswered. The request may still have been in the queue of a limit.
+   */
+  readonly unresponsiveUpstream?: string | undefined;
   /** For the log only: it contains internal addresses. */
   readonly upstreamError: UpstreamError | undefined;
   /** The ID of the trace, if requests are traced. */

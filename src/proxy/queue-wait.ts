@@ -16,6 +16,8 @@ import { MAX_READ_BYTES } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
+import type { WaitStart } from './upstreams/responsiveness.ts';
+import type { Upstream } from './upstreams/upstream.ts';
 
 /** Heap bytes of a waiting request in the limiter: its demands, its last evaluation, its signal. */
 export const WAIT_BYTES = 4_000;
@@ -42,19 +44,29 @@ export class QueueWait implements Waiting, BodyReader {
   readonly #downstream: Downstream;
   readonly #rerouter: Rerouter;
   readonly #context: QueueWaitContext;
+  readonly #upstream: Upstream | undefined;
   readonly #controller = new AbortController();
   /** The route of the request. A reload replaces it. */
   route: Route;
   /** When the request joined a queue, in monotonic milliseconds. It is undefined until then. */
   queuedAt: number | undefined = undefined;
+  /** The counts of the upstream when the request joined a queue, if its route has an upstream. */
+  waitStart: WaitStart | undefined = undefined;
   #isOver = false;
   #stopWatchingUpgrade: (() => void) | undefined = undefined;
 
-  constructor(downstream: Downstream, rerouter: Rerouter, context: QueueWaitContext, route: Route) {
+  constructor(
+    downstream: Downstream,
+    rerouter: Rerouter,
+    context: QueueWaitContext,
+    route: Route,
+    upstream: Upstream | undefined,
+  ) {
     this.#downstream = downstream;
     this.#rerouter = rerouter;
     this.#context = context;
     this.route = route;
+    this.#upstream = upstream;
   }
 
   /** Takes the request out of its queue. */
@@ -73,6 +85,7 @@ export class QueueWait implements Waiting, BodyReader {
 
     const { clock, memory } = this.#context;
     this.queuedAt = clock.monotonic();
+    this.waitStart = this.#upstream?.responsiveness.startAt(this.queuedAt);
     // Both steps can end the request, which the queue does not expect while it adds the request.
     clock.endOfTurn(() => {
       memory.added(WAIT_BYTES);

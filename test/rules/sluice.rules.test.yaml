@@ -248,9 +248,28 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, upstream: shop }
             exp_annotations:
-              summary: shop is much slower than usual
-              description: Most requests of a route wait at least three times as long as usual. The dashboard of Sluice names the client that uses the most time, if one stands out.
+              summary: shop is much slower than usual, or hangs
+              description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
       - { eval_time: 12m, alertname: SluiceUpstreamLatencyHigh, exp_alerts: [] }
+
+  - name: an upstream that hangs from the start, but not long polls or a few canceled requests
+    interval: 1m
+    input_series:
+      - { series: 'sluice_upstream_slow{job="sluice",upstream="shop"}', values: '0x90' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="shop",code="2xx"}', values: '0+6x90' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="shop",code="abandoned"}', values: '0+60x90' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="chat",code="2xx"}', values: '0+60x90' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="chat",code="abandoned"}', values: '0+40x90' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="quiet",code="abandoned"}', values: '0+3x90' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: SluiceUpstreamLatencyHigh
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, upstream: shop }
+            exp_annotations:
+              summary: shop is much slower than usual, or hangs
+              description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
+      - { eval_time: 90m, alertname: SluiceUpstreamErrorsFast, exp_alerts: [] }
 
   - name: a server that is unhealthy for all instances
     interval: 1m
@@ -291,6 +310,7 @@ tests:
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="bad",code="2xx"}', values: '0+900x400' }
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="bad",code="5xx"}', values: '0+60x400' }
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="bad",code="failed"}', values: '0+40x400' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="bad",code="abandoned"}', values: '0+9000x400' }
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="flaky",code="2xx"}', values: '0+990x400' }
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="flaky",code="5xx"}', values: '0+10x400' }
       - { series: 'sluice_upstream_responses_total{job="sluice",upstream="good",code="2xx"}', values: '0+1000x400' }

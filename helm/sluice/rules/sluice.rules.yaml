@@ -27,23 +27,24 @@ groups:
         expr: sum by (cluster, namespace, job, limit, policy) (rate(sluice_fallback_decisions_total[3m]))
       - record: sluice:fallback_decisions:rate10m
         expr: sum by (cluster, namespace, job, limit, policy) (rate(sluice_fallback_decisions_total[10m]))
-      # These exclude throttled requests, which never reach an upstream.
+      # These exclude throttled requests, which never reach an upstream. They also exclude abandoned
+      # requests, because clients could otherwise use up the error budget with long polls.
       - record: sluice:upstream_errors:ratio_rate5m
         expr: >-
           sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[5m]))
-          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[5m])) > 0)
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code!="abandoned"}[5m])) > 0)
       - record: sluice:upstream_errors:ratio_rate30m
         expr: >-
           sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[30m]))
-          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[30m])) > 0)
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code!="abandoned"}[30m])) > 0)
       - record: sluice:upstream_errors:ratio_rate1h
         expr: >-
           sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[1h]))
-          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[1h])) > 0)
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code!="abandoned"}[1h])) > 0)
       - record: sluice:upstream_errors:ratio_rate6h
         expr: >-
           sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[6h]))
-          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total[6h])) > 0)
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code!="abandoned"}[6h])) > 0)
 
   - name: sluice.store
     rules:
@@ -211,12 +212,18 @@ groups:
           summary: '{{ $labels.upstream }} fails {{ $value | humanizePercentage }} of its requests'
           description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
       - alert: SluiceUpstreamLatencyHigh
-        expr: max by (cluster, namespace, job, upstream) (sluice_upstream_slow) == 1
+        # The first line needs a usual latency. The others find an upstream that hangs from the start,
+        # or for more than an hour.
+        expr: >-
+          max by (cluster, namespace, job, upstream) (sluice_upstream_slow) == 1
+          or (sum by (cluster, namespace, job, upstream) (increase(sluice_upstream_responses_total{code="abandoned"}[5m])) >= 20)
+          / sum by (cluster, namespace, job, upstream) (increase(sluice_upstream_responses_total[5m]))
+          > 0.5
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.upstream }} is much slower than usual'
-          description: Most requests of a route wait at least three times as long as usual. The dashboard of Sluice names the client that uses the most time, if one stands out.
+          summary: '{{ $labels.upstream }} is much slower than usual, or hangs'
+          description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
       - alert: SluiceServerUnhealthy
         expr: max by (cluster, namespace, job, upstream, server) (sluice_upstream_server_healthy) == 0
         for: 5m

@@ -56,13 +56,14 @@ const UpstreamReport = Type.Object({
   }),
   errors: Type.Integer({
     minimum: 0,
-    description: 'Responses with a status 5xx, and failed requests.',
+    description: 'Responses with a status 5xx, and failed or abandoned requests.',
   }),
   responses: Type.Object(
-    { '2xx': Count, '3xx': Count, '4xx': Count, '5xx': Count, failed: Count },
+    { '2xx': Count, '3xx': Count, '4xx': Count, '5xx': Count, failed: Count, abandoned: Count },
     {
       description:
-        'As in the metric sluice_upstream_responses_total. failed: no complete response.',
+        'As in the metric sluice_upstream_responses_total. failed: no complete response. ' +
+        'abandoned: the client gave up on an upstream that hangs.',
     },
   ),
   latency: Type.Optional(Quantiles),
@@ -75,11 +76,19 @@ function upstreamsReport(deps: AdminDeps): UpstreamReport[] {
   const { upstreams } = deps.metrics.totals();
   return deps.upstreams().map(({ name, servers }) => {
     const totals = upstreams.get(name);
-    const responses = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0, failed: 0, ...totals?.responses };
+    const responses = {
+      '2xx': 0,
+      '3xx': 0,
+      '4xx': 0,
+      '5xx': 0,
+      failed: 0,
+      abandoned: 0,
+      ...totals?.responses,
+    };
     return {
       name,
       requests: Object.values(responses).reduce((sum, count) => sum + count, 0),
-      errors: responses['5xx'] + responses.failed,
+      errors: responses['5xx'] + responses.failed + responses.abandoned,
       responses,
       ...definedFields({ latency: totals && quantiles(undefined, totals.seconds) }),
       servers: servers.map(serverReport),

@@ -2,6 +2,7 @@
 import type { UpstreamConfig } from '../../config/config.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
+import { Responsiveness } from './responsiveness.ts';
 import type { UpstreamServer } from './servers.ts';
 import { ServerEntry } from './servers.ts';
 import { StickyServers } from './sticky-servers.ts';
@@ -17,6 +18,8 @@ export class Upstream {
   #turn: number;
   /** Assigns keys to servers. Without it, all requests are distributed round-robin. */
   readonly sticky: StickyServers | undefined;
+  /** A reload keeps it, because requests that wait are compared with later requests. */
+  readonly responsiveness: Responsiveness;
 
   /**
    * Creates the servers. Entries that are unchanged since `previous`, the upstream before a reload,
@@ -29,6 +32,7 @@ export class Upstream {
     previous: Upstream | undefined,
   ) {
     this.options = options;
+    this.responsiveness = previous?.responsiveness ?? new Responsiveness(options.name);
     const kept =
       previous !== undefined && sameConnections(previous.options, options) ? previous.entries : [];
     this.entries = options.servers.map(

@@ -168,9 +168,12 @@ export class QueueSeries {
   }
 }
 
-const RESPONSE_CLASSES = ['2xx', '3xx', '4xx', '5xx', 'failed'] as const;
+const RESPONSE_CLASSES = ['2xx', '3xx', '4xx', '5xx', 'failed', 'abandoned'] as const;
 
-/** The class of a response's status, or `failed` if there was no complete response. */
+/**
+ * The class of a response's status. It is `failed` if there was no complete response, and
+ * `abandoned` if the client gave up on an upstream that hangs.
+ */
 export type ResponseClass = (typeof RESPONSE_CLASSES)[number];
 
 /** The series of one upstream. */
@@ -188,10 +191,11 @@ export class UpstreamSeries {
     );
   }
 
-  /** Counts a request that was forwarded to the upstream, and its duration. */
-  finished({ upstreamMs, status, error }: RequestEvent): void {
+  /** Counts a request for the upstream, and its duration if it was forwarded. */
+  finished(event: RequestEvent): void {
+    const { upstreamMs } = event;
     if (upstreamMs !== undefined) this.#duration.observe(upstreamMs / 1_000);
-    const responseClass = responseClassOf(status, error);
+    const responseClass = responseClassOf(event);
     if (responseClass !== undefined) this.#responses[responseClass].add(1);
   }
 
@@ -203,10 +207,12 @@ export class UpstreamSeries {
 }
 
 /**
- * Returns undefined if the request ended for a reason unrelated to the upstream, such as a client
- * that disconnected.
+ * Returns undefined if the request ended for a reason unrelated to the upstream, such as a
+ * canceled download.
  */
-function responseClassOf(status: number, error: string | undefined): ResponseClass | undefined {
+function responseClassOf(event: RequestEvent): ResponseClass | undefined {
+  const { status, error, unresponsiveUpstream } = event;
+  if (unresponsiveUpstream !== undefined) return 'abandoned';
   if (error === undefined) return RESPONSE_CLASSES[Math.floor(status / 100) - 2];
   return error.startsWith('upstream_') ? 'failed' : undefined;
 }

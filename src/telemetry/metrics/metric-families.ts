@@ -80,7 +80,8 @@ export function createFamilies() {
     upstreamResponses: new CounterFamily(
       'sluice_upstream_responses_total',
       'Total number of requests forwarded to an upstream, by class of status code. The code ' +
-        'is failed if there was no complete response.',
+        'is failed if there was no complete response. It is abandoned if the client left after ' +
+        'waiting for at least a second, also in a queue, while most requests got no answer.',
       ['upstream', 'code'],
     ),
     upstreamEjections: new CounterFamily(

@@ -66,8 +66,8 @@ export interface Declaration {
 }
 
 /**
- * How requests end for their clients. A request has `failed` if its status is 5xx. A request that
- * its client gave up has no result.
+ * How requests end for their clients. A request has `failed` if its status is 5xx, or if its
+ * client gave up on an upstream that hangs. Other canceled requests have no result.
  */
 export const RESULTS = ['successful', 'throttled', 'failed'] as const;
 type Result = (typeof RESULTS)[number];
@@ -294,6 +294,7 @@ export class Metrics implements Telemetry {
       this.#limits.get(name).decisions(sharing as SharingName);
     }
     for (const [[name = '']] of changes['upstreamDuration'] ?? []) this.#upstreams.get(name);
+    for (const [[name = '']] of changes['upstreamResponses'] ?? []) this.#upstreams.get(name);
     for (const [limit] of queueLengths) this.#queueOf(limit);
     for (const waits of endedWaits) this.#waits.add(waits);
     for (const [name, ofFamily] of Object.entries(changes)) {
@@ -325,12 +326,13 @@ export class Metrics implements Telemetry {
   // The following methods are documented in `Telemetry`.
 
   requestFinished(event: RequestEvent): void {
-    const { status, outcome, error } = event;
-    if (status >= 500) this.#results.failed.add(1);
+    const { status, outcome, error, unresponsiveUpstream } = event;
+    if (status >= 500 || unresponsiveUpstream !== undefined) this.#results.failed.add(1);
     else if (outcome === 'denied') this.#results.throttled.add(1);
     else if (error !== 'client_aborted') this.#results.successful.add(1);
     this.#routes.get(event.route).finished(event);
-    if (event.upstream !== undefined) this.#upstreams.get(event.upstream).finished(event);
+    const upstream = unresponsiveUpstream ?? event.upstream;
+    if (upstream !== undefined) this.#upstreams.get(upstream).finished(event);
     this.#accessLog?.record(event);
   }
 

@@ -178,6 +178,26 @@ describe('metrics', () => {
     );
   });
 
+  it('count a request that was abandoned in the queue of a worker as failed', () => {
+    const worker = started();
+    worker.requestFinished(
+      requestEvent({
+        status: 499,
+        error: 'client_aborted',
+        outcome: 'error',
+        upstream: undefined,
+        upstreamMs: undefined,
+        unresponsiveUpstream: 'shop',
+      }),
+    );
+    const supervisor = started();
+    supervisor.addReport(worker.takeReport());
+
+    const { requests, upstreams } = supervisor.totals();
+    assert.equal(requests.failed, 1);
+    assert.equal(upstreams.get('shop')?.responses.abandoned, 1);
+  });
+
   it('show how much of a limit its keys use', async () => {
     const metrics = started();
     for (const part of [0.1, 0.5, 0.92, 1, 1.01]) metrics.limitUsed('per-client', part);

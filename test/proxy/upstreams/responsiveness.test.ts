@@ -1,0 +1,204 @@
+/** Which canceled requests count as failures of their upstream. */
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { describe, it } from 'node:test';
+import { ratesBetween } from '../../../src/admin/rates.ts';
+import type { RequestEvent } from '../../../src/core/telemetry.ts';
+import type { DecideOptions, LimitSet } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import type { LimitedRequest } from '../../../src/request/limited-request.ts';
+import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import {
+  exchange,
+  noLimits,
+  RawClient,
+  route,
+  startGateway,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../helpers.ts';
+
+const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
+
+/**
+ * Starts a proxy in front of an application that answers `/quick`, begins to answer `/download`,
+ * and never answers other paths. Requests for `/queued` wait in a queue until `allow` is called.
+ */
+async function startSite(t: TestContext) {
+  let arrived = 0;
+  const { origin } = await startUpstream(t, (request, response) => {
+    arrived++;
+    if (request.url === '/quick') response.end('ok');
+    if (request.url === '/download') response.write('first part');
+  });
+
+  const allowed = Promise.withResolvers<typeof UNLIMITED>();
+  const limits: LimitSet = {
+    ...noLimits,
+    mayWait: true,
+    decide({ path }: LimitedRequest, { waiting }: DecideOptions = {}) {
+      if (path !== '/queued') return UNLIMITED;
+      arrived++;
+      waiting?.onQueued?.();
+      return allowed.promise;
+    },
+  };
+
+  const { clock, skip } = stoppedClock();
+  const metrics = new Metrics({ version: '1', clock });
+  t.after(() => metrics.close());
+  metrics.declare({ routes: [], limits: [], upstreams: [{ name: 'main', servers: [origin] }] });
+  const atStart = metrics.totals();
+  const events: RequestEvent[] = [];
+  const options = { servers: [origin], routes: [route({ limits })] };
+  const { gateway, port, snapshot } = await startGateway(t, {
+    ...options,
+    clock,
+    telemetry: {
+      requestFinished(event) {
+        events.push(event);
+        metrics.requestFinished(event);
+      },
+    },
+  });
+
+  /** Runs an action, and waits until it has ended one request. */
+  async function finish(action: () => unknown): Promise<void> {
+    const before = events.length;
+    await action();
+    await until(() => events.length > before, 'the end of a request');
+  }
+
+  return {
+    skip,
+    events,
+    failed: () => metrics.totals().requests.failed,
+    failedShare: () => ratesBetween(atStart, metrics.totals(), 60).upstream('main').failedShare,
+    responses: () => metrics.totals().upstreams.get('main')?.responses,
+    reload: () => gateway.apply(snapshot(options)),
+    quick: () => finish(() => exchange(t, port, get('/quick'))),
+    cancel: (client: RawClient) => finish(() => client.socket.resetAndDestroy()),
+    /** Sends a request, and waits until it has reached the application or the queue. */
+    async send(request: string): Promise<RawClient> {
+      const before = arrived;
+      const client = await RawClient.open(t, port);
+      client.send(request);
+      await until(() => arrived > before, 'the request');
+      return client;
+    },
+    async allow(): Promise<void> {
+      const before = arrived;
+      allowed.resolve(UNLIMITED);
+      await until(() => arrived > before, 'the forwarded request');
+    },
+  };
+}
+
+describe('a canceled request has failed', () => {
+  it('if the application hangs from the start', async (t) => {
+    const site = await startSite(t);
+    for (let i = 0; i < 10; i++) {
+      const visitor = await site.send(get('/'));
+      site.skip(1_000);
+      await site.cancel(visitor);
+    }
+
+    assert.equal(site.failed(), 10);
+    assert.equal(site.failedShare(), 1);
+    // Alerts on the error budget count the code `failed`.
+    assert.partialDeepStrictEqual(site.responses(), { abandoned: 10, failed: 0 });
+    assert.partialDeepStrictEqual(site.events[0], { status: 499, error: 'client_aborted' });
+  });
+
+  it('if the application still answers health checks', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(get('/'));
+    await site.quick();
+    await site.send(get('/'));
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 1);
+  });
+
+  it('if it has waited in a queue behind a request that hangs', async (t) => {
+    const site = await startSite(t);
+    await site.send(get('/'));
+    site.skip(1_000);
+    const visitor = await site.send(get('/queued'));
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 1);
+    assert.equal(site.responses()?.abandoned, 1);
+  });
+
+  it('if it has left the queue only a moment ago', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(get('/queued'));
+    site.skip(4_000);
+    await site.allow();
+    site.skip(10);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 1);
+  });
+});
+
+describe('a canceled request has not failed', () => {
+  it('if it has waited for less than a second', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(get('/'));
+    site.skip(999);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it is a download', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(get('/download'));
+    await visitor.until((text) => text.includes('first part'));
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it is an incomplete upload', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(
+      'PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 9000000\r\n\r\nx',
+    );
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it is one of many long polls among other traffic, even after a reload', async (t) => {
+    const site = await startSite(t);
+    for (let i = 0; i < 5; i++) await site.send(get('/poll'));
+    const poll = await site.send(get('/poll'));
+    site.reload();
+    site.skip(20_000);
+    await site.quick();
+    await site.cancel(poll);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it has waited in a queue while the application was idle', async (t) => {
+    const site = await startSite(t);
+    await site.quick();
+    await site.cancel(await site.send(get('/')));
+    const visitor = await site.send(get('/queued'));
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it has waited in a queue while the application answered others', async (t) => {
+    const site = await startSite(t);
+    const visitor = await site.send(get('/queued'));
+    await site.quick();
+    await site.send(get('/poll'));
+    site.skip(4_000);
+    await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+});
