@@ -214,14 +214,14 @@ export const overview: Board = {
           kind: 'graph',
           title: 'Upstream errors',
           description:
-            'Fraction of requests with a 5xx or no response from the upstream. ' +
+            'Fraction of requests with a 5xx or no response, or abandoned while the upstream hangs. ' +
             'Denied requests are not forwarded.',
           unit: 'percentunit',
           min: 0,
           queries: [
             {
               expr: divide(
-                rate('sluice_upstream_responses_total', 'upstream', 'code=~"5xx|failed"'),
+                rate('sluice_upstream_responses_total', 'upstream', 'code=~"5xx|failed|abandoned"'),
                 rate('sluice_upstream_responses_total', 'upstream'),
               ),
               legend: '{{upstream}}',
