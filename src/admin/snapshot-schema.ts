@@ -73,7 +73,8 @@ const Upstream = Type.Object({
   failedShare: Type.Optional(
     Type.Number({
       description:
-        'Fraction of its requests that failed or got a 5xx. Left out below 10 requests per minute.',
+        'Fraction of its requests that failed, were abandoned or got a 5xx. ' +
+        'Left out below 10 requests per minute.',
     }),
   ),
   latency: Type.Optional(Quantiles),
@@ -142,7 +143,7 @@ export const Snapshot = Type.Object(
         throttled: Type.Array(PerSecond, {
           description: 'Denied by a limit, or because the client is blocked.',
         }),
-        failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx.' }),
+        failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx, and abandoned requests.' }),
         latency: Type.Object(
           { p50: SecondsOfSteps, p99: SecondsOfSteps },
           { description: 'Seconds until the response headers of upstreams. null: no responses.' },

@@ -214,8 +214,8 @@ export const overview: Board = {
           kind: 'graph',
           title: 'Upstream errors',
           description:
-            'Fraction of requests with a 5xx or no response, or abandoned while the upstream hangs. ' +
-            'Denied requests are not forwarded.',
+            'Fraction of requests with a 5xx or no response, or abandoned while the upstream ' +
+            'hangs. Denied requests are not forwarded.',
           unit: 'percentunit',
           min: 0,
           queries: [
