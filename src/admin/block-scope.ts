@@ -1,6 +1,7 @@
 /**
  * Decides which blocks a token with the scope `block` may set and remove. The scope is meant for
  * scripts and people on call, so no single request with it may lock out all clients.
+ * Also decides which blocks an operator with any scope has to confirm.
  */
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
@@ -11,6 +12,10 @@ import { clientRankOf } from '../limiter/client-rank.ts';
 /** The prefix lengths of the widest networks that the scope `block` covers. */
 const WIDEST_IPV4_PREFIX = 16;
 const WIDEST_IPV6_PREFIX = 32;
+
+/** A network with such a prefix length, or a shorter one, contains a large part of all clients. */
+const HUGE_IPV4_PREFIX = 8;
+const HUGE_IPV6_PREFIX = 16;
 
 /** The kinds of IDs that name one client in every configuration. */
 const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|jwt(?:@[^:]+)?:sub)$/;
@@ -27,17 +32,38 @@ export function whyBlockIsWide(client: string, config: Config): string | undefin
   // All requests can have the same value in a field, as in `header:x-forwarded-proto=https`.
   const source = kindOfClient(client);
   if (ALWAYS_ONE_CLIENT.test(source) || sourcesOfClients(config).includes(source)) return undefined;
+  if (source === 'header:user-agent') return 'many clients can have the same user agent';
   return `neither customers nor a limit identifies clients by ${source}`;
 }
 
-function whyNetworkIsWide(network: string, { trustedProxies }: Config): string | undefined {
+/**
+ * Returns why a block may lock out all clients, or undefined if it needs no confirmation.
+ *
+ * @param client the canonical ID, as for {@link whyBlockIsWide}
+ */
+export function whyBlockNeedsConfirmation(client: string, config: Config): string | undefined {
+  if (!client.startsWith('ip=')) return undefined;
+
+  const network = client.slice('ip='.length);
+  const [address = '', prefix] = network.split('/');
+  if (prefix === undefined) return undefined;
+
+  const huge = address.includes(':') ? HUGE_IPV6_PREFIX : HUGE_IPV4_PREFIX;
+  if (Number(prefix) <= huge) return `the network is a /${huge} or wider`;
+  return whyProxyIsBlocked(network, config);
+}
+
+function whyNetworkIsWide(network: string, config: Config): string | undefined {
   const [address = '', prefix] = network.split('/');
   // No scope can block an address that is a trusted proxy (`record-checks.ts`).
   if (prefix === undefined) return undefined;
 
   const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;
   if (Number(prefix) < widest) return `the network is wider than /${widest}`;
+  return whyProxyIsBlocked(network, config);
+}
 
+function whyProxyIsBlocked(network: string, { trustedProxies }: Config): string | undefined {
   // A load balancer whose health checks are blocked sends no more requests to any instance.
   const blocked = new CidrSet([network]);
   const hasProxy = trustedProxies.some((proxies) => blocked.contains(proxies.replace(/\/.*/, '')));

@@ -8,7 +8,7 @@ const PROBLEMS = {
     'The token lacks a scope, or a browser sends a cross-site request. ' +
     'Without a token also: a proxy, or a Host other than an address or localhost.',
   404: 'The limit does not exist.',
-  409: 'The configuration of this instance does not support it.',
+  409: 'The configuration of this instance does not support it, or it needs a confirmation.',
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
   422: 'The new configuration is invalid. The previous one stays active.',

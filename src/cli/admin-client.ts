@@ -34,6 +34,19 @@ export function adminUrl({ host, port }: Address): string {
   return `http://${name.includes(':') ? `[${name}]` : name}:${port}`;
 }
 
+/** An error response of the admin API. */
+export class AdminResponseError extends Error {
+  readonly status: number;
+  /** The error without its hint, if the body is a problem document. */
+  readonly detail: string | undefined;
+
+  constructor(url: string, status: number, body: string) {
+    super(`${url} responded with ${status}${problemDetail(body)}`);
+    this.status = status;
+    this.detail = problemIn(body)?.detail;
+  }
+}
+
 /**
  * Requests a path with the token in `SLUICE_ADMIN_TOKEN`, and returns the JSON of the response.
  * @throws Error with a message of one line if there is no successful response
@@ -49,7 +62,7 @@ export async function callAdmin(
     options,
   );
   if (status === 401) throw new Error(`${url} requires a token: set SLUICE_ADMIN_TOKEN`);
-  if (status !== 200) throw new Error(`${url} responded with ${status}${problemDetail(body)}`);
+  if (status !== 200) throw new AdminResponseError(url, status, body);
   try {
     return JSON.parse(body) as unknown;
   } catch {
@@ -110,12 +123,19 @@ async function readBody(response: IncomingMessage): Promise<string> {
  * problem document.
  */
 export function problemDetail(body: string): string {
+  const problem = problemIn(body);
+  if (problem === undefined) return '';
+
+  const { detail, hint } = problem;
+  const text = typeof hint === 'string' ? `${detail} (${hint})` : detail;
+  return `: ${text.replaceAll(/\s+/g, ' ').slice(0, MAX_DETAIL_CHARACTERS)}`;
+}
+
+function problemIn(body: string): { readonly detail: string; readonly hint: unknown } | undefined {
   try {
     const { detail, hint } = JSON.parse(body) as { detail?: unknown; hint?: unknown };
-    if (typeof detail !== 'string') return '';
-    const text = typeof hint === 'string' ? `${detail} (${hint})` : detail;
-    return `: ${text.replaceAll(/\s+/g, ' ').slice(0, MAX_DETAIL_CHARACTERS)}`;
+    return typeof detail === 'string' ? { detail, hint } : undefined;
   } catch {
-    return '';
+    return undefined;
   }
 }

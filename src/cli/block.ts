@@ -6,7 +6,7 @@ import { reasonOf } from '../core/errors.ts';
 import { DURATION_HINT, parseDuration } from '../core/units.ts';
 import { blockId, isPatternId, readClientOrId, shownId } from '../customers/client-id.ts';
 import { HASHED } from '../request/keys/key-hash.ts';
-import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
+import { AdminResponseError, adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { print, usageError } from './program.ts';
 
 /** The flags of `sluice block`. `for` is the duration of the block, such as `1h`. */
@@ -14,7 +14,12 @@ export interface BlockFlags {
   readonly admin?: string;
   readonly for?: string;
   readonly reason?: string;
+  /** Confirms the block of a network that may contain all clients. */
+  readonly yes?: boolean;
 }
+
+/** The status with which an instance refuses a block that needs a confirmation. */
+const NOT_CONFIRMED = 409;
 
 /**
  * Blocks (PUT) or unblocks (DELETE) the client that the text names. Unblocking an address also
@@ -39,14 +44,15 @@ export async function blockCommand(
   try {
     // The ID contains no credential.
     const written = isPatternId(id) ? id : id.replaceAll('*', '%2A');
-    const path = `/v1/blocked/${encodeURIComponent(written)}`;
+    const query = method === 'PUT' ? `?confirmed=${flags.yes === true}` : '';
+    const path = `/v1/blocked/${encodeURIComponent(written)}${query}`;
     response = await callAdmin(adminUrl(parseAdminFlag(flags.admin)), path, { method, body });
   } catch (error) {
-    process.stderr.write(`sluice: ${reasonOf(error)}\n`);
+    process.stderr.write(`sluice: ${failureText(error)}\n`);
     return 1;
   }
 
-  const state = method === 'PUT' ? 'blocked' : 'unblocked';
+  const state = method === 'PUT' ? 'blocked' : stateAfterUnblocking(response);
   const until = expires === undefined ? '' : ` until ${expires}`;
   await print(`${shownId(id)} is ${state}${until}${endedBansIn(response)}\n`);
   warnIfUnsaved(response);
@@ -95,6 +101,19 @@ function clientOf(typed: string): ClientPattern {
     'a client is an address, an address block, or one value with its source (write the source ' +
       `that sluice top shows after "by" first, such as ${example})`,
   );
+}
+
+/** Describes a failed request. The hint of the API about a confirmation does not name the flag. */
+function failureText(error: unknown): string {
+  const needsConfirmation = error instanceof AdminResponseError && error.status === NOT_CONFIRMED;
+  if (!needsConfirmation || error.detail === undefined) return reasonOf(error);
+  return `${error.detail} (block a smaller network, or confirm with --yes)`;
+}
+
+function stateAfterUnblocking(response: unknown): string {
+  const isCovered =
+    typeof response === 'object' && response !== null && 'stillBlockedBy' in response;
+  return isCovered ? `still blocked by ${String(response.stillBlockedBy)}` : 'unblocked';
 }
 
 /** Returns the end of a sentence that names the limits whose bans have ended, if there are any. */

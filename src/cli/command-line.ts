@@ -198,6 +198,7 @@ function addBlock(program: Command, exit: Exit): void {
       'how long the block lasts, such as 1h (default: until you unblock the client)',
     )
     .option('--reason <text>', 'note that tells other operators why the client is blocked')
+    .option('--yes', 'confirm the block of a network that may contain all clients')
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');
       exit(await blockCommand('PUT', client, flags));

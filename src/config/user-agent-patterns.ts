@@ -45,6 +45,36 @@ const COMMON_BROWSERS = [
   'Mozilla/5.0 (X11; Linux x86_64; rv:143.0) Gecko/20100101 Firefox/143.0',
 ];
 
+/** Matches the user agent of a browser. The groups are its platform and its last products. */
+const BROWSER =
+  /^Mozilla\/5\.0 \((.+?)\) (?:AppleWebKit\/\S+ \(KHTML, like Gecko\)|Gecko\/\S+) (.+)$/;
+/** The products that common browsers name. A bot adds its own name. */
+const BROWSER_PRODUCTS = new Set([
+  'Chrome',
+  'CriOS',
+  'Edg',
+  'EdgA',
+  'Edge',
+  'EdgiOS',
+  'Firefox',
+  'FxiOS',
+  'Mobile',
+  'OPR',
+  'Safari',
+  'SamsungBrowser',
+  'Version',
+]);
+/** Matches the platform of a bot that names itself there. */
+const BOT_PLATFORM = /compatible|https?:/i;
+
+/** Returns whether a user agent is that of a common browser, in any version, and names no bot. */
+export function isCommonBrowser(userAgent: string): boolean {
+  const [, platform, products] = BROWSER.exec(userAgent) ?? [];
+  if (platform === undefined || products === undefined) return false;
+  if (BOT_PLATFORM.test(platform)) return false;
+  return products.split(' ').every((product) => BROWSER_PRODUCTS.has(product.replace(/\/.*/, '')));
+}
+
 /** Why a list does not accept a client. The texts omit its value, which may be a credential. */
 export interface ListingError {
   readonly message: string;

@@ -61,6 +61,13 @@ export function isPatternId(id: string): boolean {
   return id.startsWith(USER_AGENT_PREFIX) && id.includes('*');
 }
 
+/** Returns the entry of `block` for exactly one user agent, which is never a pattern or a hash. */
+export function exactUserAgent(userAgent: string): string {
+  // `%` comes first, because the other escapes contain it.
+  const literal = userAgent.replaceAll('%', '%25').replaceAll('*', '%2A').replaceAll('=', '%3D');
+  return USER_AGENT_PREFIX + literal;
+}
+
 /** Returns an ID as operators see it. A pattern has its spaces again. */
 export function shownId(id: string): string {
   return isPatternId(id) ? id.replaceAll('%20', ' ') : id;
@@ -90,6 +97,14 @@ function addressId(addressOrBlock: string): string {
   const ipv4Length = Number(length) - (IPV6_BITS - IPV4_BITS);
   const isTranslated = client !== address && ipv4Length > 0;
   return `ip=${isTranslated ? networkOf(client, ipv4Length) : networkOf(address, Number(length))}`;
+}
+
+/** Returns the IDs of all networks that contain an address or a network, the widest first. */
+export function networksAround(addressOrBlock: string): readonly string[] {
+  const [address = '', prefix] = addressOrBlock.split('/');
+  const wholeLength = address.includes(':') ? IPV6_BITS : IPV4_BITS;
+  const length = prefix === undefined ? wholeLength : Number(prefix);
+  return Array.from({ length }, (_, shorter) => `ip=${networkOf(address, shorter)}`);
 }
 
 /** Returns the start of all IDs from a source, such as `jwt:sub=`. */

@@ -78,6 +78,24 @@ describe('sluice block', () => {
     assert.equal((await run('block', 'header:User-Agent=Crawler/1.0 (compatible)')).code, 0);
   });
 
+  it('needs --yes to block everybody, and names a wider block that remains', async () => {
+    await using app = await startApp({ routes: [{ respond: {} }] });
+    const run = (...args: readonly string[]) =>
+      runSluice([...args, '--admin', `127.0.0.1:${app.adminPort}`]);
+    const status = async (): Promise<number> => (await request({ port: app.port })).status;
+
+    const refused = await run('block', '0.0.0.0/0');
+    assert.deepEqual([refused.code, refused.stdout], [1, '']);
+    assert.match(refused.stderr, /^sluice: this block may lock out all clients.*--yes\)\n$/);
+    assert.equal(await status(), 200);
+    assert.equal((await run('block', '0.0.0.0/0', '--yes')).code, 0);
+    assert.equal(await status(), 403);
+
+    assert.equal((await run('block', '127.0.0.0/24')).code, 0);
+    const { stdout } = await run('unblock', '127.0.0.0/24');
+    assert.equal(stdout, 'ip=127.0.0.0/24 is still blocked by ip=0.0.0.0/0\n');
+  });
+
   it('names the scope that its token lacks', async () => {
     await using app = await startApp({
       admin: { listen: '127.0.0.1:0', tokens: { invoices: { token: TOKEN, may: ['read'] } } },

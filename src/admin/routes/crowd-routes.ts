@@ -1,7 +1,10 @@
 /** `GET /v1/crowd`: the number of client addresses, and the busiest networks and user agents. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { isCommonBrowser } from '../../config/user-agent-patterns.ts';
+import { exactUserAgent } from '../../customers/client-id.ts';
 import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
+import { isExactUserAgent } from '../../diagnosis/crowds/crowd-counter.ts';
 import { MAX_CROWD_NAME_LENGTH, MAX_CROWD_NAMES } from '../../diagnosis/crowds/crowd-messages.ts';
 import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../diagnosis/crowds/distinct-count.ts';
@@ -14,6 +17,14 @@ import { coverageOf, FleetCoverage, FleetFlag, topOfAll } from './top-routes.ts'
 const Group = Type.Object({
   name: Type.String(),
   requests: Type.Integer({ description: 'Estimated from a sample.' }),
+  client: Type.Optional(
+    Type.String({
+      description: 'Names exactly this group in `/v1/blocked`. Left out if `name` may be inexact.',
+    }),
+  ),
+  browser: Type.Optional(
+    Type.Literal(true, { description: 'The user agent is that of a common browser.' }),
+  ),
 });
 
 /** The schema of the clients of the last minute. */
@@ -36,8 +47,23 @@ export function crowdReport(crowd: CrowdSummary, count: number): Static<typeof C
   return {
     addresses: distinctCount(crowd.addresses),
     requests: crowd.requests,
-    networks: busiest(crowd.networks).slice(0, count),
-    userAgents: busiest(crowd.userAgents).slice(0, count),
+    networks: busiest(crowd.networks).slice(0, count).map(asNetwork),
+    userAgents: busiest(crowd.userAgents).slice(0, count).map(asUserAgent),
+  };
+}
+
+function asNetwork(group: Static<typeof Group>): Static<typeof Group> {
+  // Requests without an IP address are counted under a name that is no network.
+  const isNetwork = group.name.includes('/');
+  return { ...group, ...(isNetwork && { client: group.name }) };
+}
+
+function asUserAgent(group: Static<typeof Group>): Static<typeof Group> {
+  const { name } = group;
+  return {
+    ...group,
+    ...(isExactUserAgent(name) && { client: exactUserAgent(name) }),
+    ...(isCommonBrowser(name) && { browser: true }),
   };
 }
 

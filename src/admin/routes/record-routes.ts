@@ -8,7 +8,7 @@ import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminScope } from '../../core/admin-scopes.ts';
 import { pagesInTurns } from '../../core/pages.ts';
-import { blockId, clientId, shownId } from '../../customers/client-id.ts';
+import { blockId, clientId, networksAround, shownId } from '../../customers/client-id.ts';
 import type {
   ClientRecordKind,
   RecordChange,
@@ -19,7 +19,7 @@ import { formatRecordId } from '../../customers/records/record-format.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
-import { whyBlockIsWide } from '../block-scope.ts';
+import { whyBlockIsWide, whyBlockNeedsConfirmation } from '../block-scope.ts';
 import { requireScope } from '../guard.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
@@ -51,6 +51,18 @@ const Wide = Type.Optional(
 const EndedBans = Type.Optional(
   Type.Array(Type.String(), { description: 'The limits whose ban of this address has ended.' }),
 );
+
+const StillBlockedBy = Type.Optional(
+  Type.String({ description: 'A block that remains, and covers this address or network.' }),
+);
+
+const BlockQuery = Type.Object({
+  confirmed: Type.Optional(
+    Type.Enum(['true', 'false'], {
+      description: 'With `false`, a network that may contain all clients is refused with 409.',
+    }),
+  ),
+});
 
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
@@ -154,10 +166,13 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
   };
 
   const Changed = Type.Object({ ...body.properties, ...Outcome.properties }, closed);
-  const Removed =
-    name === 'block'
-      ? Type.Object({ ...Changed.properties, endedBans: EndedBans }, closed)
-      : Changed;
+  const isBlock = name === 'block';
+  const ofUnblocking = { endedBans: EndedBans, stillBlockedBy: StillBlockedBy };
+  const Removed = Type.Object({ ...Changed.properties, ...(isBlock && ofUnblocking) }, closed);
+  const ofBlocking = {
+    querystring: BlockQuery,
+    response: { ...responsesOf(Changed), ...problems(409) },
+  };
 
   app.get(
     url,
@@ -170,11 +185,15 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
   );
   app.put(
     url,
-    routeOptions(`set ${name}`, `Create or replace ${subject}`, [scope], Changed, { body }),
+    routeOptions(`set ${name}`, `Create or replace ${subject}`, [scope], Changed, {
+      body,
+      ...(isBlock && ofBlocking),
+    }),
     async (request) => {
       const { params, body: value, by } = request;
       const id = idOf(params as Params, value);
       requireAllForWideBlock(request, id, deps);
+      requireConfirmation(request, id, deps);
       const outcome = await write(deps, by, [{ ...id, value }]);
       return { ...value, ...outcome };
     },
@@ -189,11 +208,21 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
       const value = deps.records.read(id);
       const outcome = value && (await write(deps, by, [{ ...id, value: null }]));
       const endedBans = await endBansOf(id, { by, isRemoved: value !== undefined }, deps);
-      if (endedBans.length > 0) return { ...value, ...outcome, endedBans };
+      const removed = { ...value, ...outcome, stillBlockedBy: remainingBlockOf(id, deps) };
+      if (endedBans.length > 0) return { ...removed, endedBans };
       if (value === undefined) throw missing();
-      return { ...value, ...outcome };
+      return removed;
     },
   );
+}
+
+/** Returns the widest block, of the records or the configuration, that covers an address. */
+function remainingBlockOf(id: RecordId, { records, config }: AdminDeps): string | undefined {
+  if (id.kind !== 'block' || !id.client.startsWith('ip=')) return undefined;
+
+  const inFile = new Set(config().block.map(blockId));
+  const covering = [...networksAround(id.client.slice('ip='.length)), id.client];
+  return covering.find((each) => inFile.has(each) || records.ofClient('block', each) !== undefined);
 }
 
 /**
@@ -222,6 +251,20 @@ function readers(scope: AdminScope): readonly AdminScope[] {
 function requireAllForWideBlock(request: FastifyRequest, id: RecordId, deps: AdminDeps): void {
   const reason = id.kind === 'block' ? whyBlockIsWide(id.client, deps.config()) : undefined;
   if (reason !== undefined) requireScope(request, ['all'], deps.logger, reason);
+}
+
+/** @throws ProblemError 409 if a block with `confirmed=false` may lock out all clients */
+function requireConfirmation({ query }: FastifyRequest, id: RecordId, deps: AdminDeps): void {
+  const { confirmed } = query as Static<typeof BlockQuery>;
+  if (id.kind !== 'block' || confirmed !== 'false') return;
+
+  const reason = whyBlockNeedsConfirmation(id.client, deps.config());
+  if (reason === undefined) return;
+  throw new ProblemError({
+    status: 409,
+    detail: `this block may lock out all clients, because ${reason}`,
+    hint: 'block a smaller network, or send confirmed=true',
+  });
 }
 
 /** Adds a list in pages. The first page also has the clients from the configuration file. */
@@ -307,13 +350,14 @@ function routeOptions<T extends object>(
       tags: ['records'],
       operationId: operation.replace(/ ./, (space) => space.slice(1).toUpperCase()),
       summary,
-      response: {
-        200: { ...result, description: 'Done.' },
-        ...problems(400, 401, 404, 413, 415, 503),
-      },
+      response: responsesOf(result),
       ...input,
     },
   };
+}
+
+function responsesOf(result: TObject) {
+  return { 200: { ...result, description: 'Done.' }, ...problems(400, 401, 404, 413, 415, 503) };
 }
 
 /**

@@ -24,6 +24,7 @@ const IPV6_NETWORK_PREFIX = 48;
 const NO_ADDRESS = '(unknown)';
 const NO_USER_AGENT = '(none)';
 const NOT_PRINTABLE = /[^ -~]/g;
+const REPLACEMENT = '?';
 
 /**
  * Describes the clients of the last minute in bounded memory, so that a flood from many addresses
@@ -134,5 +135,14 @@ function networkOf(address: string): string {
 function userAgentOf(fields: readonly string[]): string {
   const sent = fieldValue(fields, 'user-agent');
   if (sent === undefined || sent === '') return NO_USER_AGENT;
-  return detached(sent.slice(0, MAX_CROWD_NAME_LENGTH).replace(NOT_PRINTABLE, '?'));
+  return detached(sent.slice(0, MAX_CROWD_NAME_LENGTH).replace(NOT_PRINTABLE, REPLACEMENT));
+}
+
+/**
+ * Returns whether a name in a summary is certainly the user agent that a block would compare. Other
+ * names are placeholders, have spaces around them, may be cut, or may have replaced characters.
+ */
+export function isExactUserAgent(name: string): boolean {
+  if (name === NO_USER_AGENT || name !== name.trim()) return false;
+  return name.length < MAX_CROWD_NAME_LENGTH && !name.includes(REPLACEMENT);
 }

@@ -40,7 +40,7 @@ describe('CrowdCounter', () => {
     assert.deepEqual(report(), {
       addresses: 1,
       requests: 1,
-      networks: [{ name: '192.0.2.0/24', requests: 1 }],
+      networks: [{ name: '192.0.2.0/24', requests: 1, client: '192.0.2.0/24' }],
       userAgents: [{ name: '(none)', requests: 1 }],
     });
 
@@ -53,7 +53,8 @@ describe('CrowdCounter', () => {
     for (let i = 1; i <= 50; i++) counter.observe(`2001:db8:7:1::${i}`, []);
     counter.observe('2001:db8:7:2::1', []);
     assert.equal(report().addresses, 2);
-    assert.deepEqual(report().networks, [{ name: '2001:db8:7::/48', requests: 51 }]);
+    const network = '2001:db8:7::/48';
+    assert.deepEqual(report().networks, [{ name: network, requests: 51, client: network }]);
   });
 
   it('finds a user agent among random ones, and lists no network if none stands out', () => {
@@ -74,6 +75,45 @@ describe('CrowdCounter', () => {
     const { counter, report } = startCounter();
     counter.observe('192.0.2.1', ['user-agent', `a b\x9b\t${'x'.repeat(8_000)}`]);
     assert.equal(report().userAgents[0]?.name, `a b??${'x'.repeat(195)}`);
+  });
+
+  it('names no client for a block if a name may differ from what was sent', () => {
+    const { counter, report } = startCounter();
+    const exact = 'x'.repeat(199);
+    for (const agent of ['', 'x'.repeat(201), 'b\xf6t', ' bot', exact]) {
+      counter.observe('', ['user-agent', agent]);
+    }
+
+    const { networks, userAgents } = report();
+    const clients = [...networks, ...userAgents].flatMap(({ client }) => client ?? []);
+    assert.deepEqual(clients, [`header:user-agent=${exact}`]);
+  });
+
+  it('marks common browsers in any version, but no bot that names itself', () => {
+    const blink = 'AppleWebKit/537.36 (KHTML, like Gecko)';
+    const webKit = 'AppleWebKit/605.1.15 (KHTML, like Gecko)';
+    const chrome = `Mozilla/5.0 (Linux; Android 11; moto g(30)) ${blink} Chrome/99.0 Safari/537.36`;
+    const iPhone = `Mozilla/5.0 (iPhone; CPU iPhone OS 31_2 like Mac OS X) ${webKit}`;
+    const browsers = [
+      chrome,
+      `${chrome} Edg/201.0.1.2`,
+      `${iPhone} Version/31.2 Mobile/15E148 Safari/604.1`,
+      `${iPhone} FxiOS/150.0 Mobile/15E148 Safari/605.1.15`,
+      'Mozilla/5.0 (Android 15; Mobile; rv:170.0) Gecko/170.0 Firefox/170.0',
+    ];
+    const bots = [
+      `${chrome} (compatible; Googlebot/2.1; +http://www.google.com/bot.html)`,
+      `Mozilla/5.0 ${blink}; compatible; GPTBot/1.2; +https://openai.com/gptbot`,
+      `Mozilla/5.0 (compatible; SomeBot/1.0) ${blink} Chrome/99.0 Safari/537.36`,
+      chrome.replace('Chrome', 'HeadlessChrome'),
+      `${chrome} Chrome-Lighthouse`,
+      'curl/8.5.0',
+    ];
+    const { counter, report } = startCounter();
+    for (const agent of [...browsers, ...bots]) counter.observe('', ['user-agent', agent]);
+
+    const marked = report().userAgents.filter(({ browser }) => browser);
+    assert.deepEqual(marked.map(({ name }) => name).sort(), browsers.sort());
   });
 
   it('sends a valid summary although a request has no address', () => {

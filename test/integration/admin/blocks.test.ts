@@ -91,6 +91,64 @@ describe('a pattern in block', () => {
   });
 });
 
+describe('the client of a user agent in /v1/crowd', () => {
+  for (const [agent, near] of [
+    ['bot*', 'bot/1.0'],
+    ['bot%2A', 'bot*'],
+    ['a%20b', 'a b'],
+    ['100% (a=b, c; d/e#f)', '100% (a=b, c; d/e#f) 2'],
+    [hashText('okhttp'), 'okhttp'],
+  ] as const) {
+    it(`blocks ${agent}, but not ${near}`, async () => {
+      await using app = await startApp({ routes: [{ respond: {} }] });
+      await statusOf(app, { 'user-agent': agent });
+      const crowd = (await call(app, 'GET', '/v1/crowd')).json();
+      const { userAgents } = crowd as { userAgents: [{ client: string }] };
+
+      assert.equal((await call(app, 'PUT', blockOf(userAgents[0].client))).status, 200);
+      assert.equal(await statusOf(app, { 'user-agent': agent }), 403);
+      assert.equal(await statusOf(app, { 'user-agent': near }), 200);
+    });
+  }
+});
+
+describe('the block of a network', () => {
+  it('is refused with confirmed=false only if it may contain all clients', async () => {
+    await using app = await startApp({ trustedProxies: ['192.0.2.7'], routes: [{ respond: {} }] });
+    const put = async (client: string, query: string): Promise<number> =>
+      (await call(app, 'PUT', blockOf(client) + query)).status;
+
+    const everybody = ['0.0.0.0/0', '::/0', '10.0.0.0/8', '2001::/16', '64:ff9b::b00:0/104'];
+    for (const network of [...everybody, '192.0.2.0/24']) {
+      assert.equal(await put(network, '?confirmed=false'), 409, network);
+      assert.equal((await call(app, 'GET', blockOf(network))).status, 404, network);
+      assert.equal(await put(network, '?confirmed=true'), 200, network);
+      assert.equal(await put(network, ''), 200, network);
+    }
+    for (const client of ['10.0.0.0/9', '2001::/17', '192.0.3.0/24', '192.0.2.8', 'jwt:sub=a/8']) {
+      assert.equal(await put(client, '?confirmed=false'), 200, client);
+    }
+  });
+
+  it('is named when a block inside of it is removed', async () => {
+    await using app = await startApp({ block: ['192.0.2.0/24'], routes: [{ respond: {} }] });
+    for (const network of ['2001:db8::/32', '198.51.100.0/25']) {
+      await call(app, 'PUT', blockOf(network));
+    }
+
+    for (const [client, response] of [
+      ['192.0.2.7', { stillBlockedBy: 'ip=192.0.2.0/24' }],
+      ['192.0.2.0/24', { stillBlockedBy: 'ip=192.0.2.0/24' }],
+      ['2001:db8:7::/48', { stillBlockedBy: 'ip=2001:db8::/32' }],
+      ['2001:db9::7', {}],
+      ['198.51.100.0/24', {}],
+    ] as const) {
+      await call(app, 'PUT', blockOf(client));
+      assert.deepEqual((await call(app, 'DELETE', blockOf(client))).json(), response, client);
+    }
+  });
+});
+
 for (const key of ['ip', 'header:x-api-key|ip']) {
   for (const address of ['192.0.2.7', '2001:DB8:0:1::7']) {
     it(`the plain address ${address} finds and ends its ban by ${key}`, async () => {

@@ -3,6 +3,19 @@
 /** An instance that hangs counts as unreachable. */
 const TIMEOUT_MS = 10_000;
 
+/** An error response of the admin API. */
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {{ readonly detail?: string, readonly hint?: string }} problem
+   */
+  constructor(status, { detail = `unexpected status ${status}`, hint }) {
+    super(hint === undefined ? detail : `${detail} (${hint})`);
+    this.status = status;
+    this.detail = detail;
+  }
+}
+
 /**
  * @param {string} path
  * @param {object} [body] sent as JSON
@@ -25,6 +38,5 @@ export async function callApi(path, body, method = body === undefined ? 'GET' : 
   }
   const result = await response.json().catch(() => ({}));
   if (response.ok) return result;
-  const { detail = `unexpected status ${response.status}`, hint } = result;
-  throw new Error(hint === undefined ? detail : `${detail} (${hint})`);
+  throw new ApiError(response.status, result);
 }

@@ -1,12 +1,12 @@
 /**
  * The dialog of a client. It shows the remaining quota, and can reset it, give the client another
- * rate, and block or exempt the client.
+ * rate, and block or exempt the client. It also blocks a network or a user agent.
  */
-import { callApi } from './api.js';
+import { ApiError, callApi } from './api.js';
 import { changeList } from './clients.js';
 import { byId, setText } from './dom.js';
 import { stateItems } from './explain.js';
-import { clientName, expiryAfter } from './format.js';
+import { clientName, expiryAfter, percent } from './format.js';
 import { openView } from './navigation.js';
 import { OwnRate } from './own-rate.js';
 
@@ -18,12 +18,26 @@ import { OwnRate } from './own-rate.js';
  * @property {number} [bannedMs]
  * @property {import('../../../customers/records/record.ts').OverrideRecord} [override]
  */
+/**
+ * @typedef {object} Suspect a network or a user agent that can be blocked
+ * @property {'network' | 'user agent'} kind
+ * @property {string} name
+ * @property {string} client its notation in the list of blocked clients
+ * @property {number} share its part of all requests, from 0 to 1
+ * @property {boolean} isBrowser
+ */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
 const ofKey = byId('client-key');
 const quota = byId('client-quota');
 const error = byId('client-error');
 const client = /** @type {HTMLInputElement} */ (byId('c-client'));
+const form = /** @type {HTMLFormElement} */ (byId('client-form'));
+const reasonField = /** @type {HTMLInputElement} */ (byId('c-reason'));
+const ofSuspect = byId('suspect');
+const warning = byId('block-warning');
+const confirmation = byId('confirmation');
+const confirmed = /** @type {HTMLInputElement} */ (byId('c-confirmed'));
 const address = /** @type {HTMLInputElement} */ (byId('x-address'));
 const ownRate = new OwnRate(changeKey);
 
@@ -32,10 +46,25 @@ const SOURCE_OF_CLIENT = /^(ip|header|cookie|query|jwt|certificate)\b/;
 /** Matches the source `ip`, and the usual places of an API key. */
 const IP_OR_CREDENTIAL = /^ip$|:(authorization|x-api-key|api_key|access_token)$/;
 
+/** A network with this share of the requests may be that of a load balancer or of all visitors. */
+const NEARLY_ALL = 0.9;
+/** The status with which the admin API refuses a block that needs a confirmation. */
+const NOT_CONFIRMED = 409;
+
 /** The path in the admin API of the key that is shown. */
 let path = '';
 /** The IP address in the key that is shown. It is empty if the key is no address. */
 let ip = '';
+
+/**
+ * Returns whether a key counts the requests of all clients together, and so is no client. A client
+ * can have the name `global`, too, but no value of a key contains `=`.
+ * @param {Limit} limit
+ * @param {string} key
+ */
+export function isGlobalKey(limit, key) {
+  return key === (limit.key.join() === 'global' ? 'global' : 'global=global');
+}
 
 /** Shows the short name of a key, and opens its dialog. */
 export class KeyButton {
@@ -79,23 +108,76 @@ export function clientDialog() {
     changeKey(() => callApi(path, undefined, 'DELETE'));
   });
 
+  client.addEventListener('input', forgetClient);
+
   // The form has no submit button, so that the Enter key blocks nobody.
-  const form = /** @type {HTMLFormElement} */ (byId('client-form'));
   for (const button of form.querySelectorAll('button')) {
     button.addEventListener('click', () => {
-      if (form.reportValidity()) void attempt(() => addToList(button.dataset['list'], form));
+      if (form.reportValidity()) void attempt(() => addToList(button.dataset['list']));
     });
   }
 }
 
+/** @param {string | undefined} list */
+async function addToList(list) {
+  const isBlock = list === 'blocked';
+  if (isBlock && !confirmation.hidden && !confirmed.checked) {
+    confirmed.focus();
+    throw new Error('To block this network, select the checkbox first.');
+  }
+
+  const { client: sent, reason, hours } = Object.fromEntries(new FormData(form));
+  const record = { reason, expires: expiryAfter(String(hours)) };
+  try {
+    await changeList(list, sent, record, isBlock ? `?confirmed=${confirmed.checked}` : '');
+    dialog.close();
+  } catch (failure) {
+    if (!(failure instanceof ApiError) || failure.status !== NOT_CONFIRMED) throw failure;
+    // The user may have entered another client in the meantime.
+    if (client.value === sent) askForConfirmation(`${failure.detail}.`);
+  }
+}
+
+/** @param {string} why */
+function askForConfirmation(why) {
+  setText(warning, why);
+  confirmation.hidden = false;
+}
+
+/** Removes all that is true only of the client that was in the form until now. */
+function forgetClient() {
+  ofSuspect.hidden = true;
+  setText(warning, '');
+  confirmation.hidden = true;
+  confirmed.checked = false;
+  // A reason that the user has typed stays.
+  reasonField.defaultValue = '';
+}
+
 /**
- * @param {string | undefined} list
- * @param {HTMLFormElement} form
+ * Opens the dialog for a network or a user agent. Later snapshots do not change what it shows.
+ * @param {Suspect} suspect
  */
-async function addToList(list, form) {
-  const { client, reason, hours } = Object.fromEntries(new FormData(form));
-  await changeList(list, client, { reason, expires: expiryAfter(String(hours)) });
-  dialog.close();
+export function openSuspect({ kind, name, client: exact, share, isBrowser }) {
+  openClient(`Block a ${kind}`);
+  client.value = exact;
+  // An edit of the client is rare, and the focus would open the keyboard of a phone.
+  byId('client-close').focus();
+  ofSuspect.hidden = false;
+  setText(byId('suspect-name'), name);
+  setText(byId('suspect-share'), `${percent(share)} of the requests in the last minute`);
+
+  // The list of blocked clients has only the hash of a user agent.
+  if (kind === 'user agent') reasonField.defaultValue = `User agent ${name}`;
+  if (isBrowser) {
+    setText(warning, 'This is a common browser. The block also locks out all visitors who use it.');
+  }
+  if (kind === 'network' && share >= NEARLY_ALL) {
+    askForConfirmation(
+      'Nearly all requests come from this network, so the block may lock out all clients. ' +
+        'If it contains your load balancer, add that to trustedProxies instead.',
+    );
+  }
 }
 
 /**
@@ -118,6 +200,8 @@ function changeKey(change) {
 function openClient(title, limit, key = '') {
   setText(byId('client-title'), title);
   setText(error, '');
+  forgetClient();
+  form.reset();
   ofKey.hidden = limit === undefined;
   // A key names one client, so its `*` is not a wildcard.
   client.value = (limit && clientOf(limit, key))?.replaceAll('*', '%2A') ?? '';

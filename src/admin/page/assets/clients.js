@@ -62,10 +62,11 @@ export class Clients {
  * @param {unknown} list
  * @param {unknown} client
  * @param {object} [record] the entry of the client; without one, the client is removed
+ * @param {string} [query] with its question mark
  */
-export async function changeList(list, client, record) {
+export async function changeList(list, client, record, query = '') {
   await callApi(
-    `/v1/${list}/${encodeURIComponent(String(client))}`,
+    `/v1/${list}/${encodeURIComponent(String(client))}${query}`,
     record,
     record ? 'PUT' : 'DELETE',
   );

@@ -1,5 +1,5 @@
 /** The busiest clients of one limit, and those of all limits together. */
-import { KeyButton } from './client.js';
+import { isGlobalKey, KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { count, isBudget, money } from './format.js';
 import { remainderText, totalsText } from './limit-totals.js';
@@ -62,16 +62,26 @@ export class LimitClients {
    */
   show(limit, note) {
     const keys = busiest(limit);
-    const idle = limit.top === undefined ? note : 'No requests in this time.';
     setText(byId('limit-totals'), totalsText(limit));
     setText(byId('limit-unit'), unitOf(limit));
     setText(byId('limit-denied'), limit.mode === 'shadow' ? 'Would be throttled' : 'Throttled');
-    setText(byId('limit-remainder'), remainderText(limit, keys));
-    setText(byId('limit-idle'), keys.length === 0 ? idle : '');
+    setText(byId('limit-remainder'), keys.length === 0 ? '' : remainderText(limit, keys));
+    setText(byId('limit-idle'), keys.length === 0 ? whyNoClients(limit, note) : '');
     byId('limit-client-table').hidden = keys.length === 0;
     this.#rows.show(keys);
     this.#times.show(limit);
   }
+}
+
+/**
+ * @param {Limit} limit
+ * @param {string} note why the clients of the limit are unknown
+ */
+function whyNoClients(limit, note) {
+  if (limit.top === undefined) return note;
+
+  const isShared = limit.top.requested.some(({ key }) => isGlobalKey(limit, key));
+  return isShared ? 'This limit counts all clients together.' : 'No requests in this time.';
 }
 
 class ClientRow {
@@ -151,5 +161,5 @@ function busiest(limit, busy = (isInUnits(limit) ? limit.top?.used : limit.top?.
   const deniedRows = onlyDenied.map(({ count: denials, ...names }) => {
     return { ...names, limit, checked: undefined, denied: denials, most };
   });
-  return [...busyRows, ...deniedRows].slice(0, ROWS);
+  return [...busyRows, ...deniedRows].filter(({ key }) => !isGlobalKey(limit, key)).slice(0, ROWS);
 }

@@ -6,5 +6,6 @@
  * @property {string} title
  * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
  * @property {{ readonly href: string, readonly text: string }} [link] leads to a remedy
+ * @property {readonly import('./client.js').Suspect[]} [suspects] each has a button that blocks it
  */
 export {};

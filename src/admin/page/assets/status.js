@@ -1,4 +1,5 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
+import { openSuspect } from './client.js';
 import { crowdProblems } from './crowd.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { fleetNoun } from './fleet.js';
@@ -14,15 +15,28 @@ const SIGNS = { good: '✓', warn: '!', bad: '⚠' };
 /** How long an error is the likely cause of failed requests. */
 const RECENT_MS = 60_000;
 
+class BlockButton {
+  element = el('button', { type: 'button', class: 'small' });
+
+  /** @param {import('./client.js').Suspect} suspect */
+  show(suspect) {
+    setText(this.element, `Block this ${suspect.kind}…`);
+    this.element.onclick = () => openSuspect(suspect);
+  }
+}
+
 class Row {
   #sign = el('span', { class: 'sign', 'aria-hidden': 'true' });
   #title = el('b');
   #lines = document.createTextNode('');
   #link = el('a');
-  element = el('li', {}, this.#sign, this.#title, el('span', {}, this.#lines, this.#link));
+  #buttons = el('div', { class: 'buttons' });
+  #suspects = new Rows(this.#buttons, () => new BlockButton());
+  #text = el('span', {}, this.#lines, this.#link);
+  element = el('li', {}, this.#sign, this.#title, this.#text, this.#buttons);
 
   /** @param {Problem} problem */
-  show({ level, title, more, link }) {
+  show({ level, title, more, link, suspects = [] }) {
     this.element.dataset['level'] = level;
     setText(this.#sign, SIGNS[level]);
     setText(this.#title, title);
@@ -31,6 +45,7 @@ class Row {
     this.#link.hidden = link === undefined;
     setText(this.#link, link?.text ?? '');
     if (link) this.#link.href = link.href;
+    this.#suspects.show(suspects);
   }
 }
 

@@ -1,5 +1,5 @@
 /** Who is throttled: by which limits, on which routes, and since when. */
-import { KeyButton } from './client.js';
+import { isGlobalKey, KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { listed, plural, timeOf } from './format.js';
 
@@ -49,12 +49,21 @@ export class Throttled {
       .filter(({ mode }) => mode === 'enforce')
       .flatMap((limit) => (limit.top?.denied ?? []).map((entry) => ({ ...entry, limit })))
       .toSorted((a, b) => b.count - a.count);
-    const clients = [...Map.groupBy(all, ({ key }) => key).values()]
+    const ofClients = all.filter(({ limit, key }) => !isGlobalKey(limit, key));
+    const shared = all.filter(({ limit, key }) => isGlobalKey(limit, key));
+    const clients = [...Map.groupBy(ofClients, ({ key }) => key).values()]
       .map(clientOf)
       .toSorted((a, b) => b.requests - a.requests);
     this.#rows.show(clients.slice(0, ROWS).map((client) => ({ ...client, at })));
-    setText(this.#none, noteOf(snapshot, all.length > 0));
+    const notes = [...shared.map(sharedText), noteOf(snapshot, all.length > 0)];
+    setText(this.#none, notes.join(' ').trim());
   }
+}
+
+/** @param {Denied} denied by a key that all clients share */
+function sharedText({ limit, count, error }) {
+  const requests = plural(count - error, 'request');
+  return `${limit.name} counts all clients together, and has throttled ${requests}.`;
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Ranks the clients of a limit by the time that upstreams have spent on them. */
-import { KeyButton } from './client.js';
+import { isGlobalKey, KeyButton } from './client.js';
 import { el, Rows, setText, th } from './dom.js';
 import { secondsText, wholeSeconds } from './format.js';
 
@@ -41,7 +41,7 @@ export class UpstreamTimes {
 
   /** @param {Limit} limit */
   show(limit) {
-    const entries = limit.top?.upstreamMs ?? [];
+    const entries = (limit.top?.upstreamMs ?? []).filter(({ key }) => !isGlobalKey(limit, key));
     const mostMs = Math.max(1, ...entries.map(({ count }) => count));
     this.element.hidden = entries.length === 0;
     this.#rows.show(entries.slice(0, ROWS).map((entry) => ({ limit, entry, mostMs })));
