@@ -37,8 +37,7 @@ async function main(): Promise<boolean> {
   await using stack = await startStack(defaults.ports);
   assert.ok(stack.prometheus !== undefined);
 
-  const attack = { limits: stack.limits, perSecond: defaults.perSecond };
-  await using traffic = new Traffic(stack, attack, new AbortController().signal);
+  await using traffic = new Traffic(stack, defaults.perSecond, new AbortController().signal);
   return await Promise.race([checkBoards(stack.prometheus), traffic.attackForever()]);
 }
 

@@ -1,19 +1,20 @@
 /**
- * `npm run demo:picture`: draws the pictures of the dashboard in `docs/images`. It runs the shop of
- * the demo, lets the greedy client attack its search, and photographs the dashboard. This takes
- * about three minutes.
+ * `npm run demo:picture`: draws the pictures of the dashboard in `docs/images`. It runs the demo,
+ * waits for its steady attack, and photographs the dashboard. This takes about three minutes.
  */
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
 import { hostname } from 'node:os';
 import { stdout } from 'node:process';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser } from '../../test/support/browser.ts';
+import { end, spawnOwned } from '../../test/support/child.ts';
 import { requireServer } from '../../test/support/servers.ts';
 import { GREEDY_CLIENT } from './clients.ts';
-import type { Ports } from './ports.ts';
-import { startStack } from './stack.ts';
-import { Traffic } from './traffic.ts';
 
 interface Picture {
   readonly file: string;
@@ -32,50 +33,36 @@ const PICTURES: readonly Picture[] = [
 
 /** In pixels. A picture shows the first screen of the overview. */
 const WINDOW_HEIGHT = 900;
-const DEFAULT_PORTS: Ports = {
-  gateways: [],
-  admins: [],
-  redis: undefined,
-  prometheus: undefined,
-  grafana: undefined,
-};
 
-/** Together, the two phases fill the chart of a new dashboard. */
-const CALM_SECONDS = 50;
-const ATTACK_SECONDS = 70;
-const ATTACK_PER_SECOND = 200;
+const DEMO = fileURLToPath(new URL('./run.ts', import.meta.url));
+/** The demo prints this line when its steady attack begins. */
+const INVITATION = /^Open (\S+), click /;
+/** The dashboard shows the last minute, which must not include the outage of Redis. */
+const STEADY_SECONDS = 75;
 
 async function main(): Promise<void> {
   requireServer('redis-server');
   await using browser = await startBrowser();
-  await using stack = await startStack(DEFAULT_PORTS);
-  const limits = stack.limits.filter(({ name }) => name === 'search');
-  const attack = { limits, perSecond: ATTACK_PER_SECOND };
-  await using traffic = new Traffic(stack, attack, new AbortController().signal);
-  const [instance] = stack.instances;
-  if (instance === undefined) throw new Error('the demo has no instance');
-
-  stdout.write(`shoppers browse for ${CALM_SECONDS} s\n`);
-  await playFor(CALM_SECONDS, () => traffic.playCalm());
-
-  stdout.write(`${GREEDY_CLIENT} attacks for ${ATTACK_SECONDS} s\n`);
-  await playFor(ATTACK_SECONDS, () => traffic.playAttack());
-
-  // The attack continues while the browser loads the page.
-  let areTaken = false;
-  const keepAttacking = async (): Promise<void> => {
-    while (!areTaken) await traffic.playAttack();
-  };
-  const takePictures = async (): Promise<void> => {
-    for (const picture of PICTURES) await photograph(browser, instance.adminUrl, picture);
-    areTaken = true;
-  };
-  await Promise.all([keepAttacking(), takePictures()]);
+  const demo = spawnOwned(process.execPath, [DEMO], { stdio: ['ignore', 'pipe', 'inherit'] });
+  try {
+    const url = await dashboardOfSteadyAttack(demo);
+    await sleep(STEADY_SECONDS * 1_000);
+    for (const picture of PICTURES) await photograph(browser, url, picture);
+  } finally {
+    await end(demo, 'SIGTERM');
+  }
 }
 
-async function playFor(seconds: number, playRound: () => Promise<unknown>): Promise<void> {
-  const end = performance.now() + seconds * 1_000;
-  while (performance.now() < end) await playRound();
+/** Shows the output of the demo, and returns the URL of the dashboard when the story has ended. */
+async function dashboardOfSteadyAttack(demo: ChildProcess): Promise<string> {
+  assert.ok(demo.stdout !== null);
+  demo.stdout.pipe(stdout);
+
+  for await (const line of createInterface({ input: demo.stdout })) {
+    const url = INVITATION.exec(line)?.[1];
+    if (url !== undefined) return url;
+  }
+  throw new Error('the demo has ended before its steady attack');
 }
 
 /** Saves a picture of the dashboard at `url`. Fails if the dashboard reports a problem. */

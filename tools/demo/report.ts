@@ -33,13 +33,13 @@ export function roundLines(round: Round): string[] {
   const { limits, greedyReplies, loginReplies, shopperReplies } = round;
   const served = `Shoppers: ${share(shopperReplies, 'allowed')} requests served.`;
   const failures = failureLines([...shopperReplies, ...greedyReplies, ...loginReplies]);
-  if (limits.length === 0) return [served, ...failures];
+  if (greedyReplies.length === 0) return [served, ...failures];
 
   const isBlocked = greedyReplies.some(({ outcome }) => outcome === 'blocked');
   const fate = isBlocked ? 'blocked' : 'throttled';
+  const headings = ['limit', 'sharing', `allowed for ${GREEDY_CLIENT}`, 'decision: median (p99)'];
   return [
-    tableRow(['limit', 'sharing', `allowed for ${GREEDY_CLIENT}`, 'decision: median (p99)']),
-    ...limits.map(limitRow),
+    ...(limits.length === 0 ? [] : [tableRow(headings), ...limits.map(limitRow)]),
     `${served} ${GREEDY_CLIENT}: ${share(greedyReplies, fate)} ${fate}.`,
     loginLine(loginReplies),
     ...failures,

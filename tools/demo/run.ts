@@ -2,6 +2,7 @@
 import { argv, stderr, stdout } from 'node:process';
 import { installServers } from '../../test/support/install-servers.ts';
 import { installHint, missingServers } from '../../test/support/servers.ts';
+import { messageOf } from './failures.ts';
 import type { Grafana } from './grafana.ts';
 import { startGrafana } from './grafana.ts';
 import type { DemoOptions } from './options.ts';
@@ -88,8 +89,7 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
   stop.throwIfAborted();
   screen.print(...addressLines(stack, grafana));
 
-  const attack = { limits: stack.limits, perSecond: options.perSecond };
-  await using traffic = new Traffic(stack, attack, stop);
+  await using traffic = new Traffic(stack, options.perSecond, stop);
   if (options.check && stack.prometheus !== undefined) {
     const checked = checkPanels(stack.prometheus, (line) => screen.print(line));
     const hasPassed = await Promise.race([checked, traffic.attackForever()]);
@@ -110,13 +110,8 @@ async function startGrafanaIfPossible(stack: Stack, ports: Ports): Promise<Grafa
   }
 }
 
-/** Includes all lines, because the error of a server ends with its log. */
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
 function printError(message: string): void {
-  stderr.write(`demo: ${message.trim().replaceAll(/\s*\n\s*/g, '; ')}\n`);
+  stderr.write(`demo: ${message}\n`);
 }
 
 // Timers and requests to stopped servers may still be pending.

@@ -8,6 +8,9 @@ export const INSTANCE_COUNT = 3;
 export const QUOTA = 100;
 export const WINDOW_SECONDS = 3;
 
+/** The status with which the shop responds to every login, because only a bot tries one. */
+export const WRONG_PASSWORD = 401;
+
 /** A limit and its route have the same name, which is also the path of the route. */
 export interface ShopLimit {
   readonly name: string;
@@ -66,16 +69,27 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
     upstreams: { shop: { servers: [addresses.application] } },
     routes: [
       ...limits.map(({ name }) => {
-        return { name, match: { path: `/${name}` }, upstream: 'shop', limits: [name] };
+        const match = { path: `/${name}` };
+        return { name, match, upstream: 'shop', limits: [name, 'per-address'] };
       }),
       { name: 'login', match: { path: '/login' }, upstream: 'shop', limits: ['login'] },
       { name: 'home', upstream: 'shop', limits: ['home-page'] },
     ],
     limits: {
       ...Object.fromEntries(limits.map(({ name, sharing }) => [name, { ...perClient, sharing }])),
+      // Without this limit, a client would get a new quota with each API key that it invents.
+      'per-address': { key: 'ip', rate: `${10 * QUOTA}/1s`, sharing: 'local' },
       // All visitors share this key, which gives the Grafana panels about leases their data.
       'home-page': { key: 'global', rate: '10000/1m', lease: 'auto' },
-      login: { key: 'ip', rate: '5/1m', sharing: 'random-leaders', ban: { for: '10m', after: 5 } },
+      // Only wrong passwords count, so the early ban cannot hit a shopper.
+      login: {
+        key: 'ip',
+        rate: '5/1m',
+        sharing: 'random-leaders',
+        charge: { status: WRONG_PASSWORD },
+        reserve: 0,
+        ban: { for: '10m', after: 5 },
+      },
     },
   };
 }

@@ -15,17 +15,18 @@ import type { ServerName } from '../../test/support/servers.ts';
 import { missingServers } from '../../test/support/servers.ts';
 import { CUSTOMERS, GREEDY_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';
+import { startFailure } from './failures.ts';
 import type { Ports } from './ports.ts';
 import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
 import type { ShopLimit, Stores } from './shop.ts';
-import { INSTANCE_COUNT, instanceConfig, shopLimits } from './shop.ts';
+import { INSTANCE_COUNT, instanceConfig, shopLimits, WRONG_PASSWORD } from './shop.ts';
 
 /** The programs that the demo uses if they are installed. */
 export const SERVERS: readonly ServerName[] = ['redis-server', 'etcd', 'etcdctl', 'prometheus'];
 
 const RULES = fileURLToPath(new URL('../../helm/sluice/rules/sluice.rules.yaml', import.meta.url));
 const SCRAPE_EVERY_MS = 1_000;
-const PATIENTLY = { within: 60_000, every: 200 };
+const PATIENTLY = { every: 200 };
 const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
 const MAX_START_ATTEMPTS = 3;
 
@@ -43,12 +44,14 @@ export interface Stack extends AsyncDisposable {
 /** Resolves when everything runs. If a server cannot start, stops the others and rejects. */
 export async function startStack(ports: Ports): Promise<Stack> {
   for (let attempt = 1; ; attempt++) {
+    const startedAt = performance.now();
     try {
       return await startServers(ports);
     } catch (error) {
       // Another program can take a port after it was found free.
       const hasLostPort = /in use|EADDRINUSE/.test(String(error));
-      if (!hasLostPort || attempt === MAX_START_ATTEMPTS) throw error;
+      if (hasLostPort && attempt < MAX_START_ATTEMPTS) continue;
+      throw startFailure(error, performance.now() - startedAt);
     }
   }
 }
@@ -73,7 +76,7 @@ async function startServers(ports: Ports): Promise<Stack> {
   const prometheus = started.use(await startScraping(instances, ports));
   const haveMet = () => doAllReport(instances, ALIVE_PEERS, INSTANCE_COUNT - 1);
   await eventually('the instances find each other', haveMet, PATIENTLY);
-  await labelClients(instances);
+  await labelClients(`${instances[0]?.adminUrl}`);
 
   const servers = started.move();
   return {
@@ -99,7 +102,8 @@ function isInstalled(...programs: readonly ServerName[]): boolean {
 
 function startApplication(): ReturnType<typeof startUpstream> {
   return startUpstream((request, response) => {
-    response.writeHead(200, { 'content-type': 'text/plain' });
+    const status = request.url === '/login' ? WRONG_PASSWORD : 200;
+    response.writeHead(status, { 'content-type': 'text/plain' });
     response.end(`Welcome to the shop. This is ${request.url}\n`);
   });
 }
@@ -141,15 +145,25 @@ async function doAllReport(instances: readonly Gateway[], series: RegExp, value:
   return values.every((reported) => reported === value);
 }
 
-/** Without a label, the dashboard shows the hash of an API key. Instances share the labels. */
-async function labelClients([instance]: readonly Gateway[]): Promise<void> {
+/**
+ * Labels the API keys, which the dashboard otherwise shows as hashes. Instances share the labels.
+ * Retries after a 503, because Redis misses its timeout on a busy machine.
+ */
+export async function labelClients(adminUrl: string): Promise<void> {
   for (const client of [...CUSTOMERS, GREEDY_CLIENT]) {
-    const response = await fetch(`${instance?.adminUrl}/v1/customers/${client}`, {
-      method: 'PUT',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ label: client }),
-    });
-    if (!response.ok) throw new Error(`cannot label ${client}: ${await response.text()}`);
+    const putLabel = async () => {
+      const response = await fetch(`${adminUrl}/v1/customers/${client}`, {
+        method: 'PUT',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ label: client }),
+      });
+      const { detail } = (await response.json()) as { detail?: string };
+      if (response.status === 503) throw new Error(detail);
+      return { isStored: response.ok, detail };
+    };
+
+    const { isStored, detail } = await eventually(`${client} has a label`, putLabel, PATIENTLY);
+    if (!isStored) throw new Error(`cannot label ${client}: ${detail}`);
   }
 }
 

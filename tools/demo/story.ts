@@ -23,7 +23,7 @@ export class Story {
     this.#screen = screen;
   }
 
-  /** Tells all chapters and continues the attack. Rejects when the traffic is stopped. */
+  /** Tells all chapters and ends in the steady attack. Rejects when the traffic is stopped. */
   async tell(): Promise<never> {
     await this.#normalDay();
     await this.#attack();
@@ -34,8 +34,7 @@ export class Story {
       await this.#recovery(redis);
     }
 
-    this.#yourTurn();
-    for (;;) await this.#play(1);
+    return this.#yourTurn();
   }
 
   async #normalDay(): Promise<void> {
@@ -83,14 +82,16 @@ export class Story {
     await this.#play(1);
   }
 
-  #yourTurn(): void {
+  async #yourTurn(): Promise<never> {
     const [first] = this.#stack.instances;
     this.#screen.printChapter(
       'Your turn',
-      `The attack continues. Open ${first?.adminUrl}, click ${GREEDY_CLIENT} and block it,`,
+      `${GREEDY_CLIENT} now attacks only search, without a pause.`,
+      `Open ${first?.adminUrl}, click ${GREEDY_CLIENT} and block it,`,
       `or try: curl -i ${first?.url}/search`,
       'Press Ctrl-C to stop everything.',
     );
+    for (;;) this.#screen.showTable(roundLines(await this.#traffic.playSteadyAttack('/search')));
   }
 
   /** Shows this many rounds of the attack, and more as long as they lower the traffic. */

@@ -4,7 +4,8 @@
  * against each limit, and another bot guesses passwords.
  *
  * A wave starts with an unused quota and lasts for one window. Its allowed requests therefore add
- * up to the limit, if the instances share their counts correctly.
+ * up to the limit, if the instances share their counts correctly. The steady attack has no waves,
+ * and therefore no sums.
  */
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
@@ -18,7 +19,7 @@ import type { Latency } from './decision-times.ts';
 import type { Pace } from './pace.ts';
 import { fullPace, slowerPace, WAVE_MS, waveSpacingMs } from './pace.ts';
 import type { ShopLimit } from './shop.ts';
-import { DECISION_TIMEOUT_MS, WINDOW_SECONDS } from './shop.ts';
+import { DECISION_TIMEOUT_MS, WINDOW_SECONDS, WRONG_PASSWORD } from './shop.ts';
 import type { Stack } from './stack.ts';
 
 const WINDOW_MS = WINDOW_SECONDS * 1_000;
@@ -27,13 +28,6 @@ const QUOTA_RETURNS_AFTER_MS = 1.1 * WINDOW_MS;
 /** The bot is throttled in its first round, and banned in its second. */
 const PASSWORD_GUESSES = 15;
 const RESPONSE_TIMEOUT_MS = 10_000;
-
-/** What the greedy client does in an attack. */
-interface Attack {
-  readonly limits: readonly ShopLimit[];
-  /** Requests per second against all these limits, on average over a round. */
-  readonly perSecond: number;
-}
 
 interface Visit {
   readonly client: Client;
@@ -77,13 +71,14 @@ export class Traffic implements AsyncDisposable {
   readonly #stack: Stack;
   readonly #stop: AbortSignal;
   readonly #agent = new Agent({ connections: 64, headersTimeout: RESPONSE_TIMEOUT_MS });
-  readonly #targets: readonly ShopLimit[];
+  /** Requests per second of the greedy client, on average over a round at full pace. */
+  readonly #perSecond: number;
   #pace: Pace;
 
-  constructor(stack: Stack, { limits, perSecond }: Attack, stop: AbortSignal) {
+  constructor(stack: Stack, perSecond: number, stop: AbortSignal) {
     this.#stack = stack;
-    this.#targets = limits;
-    this.#pace = fullPace(perSecond, limits.length);
+    this.#perSecond = perSecond;
+    this.#pace = fullPace(perSecond, stack.limits.length);
     this.#stop = stop;
     // Every wave waits on this signal.
     setMaxListeners(Number.POSITIVE_INFINITY, stop);
@@ -96,7 +91,7 @@ export class Traffic implements AsyncDisposable {
 
   /** Plays one round without bots. Rejects when the traffic is stopped. */
   async playCalm(): Promise<Round> {
-    const shopperReplies = await this.#browse();
+    const shopperReplies = await this.#browse(this.#pace);
     this.#stop.throwIfAborted();
     return {
       limits: [],
@@ -111,15 +106,15 @@ export class Traffic implements AsyncDisposable {
   async playAttack(): Promise<Round> {
     this.#stack.decisionTimes.clear();
 
-    const spacingMs = waveSpacingMs(this.#pace, this.#targets.length);
-    const sending = this.#targets.map(async (limit, index) => {
+    const spacingMs = waveSpacingMs(this.#pace, this.#stack.limits.length);
+    const sending = this.#stack.limits.map(async (limit, index) => {
       await this.#sleep(index * spacingMs);
       return this.#sendWave(limit);
     });
     const [waves, shopperReplies, loginReplies] = await Promise.all([
       Promise.all(sending),
-      this.#browse(),
-      this.#guessPasswords(),
+      this.#browse(this.#pace),
+      this.#guessPasswords(this.#pace),
     ]);
     this.#stop.throwIfAborted();
 
@@ -134,6 +129,25 @@ export class Traffic implements AsyncDisposable {
     };
   }
 
+  /**
+   * Plays one round in which the greedy client requests `path` without a pause. It measures no
+   * sums, so a busy machine does not lower its pace. Rejects when the traffic is stopped.
+   */
+  async playSteadyAttack(path: string): Promise<Round> {
+    // The access logs keep adding times.
+    this.#stack.decisionTimes.clear();
+
+    const pace = fullPace(this.#perSecond, 1);
+    const visit = { client: PRICE_BOT, path };
+    const [greedyReplies, shopperReplies, loginReplies] = await Promise.all([
+      this.#sendEvenly(() => visit, pace.requestsPerWave, pace.roundMs),
+      this.#browse(pace),
+      this.#guessPasswords(pace),
+    ]);
+    this.#stop.throwIfAborted();
+    return { limits: [], greedyReplies, loginReplies, shopperReplies, loweredTo: undefined };
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#agent.destroy();
   }
@@ -144,18 +158,18 @@ export class Traffic implements AsyncDisposable {
     if (pace === undefined) return undefined;
 
     this.#pace = pace;
-    return Math.ceil((pace.requestsPerWave * this.#targets.length * 1_000) / pace.roundMs);
+    return Math.ceil((pace.requestsPerWave * this.#stack.limits.length * 1_000) / pace.roundMs);
   }
 
-  #browse(): Promise<Reply[]> {
+  #browse({ shopperRequests, roundMs }: Pace): Promise<Reply[]> {
     const paths = ['/', ...this.#stack.limits.map(({ name }) => `/${name}`)];
     const nextVisit = (): Visit => ({ client: anyOf(SHOPPERS), path: anyOf(paths) });
-    return this.#sendEvenly(nextVisit, this.#pace.shopperRequests, this.#pace.roundMs);
+    return this.#sendEvenly(nextVisit, shopperRequests, roundMs);
   }
 
-  #guessPasswords(): Promise<Reply[]> {
+  #guessPasswords({ roundMs }: Pace): Promise<Reply[]> {
     const visit = { client: LOGIN_BOT, path: '/login' };
-    return this.#sendEvenly(() => visit, PASSWORD_GUESSES, this.#pace.roundMs);
+    return this.#sendEvenly(() => visit, PASSWORD_GUESSES, roundMs);
   }
 
   /** Sends a wave against one limit, and waits until the greedy client has its quota again. */
@@ -198,7 +212,7 @@ export class Traffic implements AsyncDisposable {
       const { statusCode, body } = await request(url, { dispatcher: this.#agent, headers });
       const text = await body.text();
 
-      if (statusCode === 200) return reply('allowed');
+      if (statusCode === 200 || statusCode === WRONG_PASSWORD) return reply('allowed');
       if (statusCode === 429) return reply(text.includes('banned') ? 'banned' : 'throttled');
       if (statusCode === 403) return reply('blocked');
       return { ...reply('failed'), cause: `status ${statusCode} from ${url}` };

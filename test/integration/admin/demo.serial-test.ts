@@ -10,12 +10,18 @@ import { delimiter, dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
+import { formatConfigError } from '../../../src/config/config-errors.ts';
+import { loadConfig } from '../../../src/config/load-config.ts';
+import { messageOf, startFailure } from '../../../tools/demo/failures.ts';
 import { readOptions } from '../../../tools/demo/options.ts';
 import { fullPace, slowerPace } from '../../../tools/demo/pace.ts';
 import { usualOrFreePort } from '../../../tools/demo/ports.ts';
+import { instanceConfig } from '../../../tools/demo/shop.ts';
+import { labelClients } from '../../../tools/demo/stack.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startUpstream } from '../../support/http.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 
 const DEMO = fileURLToPath(new URL('../../../tools/demo/run.ts', import.meta.url));
 const STAND_IN = fileURLToPath(new URL('./grafana-stand-in.ts', import.meta.url));
@@ -138,8 +144,11 @@ describe('npm run demo', () => {
     const [, redisPort = ''] = await untilPrinted(demo, /^Redis +redis:\/\/127\.0\.0\.1:(\d+)/m);
     await untilPrinted(demo, /^Redis is stopped$/m);
     assert.equal(await isListening(redisPort), false);
-    const [, dashboard] = await untilPrinted(demo, /^The attack continues\. Open (\S+),/m);
+    const [, dashboard] = await untilPrinted(demo, /^Open (\S+), click /m);
     assert.equal(await isListening(redisPort), true);
+
+    // The steady attack has no table of sums.
+    await untilPrinted(demo, /^Your turn$[\s\S]*\n\n +Shoppers: .* [1-9]\d* of 1000 throttled/m);
 
     const chapters = /^(?:price-bot attacks|Redis is stopped|Redis is started again|Your turn)$/m;
     const [, attack = '', outage = '', recovery = ''] = demo.output().split(chapters);
@@ -197,6 +206,48 @@ describe('npm run demo', () => {
     assert.equal(await demo.ended, 0, demo.errors());
     assert.deepEqual(readdirSync(demo.folder), []);
     await untilAllStopped(demo);
+  });
+
+  it('has a configuration without warnings, with and without stores', () => {
+    const addresses = {
+      listen: '127.0.0.1:8080',
+      admin: '127.0.0.1:9090',
+      peer: '127.0.0.1:7000',
+      allPeers: ['127.0.0.1:7000', '127.0.0.1:7001', '127.0.0.1:7002'],
+      application: 'http://127.0.0.1:3000',
+    };
+    for (const redisUrl of ['redis://127.0.0.1:6380', undefined]) {
+      for (const etcdUrl of ['http://127.0.0.1:2379', undefined]) {
+        const file = JSON.stringify(instanceConfig(addresses, { redisUrl, etcdUrl }));
+        const result = loadConfig(file, 'sluice.yaml', {});
+        const findings = 'errors' in result ? result.errors : result.warnings;
+        assert.deepEqual(findings.map(formatConfigError), []);
+      }
+    }
+  });
+
+  it('waits for a slow Redis at its start, but reports other errors of the API', async () => {
+    const statuses = [503, 503, 200, 400];
+    await using admin = await startUpstream((_request, response) => {
+      response.writeHead(statuses.shift() ?? 500).end('{"detail":"the label is too long"}');
+    });
+
+    const message = 'cannot label bob: the label is too long';
+    await assert.rejects(labelClients(admin.url), { message });
+  });
+
+  it('reports a failed start without JSON, and a timeout as a busy machine', () => {
+    const log = [
+      'vel":"warn","msg":"slow disk"}',
+      '{"level":"fatal","msg":"cannot open \\"data\\"","error":"no space left"}',
+    ];
+    const error = new Error(`etcd did not become ready; its log ends: ${log.join('\n')}`);
+
+    assert.equal(
+      messageOf(startFailure(error, 100)),
+      'etcd did not become ready; its log ends: slow disk; cannot open "data", no space left',
+    );
+    assert.match(messageOf(startFailure(error, PATIENCE_MS)), /^the machine is too busy[^{}]*$/);
   });
 
   it('slows down in a few steps, with waves that still exceed the quota', () => {
