@@ -14,12 +14,15 @@ export interface Relay extends AsyncDisposable {
   restore(): void;
   /** Closes all connections, and accepts new ones. */
   reset(): void;
+  /** Keeps the next new connection open, but relays none of its data. */
+  ignoreNext(): void;
 }
 
 /** Relays from a free port of `host` to `port` of 127.0.0.1. */
 export async function startRelay(port: number, host = '127.0.0.1'): Promise<Relay> {
   const sockets = new Set<Socket>();
   let interrupted = false;
+  let ignoresNext = false;
   const relay = (from: Socket, to: Socket | undefined): void => {
     sockets.add(from);
     from.on('data', (bytes: Buffer) => {
@@ -32,7 +35,10 @@ export async function startRelay(port: number, host = '127.0.0.1'): Promise<Rela
     from.on('error', () => from.destroy());
   };
   const server = createServer({ noDelay: true }, (client) => {
-    if (interrupted) return relay(client, undefined);
+    const isIgnored = interrupted || ignoresNext;
+    ignoresNext = false;
+    if (isIgnored) return relay(client, undefined);
+
     const target = connect({ port, host: '127.0.0.1', noDelay: true });
     relay(client, target);
     relay(target, client);
@@ -52,6 +58,9 @@ export async function startRelay(port: number, host = '127.0.0.1'): Promise<Rela
       reset();
     },
     reset,
+    ignoreNext: () => {
+      ignoresNext = true;
+    },
     [Symbol.asyncDispose]: async () => {
       const closed = once(server, 'close');
       server.close();

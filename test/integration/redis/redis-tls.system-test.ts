@@ -15,6 +15,7 @@ import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 import { startClusterNode } from '../../support/redis-cluster.ts';
 import { startSentinel } from '../../support/redis-sentinel.ts';
+import { startRelay } from '../../support/relay.ts';
 import type { TlsFront } from '../../support/tls-front.ts';
 import { startTlsFront } from '../../support/tls-front.ts';
 
@@ -175,12 +176,25 @@ describe('Redis over TLS', () => {
   it('sentinels whose certificate does not match their address', async () => {
     const { redis, tlsPort } = await startTlsRedis('--tls-auth-clients', 'no');
     await using _ = redis;
-    const sentinel = { name: 'main', nodes: [`127.0.0.1:${tlsPort}`] };
-    assert.equal(
-      await reasonOf({ sentinel, tls: { ca: certificates.ca, servername: 'other.test' } }),
-      'redis: cannot get the primary from the sentinels: ' +
-        'certificate is for another host name: set redis.tls.servername',
+    // The first connection subscribes to failovers. It hangs, so only the lookup sees the cause.
+    await using relay = await startRelay(tlsPort);
+    relay.ignoreNext();
+
+    await using gateway = await start({
+      sentinel: { name: 'main', nodes: [`127.0.0.1:${relay.port}`] },
+      tls: { ca: certificates.ca, servername: 'other.test' },
+    });
+
+    // On a busy machine, the first lookup can time out before the handshake has failed.
+    await eventually('it has logged the cause', () =>
+      gateway
+        .stdout()
+        .includes(
+          'cannot get the primary from the sentinels: ' +
+            'certificate is for another host name: set redis.tls.servername',
+        ),
     );
+    assert.doesNotMatch(gateway.stdout(), /no sentinel is reachable/);
   });
 
   it('a cluster', async () => {
