@@ -197,7 +197,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
         ),
       );
     }
-    const fields = reached.filter((id) => id !== 'key' && id !== 'LINK');
+    // The number of links, and of buttons for clients and networks, depends on the traffic.
+    const fields = reached.filter((id) => !['key', 'key name', 'LINK'].includes(id));
     assert.deepEqual(fields, [
       'skip',
       'fleet',
