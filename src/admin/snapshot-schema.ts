@@ -8,7 +8,7 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
-import { CrowdSchema } from './routes/crowd-routes.ts';
+import { CrowdGroup, CrowdSchema } from './routes/crowd-routes.ts';
 import { PeersReport } from './routes/peer-routes.ts';
 import { LeadingClientSchema, TopSchema } from './routes/top-routes.ts';
 import { ServerReport } from './routes/upstream-routes.ts';
@@ -91,9 +91,18 @@ const Surge = Type.Object(
   { description: 'Only while this instance has a sudden multiple of its usual addresses.' },
 );
 
+const Group = Type.Object({
+  ...CrowdGroup.properties,
+  blocked: Type.Optional(
+    Type.Literal(true, { description: 'A record blocks exactly this network or user agent.' }),
+  ),
+});
+
 const Crowd = Type.Object(
   {
     ...CrowdSchema.properties,
+    networks: Type.Array(Group, { description: 'As in `/v1/crowd`.' }),
+    userAgents: Type.Array(Group, { description: 'As in `/v1/crowd`.' }),
     history: Type.Array(Type.Integer(), {
       description: 'For each step of `history`: addresses of this instance in the minute before.',
     }),
@@ -143,7 +152,9 @@ export const Snapshot = Type.Object(
         throttled: Type.Array(PerSecond, {
           description: 'Denied by a limit, or because the client is blocked.',
         }),
-        failed: Type.Array(PerSecond, { description: 'Responses with a status 5xx, and abandoned requests.' }),
+        failed: Type.Array(PerSecond, {
+          description: 'Responses with a status 5xx, and abandoned requests.',
+        }),
         latency: Type.Object(
           { p50: SecondsOfSteps, p99: SecondsOfSteps },
           { description: 'Seconds until the response headers of upstreams. null: no responses.' },

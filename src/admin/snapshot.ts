@@ -2,6 +2,7 @@
 import { withAlternatives } from '../config/config.ts';
 import { SHARING_NAMES } from '../core/sharings.ts';
 import type { ServerState, UpstreamState } from '../core/telemetry.ts';
+import { parseClient } from '../customers/client-id.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import type { Totals } from '../telemetry/metrics/metrics.ts';
@@ -85,11 +86,25 @@ function crowdOf(
   fleet: FleetState | undefined,
 ): Snapshot['crowd'] {
   const { surge, addresses } = history.crowd;
+  const report = crowdReport(fleet?.crowd ?? deps.crowd(), MAX_KEYS);
   return {
-    ...crowdReport(fleet?.crowd ?? deps.crowd(), MAX_KEYS),
+    ...report,
+    networks: report.networks.map((group) => withBlock(group, deps)),
+    userAgents: report.userAgents.map((group) => withBlock(group, deps)),
     history: addresses,
     ...(surge && { surge: { ...surge, since: timeText(surge.since) } }),
   };
+}
+
+type Group = Snapshot['crowd']['networks'][number];
+
+/** Marks a blocked group. The dashboard cannot look it up, because a user agent's ID is a hash. */
+function withBlock(group: Group, { records }: AdminDeps): Group {
+  if (group.client === undefined) return group;
+
+  const id = parseClient(group.client);
+  const isBlocked = 'value' in id && records.ofClient('block', id.value) !== undefined;
+  return isBlocked ? { ...group, blocked: true } : group;
 }
 
 function decisionsOf(deps: AdminDeps, rates: Rates): Snapshot['decisions'] {

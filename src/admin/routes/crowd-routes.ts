@@ -14,7 +14,8 @@ import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';
 import { coverageOf, FleetCoverage, FleetFlag, topOfAll } from './top-routes.ts';
 
-const Group = Type.Object({
+/** The schema of a network or a user agent. */
+export const CrowdGroup = Type.Object({
   name: Type.String(),
   requests: Type.Integer({ description: 'Estimated from a sample.' }),
   client: Type.Optional(
@@ -33,8 +34,8 @@ export const CrowdSchema = Type.Object({
     description: 'Distinct client addresses, with a standard error of 3.3% (HyperLogLog).',
   }),
   requests: Type.Integer({ description: 'Of all clients, estimated from a sample.' }),
-  networks: Type.Array(Group, { description: 'The busiest IPv4 /24 and IPv6 /48 networks.' }),
-  userAgents: Type.Array(Group, {
+  networks: Type.Array(CrowdGroup, { description: 'The busiest IPv4 /24 and IPv6 /48 networks.' }),
+  userAgents: Type.Array(CrowdGroup, {
     description: `The busiest user agents, cut to ${MAX_CROWD_NAME_LENGTH} characters.`,
   }),
 });
@@ -52,13 +53,13 @@ export function crowdReport(crowd: CrowdSummary, count: number): Static<typeof C
   };
 }
 
-function asNetwork(group: Static<typeof Group>): Static<typeof Group> {
+function asNetwork(group: Static<typeof CrowdGroup>): Static<typeof CrowdGroup> {
   // Requests without an IP address are counted under a name that is no network.
   const isNetwork = group.name.includes('/');
   return { ...group, ...(isNetwork && { client: group.name }) };
 }
 
-function asUserAgent(group: Static<typeof Group>): Static<typeof Group> {
+function asUserAgent(group: Static<typeof CrowdGroup>): Static<typeof CrowdGroup> {
   const { name } = group;
   return {
     ...group,
@@ -71,7 +72,7 @@ function asUserAgent(group: Static<typeof Group>): Static<typeof Group> {
  * Lists names with the requests that were certainly theirs. A name whose count is mostly error is
  * left out: among thousands of equally busy names, it is in the summary by chance.
  */
-function busiest({ keys }: KeyCounts): Static<typeof Group>[] {
+function busiest({ keys }: KeyCounts): Static<typeof CrowdGroup>[] {
   return keys
     .filter(({ count, error }) => count - error > error)
     .map(({ key, count, error }) => ({ name: key, requests: count - error }))

@@ -80,6 +80,9 @@ describe('blocks on the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(await accessibilityErrors(page), []);
     await block(page);
     assert.deepEqual(await flood(app), [403]);
+    const offer = page.locator('#problems button:has-text("Block this user agent")');
+    await page.waitForSelector('#problems :text("which is blocked")');
+    assert.equal(await offer.count(), 0);
     assert.equal(await visit(app, '192.0.2.7', FIREFOX), 200);
     assert.equal(await visit(app, '10.0.0.1', FIREFOX), 200);
 
@@ -88,6 +91,7 @@ describe('blocks on the dashboard', { timeout: 240_000 }, () => {
     await entry.locator('button').click();
     await entry.waitFor({ state: 'detached' });
     assert.deepEqual(await flood(app), [200]);
+    await offer.waitFor();
     assert.deepEqual(errors, []);
   });
 
@@ -186,4 +190,33 @@ describe('blocks on the dashboard', { timeout: 240_000 }, () => {
     assert.equal(await page.locator('#limit .key').count(), 0);
     assert.deepEqual(errors, []);
   });
+
+  for (const key of ['global', 'header:x-tenant|global']) {
+    it(`are not offered for the key ${key}, whose quota can be reset and overridden`, async () => {
+      await using app = await start({
+        routes: [{ respond: {}, limits: ['site'] }],
+        limits: { site: { key, rate: '1/1h' } },
+      });
+      const status = () => visit(app, '192.0.2.7', FIREFOX);
+      assert.deepEqual([await status(), await status()], [200, 429]);
+      await using watched = await openPage(browser, `${app.adminUrl}/#/limits/site`);
+      const { page, errors } = watched;
+
+      await page.click('#limit-global');
+      assert.equal(await page.isVisible('[data-list=blocked]'), false);
+      await page.click('#client-reset');
+      await eventually('the quota is reset', async () => (await status()) === 200);
+
+      await page.fill('#c-rate', '100/1h');
+      await page.click('#rate-set');
+      await page.waitForSelector('#rate-state:has-text("Override")');
+      assert.deepEqual([await status(), await status()], [200, 200]);
+
+      await page.click('#client-close');
+      await page.goto(`${app.adminUrl}/#/clients`);
+      await page.click('#client-add');
+      assert.equal(await page.isVisible('[data-list=blocked]'), true);
+      assert.deepEqual(errors, []);
+    });
+  }
 });

@@ -57,13 +57,21 @@ let path = '';
 let ip = '';
 
 /**
- * Returns whether a key counts the requests of all clients together, and so is no client. A client
- * can have the name `global`, too, but no value of a key contains `=`.
+ * Returns the key under which a limit would count all clients together. A client can have the name
+ * `global`, too, but no value of a key contains `=`.
+ * @param {Limit} limit
+ */
+function globalKeyOf(limit) {
+  return limit.key.join() === 'global' ? 'global' : 'global=global';
+}
+
+/**
+ * Returns whether a key counts the requests of all clients together, and so is no client.
  * @param {Limit} limit
  * @param {string} key
  */
 export function isGlobalKey(limit, key) {
-  return key === (limit.key.join() === 'global' ? 'global' : 'global=global');
+  return key === globalKeyOf(limit);
 }
 
 /** Shows the short name of a key, and opens its dialog. */
@@ -181,6 +189,15 @@ export function openSuspect({ kind, name, client: exact, share, isBrowser }) {
 }
 
 /**
+ * Opens the dialog for the quota that all clients of a limit share. It offers no block.
+ * @param {Limit} limit
+ */
+export function openGlobalQuota(limit) {
+  openClient('All clients together', limit, globalKeyOf(limit));
+  form.hidden = true;
+}
+
+/**
  * Runs a change of the key that is shown, and then shows its quota and the warning of the change.
  * @param {() => Promise<unknown>} change
  */
@@ -202,6 +219,7 @@ function openClient(title, limit, key = '') {
   setText(error, '');
   forgetClient();
   form.reset();
+  form.hidden = false;
   ofKey.hidden = limit === undefined;
   // A key names one client, so its `*` is not a wildcard.
   client.value = (limit && clientOf(limit, key))?.replaceAll('*', '%2A') ?? '';

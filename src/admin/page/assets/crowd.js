@@ -163,5 +163,6 @@ function majorityOf([busiest], kind, snapshot) {
 
   const share = percent(busiest.requests / total);
   const text = `${share} of the requests have the ${kind} ${busiest.name}`;
+  if (busiest.blocked) return [{ text: `${text}, which is blocked`, suspect: undefined }];
   return [{ text, suspect: suspectOf(busiest, kind, snapshot) }];
 }

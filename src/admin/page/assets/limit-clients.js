@@ -1,5 +1,5 @@
 /** The busiest clients of one limit, and those of all limits together. */
-import { isGlobalKey, KeyButton } from './client.js';
+import { isGlobalKey, KeyButton, openGlobalQuota } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { count, isBudget, money } from './format.js';
 import { remainderText, totalsText } from './limit-totals.js';
@@ -51,6 +51,7 @@ class KeyRow {
 export class LimitClients {
   #rows = new Rows(byId('limit-client-rows'), () => new KeyRow());
   #times = new UpstreamTimes();
+  #globalQuota = byId('limit-global');
 
   constructor() {
     byId('limit-clients').append(this.#times.element);
@@ -70,6 +71,8 @@ export class LimitClients {
     byId('limit-client-table').hidden = keys.length === 0;
     this.#rows.show(keys);
     this.#times.show(limit);
+    this.#globalQuota.hidden = !hasGlobalKey(limit);
+    this.#globalQuota.onclick = () => openGlobalQuota(limit);
   }
 }
 
@@ -82,6 +85,14 @@ function whyNoClients(limit, note) {
 
   const isShared = limit.top.requested.some(({ key }) => isGlobalKey(limit, key));
   return isShared ? 'This limit counts all clients together.' : 'No requests in this time.';
+}
+
+/**
+ * Returns whether the key of a limit is `global`, or has it as an alternative.
+ * @param {Limit} limit
+ */
+function hasGlobalKey({ key }) {
+  return key.length === 1 && key.join().split('|').includes('global');
 }
 
 class ClientRow {

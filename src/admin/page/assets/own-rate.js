@@ -47,7 +47,7 @@ export class OwnRate {
 
     this.#form.reset();
     this.#rate.placeholder = this.#isConcurrency ? String(max) : rates.join(', ');
-    setText(byId('rate-label'), this.#isConcurrency ? 'Requests in flight' : 'Rate of this client');
+    setText(byId('rate-label'), this.#isConcurrency ? 'Requests in flight' : 'Rate');
     setText(byId('rate-set'), this.#isConcurrency ? 'Set maximum' : 'Set rate');
     setText(this.#state, '');
     this.#remove.hidden = true;

@@ -273,7 +273,7 @@ function likelyCause(servers, at) {
   });
 
   const [newest] = errors.toSorted((a, b) => b.at.localeCompare(a.at));
-  return newest ? causeOf(newest) : 'It responds with errors (5xx): see its log';
+  return newest ? causeOf(newest) : 'It responds with errors (5xx) or not at all: see its log';
 }
 
 /** What each value of `onFailure` means for clients while Redis is unreachable. */
