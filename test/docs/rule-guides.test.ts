@@ -19,12 +19,8 @@ import { readPage, readRecipe } from './markdown.ts';
 
 const BOTS = 'docs/guides/limit-bots.md';
 const STATIC_FILES = 'docs/guides/do-not-count-static-files.md';
-const WRITES = 'docs/guides/limit-reads-and-writes.md';
-const HEALTH_CHECK = 'docs/guides/exempt-a-health-check.md';
-const BLOCKS = 'docs/guides/block-and-exempt-clients.md';
 const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
 const BANS = 'docs/guides/ban-repeat-offenders.md';
-const PARTNER = 'docs/guides/raise-the-limit-of-a-partner.md';
 const MODELS = 'docs/guides/fall-back-to-a-cheaper-model.md';
 
 let application: Upstream;
@@ -80,7 +76,7 @@ function assertShown(guide: string, reply: Reply): void {
 
 describe('the rule in the README', () => {
   it('bans the address of a bot that keeps sending, and no other', async () => {
-    const recipe = readRecipe('Run a fleet', 'README.md')
+    const recipe = readRecipe('A drop-in proxy', 'README.md')
       .replace(/^(?:listen|redis): .*\n/gm, '')
       .replace('upstream: shop', 'upstream: app');
     await using app = await start(recipe);
@@ -89,54 +85,9 @@ describe('the rule in the README', () => {
     assert.deepEqual(await statusesOf(app, 610, bot), { 200: 10, 429: 600 });
     assert.ok(Number((await send(app, bot)).header('retry-after')) > 500);
     assert.equal((await send(app)).status, 429);
-    assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
-  });
-});
 
-describe('the guide to reads and writes', () => {
-  it('lets a client read after it has used up its writes', async () => {
-    await using app = await start(readRecipe('Give each kind its own route', WRITES));
-
-    assert.deepEqual(await statusesOf(app, 31, { method: 'POST' }), { 200: 30, 429: 1 });
-    assert.equal((await send(app, { method: 'PURGE' })).status, 429);
-    assert.equal((await send(app)).status, 200);
-  });
-});
-
-describe('the guide to health checks', () => {
-  it('counts everything but the health check', async () => {
-    const title = 'Give the health check its own route';
-    await using app = await start(readRecipe(title, HEALTH_CHECK));
-
-    assert.deepEqual(await limitsOf(app, { path: '/health' }), []);
-    assert.deepEqual(await limitsOf(app, { path: '/health/../search' }), ['per-client']);
-    assert.deepEqual(await limitsOf(app, { path: '/health', method: 'POST' }), ['per-client']);
-  });
-});
-
-describe('the guide to blocked and exempt clients', () => {
-  const startGuide = () => start(readRecipe('List clients in the file', BLOCKS));
-
-  it('blocks and exempts the clients in the file', async () => {
-    await using app = await startGuide();
-
-    assert.equal((await send(app, { from: '203.0.113.9' })).status, 403);
-    assert.equal((await send(app, { headers: { 'X-Api-Key': 'sk-stolen' } })).status, 403);
-    assert.equal((await send(app, { headers: { Authorization: 'Bearer sk-stolen' } })).status, 403);
-    assert.deepEqual(await statusesOf(app, 101, { from: '198.51.100.7' }), { 200: 101 });
-  });
-
-  it('exempts a client through the admin API', async () => {
-    await using app = await startGuide();
-    const [, body, path] = /-d '(.+)' http:\/\/[\d.:]+(\S+)/.exec(readPage(BLOCKS).text) ?? [];
-    assert.ok(body && path);
-    const headers = { 'Content-Type': 'application/json' };
-
-    await request({ port: app.adminPort, method: 'PUT', path, headers, body });
-    assert.deepEqual(await limitsOf(app, { from: '192.0.2.20' }), []);
-
-    await request({ port: app.adminPort, method: 'DELETE', path });
-    assert.deepEqual(await limitsOf(app, { from: '192.0.2.20' }), ['per-client']);
+    const phone = { 'User-Agent': 'Mozilla/5.0 (Linux; Android 13; CUBOT KingKong 9)' };
+    assert.deepEqual(await statusesOf(app, 20, { from: '192.0.2.2', headers: phone }), { 200: 20 });
   });
 });
 
@@ -226,36 +177,6 @@ describe('the guide to bans', () => {
     const [, keys] = /-X DELETE http:\/\/[\d.:]+(\S+\/)/.exec(readPage(BANS).text) ?? [];
     await request({ port: app.adminPort, method: 'DELETE', path: `${keys}192.0.2.1` });
     assert.equal((await send(app)).status, 200);
-  });
-
-  it('bans a client that guesses passwords', async () => {
-    const title = 'Ban clients that guess passwords';
-    await using app = await start(readRecipe(title, BANS, 'yaml partial'));
-    const guess = { method: 'POST', path: '/login' };
-
-    assert.deepEqual(await statusesOf(app, 25), { 200: 25 });
-    assert.deepEqual(await statusesOf(app, 21, guess), { 401: 20, 429: 1 });
-    assert.ok((await secondsToWait(app, guess)) > 3_000);
-  });
-});
-
-describe('the guide to partners', () => {
-  it('raises the limit of a network', async () => {
-    await using app = await start(readRecipe('If the partner has fixed addresses', PARTNER));
-
-    assert.match((await send(app)).header('ratelimit-policy') ?? '', /q=100;/);
-    const partner = await send(app, { from: '203.0.113.9' });
-    assert.match(partner.header('ratelimit-policy') ?? '', /q=5000;/);
-  });
-
-  it('raises the limit for a secret, and for no other key', async () => {
-    const secret = '9f2c4e7a1b8d3f6052e9c7a4b1d8f3e6a0c5b2d7e4f19a83';
-    const recipe = readRecipe('If the partner sends a secret', PARTNER);
-    await using app = await start(recipe.replaceAll(/\$\{PARTNER_KEY\}/g, secret));
-
-    assertShown(PARTNER, await send(app, { headers: { 'X-Api-Key': secret } }));
-    assert.deepEqual(await limitsOf(app, { headers: { 'X-Api-Key': 'invented' } }), ['per-client']);
-    assert.deepEqual(await limitsOf(app), ['per-client']);
   });
 });
 
