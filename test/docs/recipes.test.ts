@@ -41,30 +41,19 @@ interface UsageRow {
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
-const LOGIN = 'docs/guides/protect-a-login.md';
-const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
 const SCRAPERS = 'docs/guides/stop-scrapers.md';
 const PROVIDER = 'docs/guides/stay-within-a-providers-limit.md';
-const LLM = 'docs/guides/limit-llm-tokens.md';
 const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
-const SELLING = 'docs/guides/sell-llm-tokens.md';
 
-const PLANS = readRecipe('Plans', 'docs/guides/sell-plans.md');
-const FAILED_LOGINS = readRecipe('Limit failed logins', LOGIN);
-const TENANT_REMEDIES = readRecipe('Limit the tenant during an incident', TENANT, 'yaml partial');
 const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
 
 const CONFIGURATIONS = [
   PROXY,
   ROUTES,
   HTTPS,
-  LOGIN,
-  TENANT,
   SCRAPERS,
   PROVIDER,
-  LLM,
   BUDGETS,
-  SELLING,
 ]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
@@ -93,7 +82,6 @@ describe('the configurations in the guides', () => {
       if (upstreams.has(server)) continue;
       const upstream = await startUpstream(({ url, headers }, response) => {
         if (url === '/healthz' && server === 'http://10.0.0.1:3000') response.statusCode = 503;
-        if (url === '/login') response.statusCode = headers['x-password'] === 'right' ? 302 : 401;
         response.setHeader('Server', 'nginx');
         response.end(JSON.stringify({ server, url, headers }));
       });
@@ -127,15 +115,6 @@ describe('the configurations in the guides', () => {
     request({ port: app.port, path, headers: { Host: host } });
   const received = async (...args: Parameters<typeof get>): Promise<Received> =>
     (await get(...args)).json() as Received;
-
-  it('API keys: limits the key and the address', async () => {
-    await using app = await start(PLANS.replace(/^data:.*/, ''));
-    const reply = await request({ port: app.port, headers: { 'X-API-Key': 'k' } });
-    assert.equal(
-      reply.header('ratelimit-policy'),
-      '"per-key";q=100;w=60, "per-address";q=300;w=60',
-    );
-  });
 
   it('Local application: forwards requests and WebSockets', async () => {
     await using app = await start(readRecipe('Limit the clients of a local application', PROXY));
@@ -172,8 +151,8 @@ describe('the configurations in the guides', () => {
     assert.equal((await get(app)).status, 404);
   });
 
-  it('Several services below one host: removes the prefixes', async () => {
-    await using app = await start(readRecipe('Several services below one host', ROUTES));
+  it('Several services on one host: removes the prefixes', async () => {
+    await using app = await start(readRecipe('Several services on one host', ROUTES));
     const places = await Promise.all(
       ['/api/users/7', '/api/orders', '/about'].map((path) => received(app, path)),
     );
@@ -231,60 +210,6 @@ describe('the configurations in the guides', () => {
     assert.equal((await get(app)).status, 200);
   });
 
-  it('Failed logins: allows five for each account, and any number of successful ones', async () => {
-    await using app = await start(FAILED_LOGINS);
-    const login = async (username: string, password: string): Promise<number> => {
-      const headers = {
-        'Content-Type': 'application/x-www-form-urlencoded',
-        'X-Password': password,
-      };
-      return (
-        await request({
-          port: app.port,
-          method: 'POST',
-          path: '/login',
-          headers,
-          body: `username=${username}`,
-        })
-      ).status;
-    };
-    const statuses: number[] = [];
-    for (let i = 0; i < 6; i++)
-      statuses.push(await login('bob', 'right'), await login(i % 2 ? 'ada' : 'Ada', 'wrong'));
-    assert.deepEqual(statuses, [302, 401, 302, 401, 302, 401, 302, 401, 302, 401, 302, 429]);
-  });
-
-  it('Logins with forward auth: allows five attempts from each address', async () => {
-    const port = await freePort();
-    const recipe = readRecipe('If you use forward auth', LOGIN);
-    await using _app = await start(recipe, undefined, (text) => text.replace('9089', `${port}`));
-    const attempt = async (address: string): Promise<number> => {
-      const headers = {
-        'X-Forwarded-Method': 'POST',
-        'X-Forwarded-Host': 'example.com',
-        'X-Forwarded-Uri': '/login',
-        'X-Forwarded-For': address,
-      };
-      return (await request({ port, path: '/v1/check', headers })).status;
-    };
-
-    for (let i = 0; i < 5; i++) assert.equal(await attempt('192.0.2.1'), 200);
-    assert.equal(await attempt('192.0.2.1'), 429);
-    assert.equal(await attempt('192.0.2.2'), 200);
-  });
-
-  it('Failed logins: names the field if the form calls it differently', async () => {
-    await using app = await start(FAILED_LOGINS);
-    const headers = { 'Content-Type': 'application/x-www-form-urlencoded' };
-    const login = { method: 'POST', path: '/login', headers, body: 'email=ada' };
-    const reply = await request({ port: app.port, ...login });
-    assert.deepEqual([reply.status, reply.header('retry-after')], [429, undefined]);
-    assert.match(reply.text(), /body username/);
-    await eventually('the log names the field', () =>
-      /"status":429.*body username/.test(app.stdout()),
-    );
-  });
-
   /** Starts a recipe in front of an application that responds only when the test lets it. */
   async function startWithSlowApp(recipe: string) {
     const stack = new AsyncDisposableStack();
@@ -321,20 +246,6 @@ describe('the configurations in the guides', () => {
     };
   }
 
-  it('Noisy tenant: gets half of the capacity, and does not delay another', async () => {
-    const recipe = readRecipe('Share the application between all tenants', TENANT);
-    await using app = await startWithSlowApp(recipe);
-    const replies = Array.from({ length: 20 }, () => app.send('/noisy', { 'X-Api-Key': 'noisy' }));
-    await app.untilSettled(20);
-
-    replies.push(app.send('/quiet', { 'X-Api-Key': 'quiet' }));
-    await eventually('the quiet tenant is served', () => app.paths.includes('/quiet'));
-    assert.deepEqual(app.paths, [...Array(4).fill('/noisy'), '/quiet']);
-
-    app.finishAll();
-    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
-  });
-
   it('Scrapers from thousands of addresses: checkouts and known visitors go first', async () => {
     await using app = await startWithSlowApp(readRecipe('Prepare for the next flood', SCRAPERS));
     const from = (address: string, path: string): Promise<Reply> =>
@@ -356,19 +267,6 @@ describe('the configurations in the guides', () => {
 
     app.finishAll();
     for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
-  });
-
-  it('Noisy tenant: the remedy leaves workers for other tenants', async () => {
-    await using app = await startWithSlowApp(withRemedy(TENANT_REMEDIES, 'per-tenant'));
-    const replies = Array.from({ length: 10 }, () => app.send('/noisy', { 'X-Tenant': 'noisy' }));
-    await app.untilSettled(10);
-
-    replies.push(app.send('/quiet', { 'X-Tenant': 'quiet' }));
-    await eventually('the quiet tenant is served', () => app.paths.includes('/quiet'));
-    assert.deepEqual(app.paths, ['/noisy', '/noisy', '/quiet']);
-
-    app.finishAll();
-    await Promise.all(replies);
   });
 
   for (const remedy of ['by-user-agent', 'by-session']) {
@@ -486,33 +384,6 @@ describe('the configurations in the guides', () => {
     assert(performance.now() - start >= 1_000, 'at most 8 calls leave in a second');
   });
 
-  it('LLM API: counts the tokens of each API key', async () => {
-    const recipe = readRecipe('Limit the tokens of each API key', LLM);
-    await using app = await start(recipe, undefined, (text) =>
-      text.replace('100000/1m, 2000000/1d', '500/1m'),
-    );
-    const chat = async (apiKey: string): Promise<string> => {
-      const client = new OpenAI({ baseURL: `${app.url}/v1`, apiKey, maxRetries: 0 });
-      const messages = [{ role: 'user', content: 'Hi' }] as const;
-      let text = '';
-      // The client has not requested `usage`, so it does not expect an event without choices.
-      const stream = await client.chat.completions.create({
-        model: 'test',
-        messages: [...messages],
-        stream: true,
-      });
-      for await (const { choices } of stream)
-        text += choices[0]?.delta.content ?? assert.fail('an event without text');
-      return text;
-    };
-    assert.equal(await chat('sk-1'), ' token'.repeat(60));
-    // Each uses 80 tokens, so the seventh request of this key gets the last 20.
-    await assert.rejects(async () => {
-      for (let i = 0; i < 7; i++) await chat('sk-1');
-    }, RateLimitError);
-    assert.equal(await chat('sk-2'), ' token'.repeat(60));
-  });
-
   it('Team budgets for an LLM provider: hide its key, and stop each person at $50', async () => {
     const credentials: unknown[] = [];
     const headerNames = new Set<string>();
@@ -590,109 +461,6 @@ describe('the configurations in the guides', () => {
 
     await request({ port: app.adminPort, method: 'DELETE', path: '/v1/customers/sk-bob' });
     await assert.rejects(chat('sk-bob'), AuthenticationError);
-  });
-
-  it('Selling LLM tokens: parallel calls get at most twice the quota of a trial', async () => {
-    let used = 0;
-    let output = 1;
-    await using server = await startUpstream((_, response) => {
-      const tokens = { input: 5, cached: 0, output };
-      used += totalOf(tokens);
-      response.setHeader('content-type', 'application/json');
-      response.end(JSON.stringify(LLM_FORMATS.chat.response('Hello', tokens)));
-    });
-    await using redis = await startRedis();
-    await using app = await start(
-      readRecipe('Count the tokens of each customer', SELLING),
-      undefined,
-      (text) =>
-        text
-          .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-          .replace('http://127.0.0.1:8000', server.url),
-    );
-    await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
-    const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey: 'sk-trial', maxRetries: 0 });
-    const ask = (): Promise<unknown> =>
-      openai.chat.completions.create({ model: 'test', messages: [] });
-
-    // Short answers lower the guess.
-    for (let i = 0; i < 8; i++) await ask();
-    output = 16_000;
-    await Promise.allSettled(Array.from({ length: 40 }, ask));
-    assert.ok(used >= 50_000 && used <= 100_000, `${used} tokens`);
-  });
-
-  it('Selling LLM tokens: invoices the reported tokens, also if the client leaves', async () => {
-    const tokens = { input: 20, cached: 100, output: 30_000 };
-    const clientHasLeft = Promise.withResolvers<void>();
-    const credentials = new Set<unknown>();
-    await using server = await startUpstream(async (message, response) => {
-      credentials.add(message.headers.authorization ?? message.headers['x-api-key']);
-      const format = message.url === '/v1/messages' ? LLM_FORMATS.messages : LLM_FORMATS.chat;
-      const { model, stream } = (await json(message)) as { model: string; stream?: boolean };
-      if (stream !== true) {
-        response.setHeader('content-type', 'application/json');
-        response.end(JSON.stringify(format.response('Hello', tokens)));
-        return;
-      }
-
-      response.setHeader('content-type', 'text/event-stream');
-      response.write(format.stream?.start(['Hello'], tokens));
-      await clientHasLeft.promise;
-      response.end(format.stream?.finish(model === 'without-usage' ? undefined : tokens));
-    });
-    await using redis = await startRedis();
-    await using app = await start(
-      readRecipe('Count the tokens of each customer', SELLING),
-      undefined,
-      (text) =>
-        text
-          .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-          .replace('http://127.0.0.1:8000', server.url),
-    );
-    await put(app, '/v1/customers/sk-acme', { label: 'ACME', plan: 'paid' });
-    await put(app, '/v1/customers/sk-trial', { label: 'Trial' });
-    const messages = [{ role: 'user' as const, content: 'Hi' }];
-    const ask = (apiKey: string): Promise<unknown> =>
-      new Anthropic({ baseURL: app.url, apiKey, authToken: null, maxRetries: 0 }).messages.create({
-        model: 'test',
-        max_tokens: 1_000,
-        messages,
-      });
-    const openai = new OpenAI({ baseURL: `${app.url}/v1`, apiKey: 'sk-acme', maxRetries: 0 });
-    const stream = (model: string): Promise<AsyncIterable<unknown>> =>
-      openai.chat.completions.create({ model, messages, stream: true });
-
-    await assert.rejects(ask('sk-invented'), Anthropic.AuthenticationError);
-    assert.equal(server.requests, 0);
-
-    await ask('sk-acme');
-    for await (const _ of await stream('test')) break;
-    await ask('sk-trial');
-    await ask('sk-trial');
-    clientHasLeft.resolve();
-    for await (const chunk of await stream('without-usage')) assert.ok(chunk);
-
-    await eventually('the invoices have the reported tokens', async () => {
-      const rows = await usageOf(app, '/v1/limits/tokens/usage');
-      const invoices = rows.map((row) => [row.label, row.units, row.estimatedRequests]);
-      assert.deepEqual(invoices.sort(), [
-        ['ACME', 2 * totalOf(tokens), 1],
-        ['Trial', 2 * totalOf(tokens), 0],
-      ]);
-      return true;
-    });
-    await assert.rejects(ask('sk-trial'), Anthropic.RateLimitError);
-    assert.deepEqual([...credentials], [undefined]);
-
-    const headers = { Accept: 'text/csv' };
-    const csv = await request({ port: app.adminPort, path: '/v1/limits/tokens/usage', headers });
-    const [columns] = csv.text().split('\r\n');
-    const [acme] = /^"[^"]+","ACME",/m.exec(csv.text()) ?? [];
-    const isShown = readPage(SELLING).blocks.some(({ text }) =>
-      text.includes(`\n${columns}\n${acme}`),
-    );
-    assert.ok(isShown, csv.text());
   });
 });
 

@@ -80,10 +80,10 @@ describe('LLM clients', () => {
   });
 
   it('the recipe for LLM APIs charges the tokens that the server reports', async () => {
-    const recipe = readRecipe(
-      'Limit the tokens of each API key',
-      'docs/guides/limit-llm-tokens.md',
-    ).replace('http://127.0.0.1:8000', server.origin);
+    const recipe = readRecipe('Limit LLM tokens', 'docs/guides/recipes.md').replace(
+      'http://127.0.0.1:8000',
+      server.origin,
+    );
     await using limited = await startApp(parse(recipe) as object);
     const apiKey = 'key';
     const openai = new OpenAI({ apiKey, baseURL: `${limited.url}/v1`, maxRetries: 0 });
