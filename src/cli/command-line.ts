@@ -177,7 +177,7 @@ function addTop(program: Command, exit: Exit): void {
     )
     .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)')
     .option('--limit <name>', 'show only the keys of this limit')
-    .option('--crowd', 'show distinct addresses, networks and user agents instead of keys')
+    .option('--crowd', 'show distinct IP addresses, networks and user agents instead of keys')
     .option('--fleet', 'add up the counts of all instances')
     .option('--once', 'print once and exit')
     .option('--json', 'print JSON, one line for each limit')
@@ -206,7 +206,7 @@ function addBlock(program: Command, exit: Exit): void {
 
   program
     .command('unblock <client>')
-    .description('unblock a client, and end the bans of an address (token: SLUICE_ADMIN_TOKEN)')
+    .description('unblock a client, and end the bans of an IP address (token: SLUICE_ADMIN_TOKEN)')
     .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');
@@ -223,7 +223,7 @@ function addReplay(program: Command, exit: Exit): void {
     .command('replay')
     .description('show which requests of an access log a limit or a configuration would throttle')
     .argument('[logs...]', 'access logs, oldest first (optionally gzip; -: standard input)')
-    .option('-l, --limit <rate>', 'rate for each client address, such as 100/1m')
+    .option('-l, --limit <rate>', 'rate for each IP address, such as 100/1m')
     .option('-c, --config <file>', 'configuration file, instead of --limit')
     .option('--against <file>', 'second configuration, for comparison')
     .option('--log <file>', 'access log, same as an argument; repeatable', collect, [])
@@ -254,9 +254,7 @@ function addReplay(program: Command, exit: Exit): void {
 function addSuggest(program: Command, exit: Exit): void {
   program
     .command('suggest <logs...>')
-    .description(
-      'propose a limit for each client address, from access logs (formats: as for replay)',
-    )
+    .description('propose a limit for each IP address, from access logs (formats: as for replay)')
     .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
     .option('--pattern <regex>', PATTERN_HELP)
     .action(

@@ -60,7 +60,7 @@ const adminSettings = section(
         may: list(
           word(ADMIN_SCOPES, {}, 'One scope of an admin token.'),
           { unset: 'all', examples: [['read']] },
-          'Scopes that say what the token may do. If unset: `all`.',
+          'Scopes that say what the token may do. Default: `all`.',
         ),
       }),
       { default: {}, secret: true, reload: 'immediate' },
@@ -89,7 +89,7 @@ const forwardAuthSettings = section(
         reload: 'immediate',
         examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'],
       },
-      'Token that other proxies send in `X-Sluice-Token`. If unset: `admin.token`. A ' +
+      'Token that other proxies send in `X-Sluice-Token`. Default: `admin.token`. A ' +
         'token is required unless `forwardAuth.listen` is a loopback address.',
     ),
   },
@@ -179,7 +179,7 @@ export const serverSettings = section(
     ),
     maxBodyBytes: size(
       { min: 1, unset: 'none', examples: ['1MiB', '10MiB'] },
-      'Maximum size of a request body. 413 if exceeded. If unset: unlimited.',
+      'Maximum size of a request body. 413 if exceeded. Default: unlimited.',
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
@@ -194,23 +194,23 @@ export const serverSettings = section(
     ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
-      'Maximum number of connections from one client address, except trusted proxies. ' +
-        'If unset: a quarter of `maxConnections`.',
+      'Maximum number of connections from one IP address, except trusted proxies. ' +
+        'Default: a quarter of `maxConnections`.',
     ),
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
-      'Maximum number of WebSockets and event streams. 503 if exceeded. If unset: three ' +
+      'Maximum number of WebSockets and event streams. 503 if exceeded. Default: three ' +
         'quarters of `maxConnections`, or as many as the limit of open files allows.',
     ),
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
       'Maximum number of WebSockets and event streams of one client, also behind trusted ' +
-        'proxies. If unset: a fifth of `maxStreams`, and fewer while other clients have ' +
+        'proxies. Default: a fifth of `maxStreams`, and fewer while other clients have ' +
         'streams open.',
     ),
     proxyProtocol: flag(
       { default: false },
-      'Read client addresses from the PROXY protocol, version 1 or 2. All ' +
+      'Read client IP addresses from the PROXY protocol, version 1 or 2. All ' +
         '`trustedProxies` must use it.',
     ),
   },
@@ -256,7 +256,7 @@ const tlsFiles = (kind: string) => ({
   ca: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-ca.pem`] },
-    'PEM file with the certificate authorities. If unset: the public authorities.',
+    'PEM file with the certificate authorities. Default: the public authorities.',
   ),
   cert: value(
     'file',
@@ -272,7 +272,7 @@ const tlsFiles = (kind: string) => ({
     'servername',
     { unset: 'none', examples: [`${kind}.internal`] },
     'Name to send (SNI) and to expect in the server certificate. ' +
-      'If unset: the host in the address.',
+      'Default: the host in the address.',
   ),
 });
 
@@ -294,7 +294,7 @@ const sentinelSettings = section({ unset: 'none' }, 'Redis Sentinel. Instead of 
   username: value(
     'username',
     { unset: 'none' },
-    'ACL user for the sentinels. If unset: the default user.',
+    'ACL user for the sentinels. Default: the default user.',
   ),
   password: value(
     'password',
@@ -323,7 +323,7 @@ const redisSettings = section(
     username: value(
       'username',
       { unset: 'none' },
-      'ACL user for the servers. If unset: the user in the URL, or the default user.',
+      'ACL user for the servers. Default: the user in the URL, or the default user.',
     ),
     password: value(
       'password',
@@ -405,7 +405,7 @@ const peersSettings = section(
     advertise: value(
       'address',
       { unset: 'automatic', examples: ['10.1.2.3:7946', '${POD_IP}:7946'] },
-      'Address at which peers reach this instance, and its unique name. If unset: ' +
+      'Address at which peers reach this instance, and its unique name. Default: ' +
         '`listen`. If `listen` covers all interfaces: the address that discovery lists, ' +
         'or else the network address of the machine.',
     ),
@@ -474,7 +474,7 @@ const etcdSettings = section(
 
 const tracingSettings = section(
   { unset: 'off', reload: 'restart' },
-  'Exports spans to an OpenTelemetry collector. If unset: requests are not traced.',
+  'Exports spans to an OpenTelemetry collector. Default: requests are not traced.',
   {
     endpoint: value(
       'collector',
@@ -520,14 +520,14 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
     integer({ min: 1, max: 100 }, 'Weight of a server.'),
     { unset: 'equal', examples: [[3, 1]] },
     'Shares of the requests that the servers get, in the order of `servers`: `[3, ' +
-      '1]`. If unset: equal.',
+      '1]`. Default: equal.',
   ),
   sticky: value(
     'keyPart',
     { unset: 'off', examples: ['ip', 'header:x-api-key', 'cookie:session'] },
     'Sends requests with the same key to the same server, as long as it is available. ' +
       'Write the key as in a limit, such as `ip`, `header:x-api-key` or ' +
-      '`cookie:session`. If unset: off.',
+      '`cookie:session`. Default: off.',
   ),
   timeout: duration(
     { min: 1, default: '10m' },
@@ -550,11 +550,11 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   maxConnections: integer(
     { min: 1, unset: '1024, plus streams', examples: [100] },
     'Maximum number of connections to each server, including WebSockets and event ' +
-      'streams. If unset: 1,024 for ordinary requests, and streams do not count.',
+      'streams. Default: 1,024 for ordinary requests, and streams do not count.',
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum number of connections to the upstream that one client may use. If unset: a client ' +
+    'Maximum number of connections to the upstream that one client may use. Default: a client ' +
       'may use up to half of the connections that other clients are not using.',
   ),
   http2: flag(
@@ -616,26 +616,26 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
 
 const matchSettings = section(
   { default: {} },
-  'Conditions for a request. If unset: every request matches.',
+  'Conditions for a request. Default: every request matches.',
   {
     host: value(
       'host',
       { unset: 'any', examples: ['api.example.com', '*.example.com'] },
-      '`api.example.com`, or `*.example.com` for all its subdomains. If unset: any ' + 'host.',
+      '`api.example.com`, or `*.example.com` for all its subdomains. Default: any host.',
     ),
     path: value(
       'path',
       { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
       '`/login` for one path, `/v1/*` for `/v1` and everything below, `/login*` for ' +
         'everything that starts with this text, such as `/login-api`, ' +
-        '`/users/{id}/orders` with any text for `{id}`. If unset: any path.',
+        '`/users/{id}/orders` with any text for `{id}`. Default: any path.',
     ),
     method: readAs(
       'methods',
       listOrOne(
         value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
         { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
-        'Request method, or several. `GET` includes `HEAD`. If unset: any method.',
+        'Request method, or several. `GET` includes `HEAD`. Default: any method.',
       ),
     ),
   },
@@ -698,17 +698,17 @@ const tokenPriceSettings = {
   cachedInput: value(
     'dollars',
     { unset: 'as input' },
-    'Price of input from the cache. If unset: `input`.',
+    'Price of input from the cache. Default: `input`.',
   ),
   cacheWrite: value(
     'dollars',
     { unset: 'as input' },
-    'Price of input that is written to the cache. If unset: `input`.',
+    'Price of input that is written to the cache. Default: `input`.',
   ),
   cacheWrite1h: value(
     'dollars',
     { unset: 'as cacheWrite' },
-    'Price of input that is cached for an hour. If unset: `cacheWrite`.',
+    'Price of input that is cached for an hour. Default: `cacheWrite`.',
   ),
   output: value('dollars', { examples: ['$10'] }, 'US dollars per million output tokens.'),
 };
@@ -740,7 +740,7 @@ const llmPriceSettings = section(
     provider: word(
       [...PRICE_PROVIDERS, 'none'],
       { unset: 'by model' },
-      'Provider whose list prices apply. With `none`, only your own prices apply. If unset: ' +
+      'Provider whose list prices apply. With `none`, only your own prices apply. Default: ' +
         'the company that makes the model.',
     ),
     prices: list(
@@ -753,7 +753,7 @@ const llmPriceSettings = section(
     ),
     defaultPrice: section(
       { unset: 'none' },
-      'Prices of all other models. If unset: requests for them are refused.',
+      'Prices of all other models. Default: requests for them are refused.',
       tokenPriceSettings,
     ),
     maxOutput: maxOutputSetting,
@@ -778,7 +778,7 @@ const costSettings = <U extends string = never>(options: Options<U>, description
         input: decimal({ min: 0, max: 1000, default: 1 }, 'Units per input token.'),
         cachedInput: decimal(
           { min: 0, max: 1000, unset: 'as input' },
-          'Units per input token from the cache. If unset: `input`.',
+          'Units per input token from the cache. Default: `input`.',
         ),
         output: decimal({ min: 0, max: 1000, default: 1 }, 'Units per output token.'),
         maxOutput: maxOutputSetting,
@@ -809,7 +809,7 @@ const targetSettings = (redirectStatus: 307 | 308) => ({
     body: value(
       'body',
       { unset: 'empty', examples: ['Back in an hour.'] },
-      'Body of the response. If unset: empty.',
+      'Body of the response. Default: empty.',
     ),
     contentType: value(
       'fieldValue',
@@ -857,7 +857,7 @@ const otherwiseSettings = section(
     name: value(
       'name',
       { unset: 'default' },
-      'Name in metrics and logs. If unset: `<route>/<limit>`.',
+      'Name in metrics and logs. Default: `<route>/<limit>`.',
     ),
     // A denial is temporary. After a 308, search engines would list the target instead of the page.
     ...targetSettings(307),
@@ -877,7 +877,7 @@ const routeSettings = section(
     name: value(
       'name',
       { unset: 'default' },
-      'Name in metrics and logs. If unset: `route-1`, `route-2`, … by position.',
+      'Name in metrics and logs. Default: `route-1`, `route-2`, … by position.',
     ),
     match: matchSettings,
     ...targetSettings(308),
@@ -896,7 +896,7 @@ const routeSettings = section(
     priority: word(
       PRIORITIES,
       { unset: 'default' },
-      'Priority of this route’s requests while they wait for a limit. If unset: the priority ' +
+      'Priority of this route’s requests while they wait for a limit. Default: the priority ' +
         'of the client’s plan, or `normal`.',
     ),
     limits: list(
@@ -1018,17 +1018,13 @@ const overrideSettings = section({}, 'Replaces the numbers of the limit for some
   key: value(
     'glob',
     { examples: ['partner-*', '10.0.0.0/8'] },
-    'Key, pattern with `*`, or address block. The first match applies.',
+    'Key, pattern with `*`, or CIDR range. The first match applies.',
   ),
   ...numberSettings,
 });
 
 const conditionPatterns = listOrOne(
-  value(
-    'glob',
-    { examples: ['*bot*', '10.0.0.0/8'] },
-    'Value, pattern with `*`, or address block.',
-  ),
+  value('glob', { examples: ['*bot*', '10.0.0.0/8'] }, 'Value, pattern with `*`, or CIDR range.'),
   {},
   'Patterns for this part of a key, of which one must match. `"*"`: the part is present.',
 );
@@ -1037,7 +1033,7 @@ const conditionMap = recordBy(
   'conditionField',
   conditionPatterns,
   {},
-  'Fields of a request with their patterns. A request must fit all fields.',
+  'Fields of a request with their patterns. A request must match all fields.',
 );
 
 const responseSettings = section(
@@ -1053,8 +1049,8 @@ const responseSettings = section(
     body: value(
       'body',
       { unset: 'default', examples: ['{"error": "rate_limited", "retry_after": {retryAfter}}'] },
-      'Body of 429 responses. `{retryAfter}` is replaced by the seconds to wait. If ' +
-        'unset: problem details, or an HTML page for browsers.',
+      'Body of 429 responses. `{retryAfter}` is replaced by the seconds to wait. ' +
+        'Default: problem details, or an HTML page for browsers.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
@@ -1073,7 +1069,7 @@ const planSettings = section(
       PRIORITIES,
       { unset: 'normal' },
       'Priority of these clients’ requests while they wait for a limit. The `priority` of a ' +
-        'route takes precedence. If unset: `normal`.',
+        'route takes precedence. Default: `normal`.',
     ),
   },
 );
@@ -1097,14 +1093,14 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     conditionMap,
     { default: [], secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
     'Applies the limit only to some requests. For example, `match: { method: POST }` limits ' +
-      'only POST requests. A request must fit all fields of a map, and any entry of a list. ' +
+      'only POST requests. A request must match all fields of a map, and any entry of a list. ' +
       'Case is ignored.',
   ),
   except: listOrOne(
     conditionMap,
     { default: [], secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
     'Exempts some requests from the limit. For example, `except: { ip: 10.0.0.0/8 }` exempts ' +
-      'that network. A request must fit all fields of a map, and any entry of a list. Case ' +
+      'that network. A request must match all fields of a map, and any entry of a list. Case ' +
       'matters.',
   ),
   rate: readAs(
@@ -1133,7 +1129,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   burst: integer(
     { min: 1, unset: 'default' },
-    '`token-bucket`: maximum number of units at once. If unset: the number in the ' +
+    '`token-bucket`: maximum number of units at once. Default: the number in the ' +
       'rate, such as 100 for `100/1m`. Not allowed with several rates.',
   ),
   max: integer(
@@ -1152,7 +1148,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   sharing: word(
     SHARING_NAMES,
     { unset: 'default' },
-    'How instances agree on the count. If unset: `redis` if there is a `redis` block, ' +
+    'How instances agree on the count. Default: `redis` if there is a `redis` block, ' +
       '`random-leaders` if there are only `peers`, otherwise `local`.',
   ),
   lease: word(
@@ -1189,14 +1185,14 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },
     'Prefix length by which this limit groups IPv4 addresses. With `24`, all addresses of a ' +
-      '/24 network share one counter. If unset: the whole address.',
+      '/24 network share one counter. Default: the full IP address.',
   ),
   ipv6Prefix: readAs(
     'ownIpv6Prefix',
     integer(
       { min: 16, max: 128, unset: 'default', examples: [48] },
       'Prefix length by which this limit groups IPv6 addresses. With `48`, all addresses of a ' +
-        '/48 network share one counter. If unset: the top-level `ipv6Prefix`.',
+        '/48 network share one counter. Default: the top-level `ipv6Prefix`.',
     ),
   ),
   wait: duration(
@@ -1251,7 +1247,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     'Kinds of calls to LLM APIs that pass although their tokens cannot be counted. ' +
       'Calls of the kinds that are not listed get a 400.',
   ),
-  charge: section({ unset: 'all' }, 'Which requests are charged. If unset: all.', {
+  charge: section({ unset: 'all' }, 'Which requests are charged. Default: all.', {
     status: listOrOne(
       value('statusRange', { examples: [401, '5xx'] }, 'A status, or a class such as 5xx.'),
       { examples: [[401, 403]] },
@@ -1264,7 +1260,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
     'Where Sluice reads the name of a client’s plan: `jwt:<claim>`, or `header:<name>` from a ' +
       'trusted proxy. If the claim names several plans, the one that comes first in `plans` ' +
       'applies. A plan that you set for the customer through the admin API takes precedence. ' +
-      'If unset: the same as in the other limits.',
+      'Default: the same as in the other limits.',
   ),
   plans: named(
     planSettings,
@@ -1273,7 +1269,7 @@ const limitSettings = section({}, 'A named limit: a rate for each key.', {
   ),
   calendar: section(
     { unset: 'off' },
-    'Windows of 1d, 1w and 1mo follow the calendar. If unset: only 1mo does.',
+    'Windows of 1d, 1w and 1mo follow the calendar. Default: only 1mo does.',
     {
       timeZone: value(
         'timeZone',
@@ -1318,7 +1314,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   forwardAuth: forwardAuthSettings,
   rateLimitService: rateLimitServiceSettings,
   trustedProxies: list(
-    value('cidr', {}, 'An address block, or unix.'),
+    value('cidr', {}, 'A CIDR range, or unix.'),
     { default: [], examples: [['10.0.0.0/8', '2001:db8::/32'], ['unix']] },
     'Networks of proxies whose `X-Forwarded-For` is trusted. `unix`: callers through ' +
       'a Unix socket.',
@@ -1326,7 +1322,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   clientIpHeader: value(
     'headerName',
     { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
-    'Header from which Sluice reads the client address if a request comes from one of ' +
+    'Header from which Sluice reads the client IP address if a request comes from one of ' +
       '`trustedProxies`. Examples are the header of a CDN, and `forwarded`.',
   ),
   geoip: listOrOne(
@@ -1372,7 +1368,7 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   customers: value(
     'keyPart',
     { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
-    'What identifies a customer, such as `header:x-api-key`. If unset: the key that ' +
+    'What identifies a customer, such as `header:x-api-key`. Default: the key that ' +
       'all limits with `plans` count by, ignoring `ip`.',
   ),
   block: list(
