@@ -13,7 +13,7 @@ import { checkAdmin } from './check-admin.ts';
 import { checkBan } from './check-ban.ts';
 import { checkConditions, hasCondition } from './check-conditions.ts';
 import { checkCosts } from './check-cost.ts';
-import { checkCustomers, checkLowerLimits } from './check-customers.ts';
+import { checkCustomers, checkLowerLimits, checkMissingPlans } from './check-customers.ts';
 import { checkDurability } from './check-durability.ts';
 import { checkFleetSize } from './check-fleet-size.ts';
 import { checkGeoIp } from './check-geoip.ts';
@@ -65,6 +65,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkCustomers(context);
   checkRequiredCustomers(context);
   checkLowerLimits(context);
+  checkMissingPlans(context);
   checkWaiting(context);
 
   for (const { route, path } of writtenRoutes(file)) checkRoute(route, path, context);

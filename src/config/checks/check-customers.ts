@@ -7,7 +7,7 @@ import { formatRate } from '../../core/units.ts';
 import { effectiveRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
-import { customersOf } from '../config.ts';
+import { customersOf, planOf } from '../config.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import {
   isUserAgentPattern,
@@ -191,4 +191,49 @@ function appliesToAll(other: LimitShape, limit: LimitShape): boolean {
   if (hasCondition(other.match) || hasCondition(other.except)) return false;
   if (isDeepStrictEqual(other.key, limit.key)) return true;
   return other.key.flat().every(({ kind }) => kind === 'ip' || kind === 'global');
+}
+
+/**
+ * Warns if a limit has plans, but lacks a plan of another limit on one of its routes. Customers
+ * with that plan silently get the numbers of the free tier from it.
+ */
+export function checkMissingPlans(context: ValidationContext): void {
+  const { file } = context;
+  for (const limit of file.limits.values()) {
+    if (quotaPlansOf(limit).length === 0) continue;
+
+    const others = [...limitsOnRoutesOf(limit, file)];
+    const expected = others
+      .filter((other) => seeSamePlans(limit, other, file))
+      .flatMap(quotaPlansOf);
+    for (const plan of new Set(expected)) {
+      if (limit.plans.has(plan)) continue;
+
+      const message = `plan "${plan}" is missing, but another limit of the same route has it`;
+      const hint = `add it; ${plan}: {} keeps the numbers of the limit`;
+      warner(context, 'missing-plan').atKey(`limits/${limit.name}/plans`, message, hint);
+    }
+  }
+}
+
+/**
+ * Lists the names of the plans that change an enforced quota. A plan that only denies or sets a
+ * priority is complete in one limit.
+ */
+function quotaPlansOf({ mode, plans }: LimitShape): string[] {
+  if (mode === 'shadow') return [];
+
+  return [...plans]
+    .filter(
+      ([, { unlimited, rates, burst, max }]) => unlimited || (rates ?? burst ?? max) !== undefined,
+    )
+    .map(([name]) => name);
+}
+
+/** Whether two limits of a route certainly share requests, and read their plan from one source. */
+function seeSamePlans(limit: LimitShape, other: LimitShape, file: FileShape): boolean {
+  const mayExcludeEachOther = [limit, other].every(
+    ({ match, except }) => hasCondition(match) || hasCondition(except),
+  );
+  return !mayExcludeEachOther && isDeepStrictEqual(planOf(limit, file), planOf(other, file));
 }
