@@ -3,9 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
-import Anthropic from '@anthropic-ai/sdk';
 import OpenAI, { AuthenticationError, NotFoundError, RateLimitError } from 'openai';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
@@ -17,7 +15,7 @@ import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
-import { LLM_FORMATS, totalOf } from '../support/llm-formats.ts';
+import { LLM_FORMATS } from '../support/llm-formats.ts';
 import { metric } from '../support/metrics.ts';
 import { startRedis } from '../support/redis.ts';
 import { startTokenServer } from '../support/token-server.ts';
@@ -41,35 +39,14 @@ interface UsageRow {
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
-const SCRAPERS = 'docs/guides/stop-scrapers.md';
 const PROVIDER = 'docs/guides/stay-within-a-providers-limit.md';
 const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
 
-const SCRAPER_REMEDIES = readRecipe('Stop a flood that is under way', SCRAPERS, 'yaml partial');
-
-const CONFIGURATIONS = [
-  PROXY,
-  ROUTES,
-  HTTPS,
-  SCRAPERS,
-  PROVIDER,
-  BUDGETS,
-]
+const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, PROVIDER, BUDGETS]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
-const QUEUE_LENGTH = /^sluice_queue_length/;
 const untested = new Set(CONFIGURATIONS);
-
-/** Returns a configuration with one of the limits that a guide offers for an incident. */
-function withRemedy(remedies: string, limit: string): string {
-  const { limits } = parse(remedies.replaceAll('wait: 5s', 'wait: 60s').replace('30/1m', '30/1d'));
-  return [
-    'upstreams: { app: { servers: [http://127.0.0.1:3000] } }',
-    `routes: [{ upstream: app, limits: [${limit}] }]`,
-    `limits: { ${limit}: ${JSON.stringify(limits[limit])} }`,
-  ].join('\n');
-}
 
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
 describe('the configurations in the guides', () => {
@@ -208,91 +185,6 @@ describe('the configurations in the guides', () => {
       [503, '<h1>Back at 10:00</h1>', '3600'],
     );
     assert.equal((await get(app)).status, 200);
-  });
-
-  /** Starts a recipe in front of an application that responds only when the test lets it. */
-  async function startWithSlowApp(recipe: string) {
-    const stack = new AsyncDisposableStack();
-    const inProgress: ServerResponse[] = [];
-    const paths: unknown[] = [];
-    let isSlow = true;
-    const upstream = await startUpstream(({ url }, response) => {
-      paths.push(url);
-      if (isSlow) inProgress.push(response);
-      else response.end();
-    });
-    const app = await start(recipe, undefined, (text) =>
-      `trustedProxies: [127.0.0.1/32]\n${text}`
-        .replace('http://127.0.0.1:3000', upstream.url)
-        .replace('wait: 5s', 'wait: 60s'),
-    );
-    stack.use(app);
-    stack.use(upstream);
-
-    return {
-      paths,
-      send: (path: string, headers: Record<string, string>): Promise<Reply> =>
-        request({ port: app.port, path, headers }),
-      untilSettled: (sent: number): Promise<unknown> =>
-        eventually('each request waits or has been forwarded', async () => {
-          return paths.length + (await metric(app.adminUrl, QUEUE_LENGTH)) === sent;
-        }),
-      finishOne: (): unknown => inProgress.shift()?.end(),
-      finishAll(): void {
-        isSlow = false;
-        for (const response of inProgress.splice(0)) response.end();
-      },
-      [Symbol.asyncDispose]: () => stack.disposeAsync(),
-    };
-  }
-
-  it('Scrapers from thousands of addresses: checkouts and known visitors go first', async () => {
-    await using app = await startWithSlowApp(readRecipe('Prepare for the next flood', SCRAPERS));
-    const from = (address: string, path: string): Promise<Reply> =>
-      app.send(path, { 'X-Forwarded-For': address });
-    const firstVisit = from('192.0.2.1', '/');
-    await app.untilSettled(1);
-    app.finishOne();
-    await firstVisit;
-
-    const replies = Array.from({ length: 60 }, (_, i) => from(`198.51.100.${i}`, '/scraped'));
-    await app.untilSettled(61);
-    replies.push(from('192.0.2.1', '/known'), from('192.0.2.2', '/checkout/pay'));
-    await app.untilSettled(63);
-    await eventually('the checkout gets a spare permit', () => app.paths.includes('/checkout/pay'));
-
-    // All scrapers together have one turn, which may come before that of the known visitor.
-    for (let i = 0; i < 3; i++) app.finishOne();
-    await eventually('the known visitor is served', () => app.paths.includes('/known'));
-
-    app.finishAll();
-    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
-  });
-
-  for (const remedy of ['by-user-agent', 'by-session']) {
-    it(`Scrapers: ${remedy} serves a visitor who arrives during the flood`, async () => {
-      await using app = await startWithSlowApp(withRemedy(SCRAPER_REMEDIES, remedy));
-      const replies = Array.from({ length: 40 }, (_, i) =>
-        app.send('/scraped', { 'X-Forwarded-For': `10.${i}.0.1`, 'User-Agent': 'Bot' }),
-      );
-      await app.untilSettled(40);
-
-      replies.push(app.send('/visited', { 'User-Agent': 'Firefox', Cookie: 'session=1' }));
-      await eventually('the visitor is served', () => app.paths.includes('/visited'));
-
-      app.finishAll();
-      await Promise.all(replies);
-    });
-  }
-
-  it('Scrapers: by-network throttles only the network of the flood', async () => {
-    await using app = await startWithSlowApp(withRemedy(SCRAPER_REMEDIES, 'by-network'));
-    const from = (address: string): Promise<Reply> => app.send('/', { 'X-Forwarded-For': address });
-    app.finishAll();
-
-    await Promise.all(Array.from({ length: 40 }, (_, i) => from(`198.51.100.${i}`)));
-    assert.equal(app.paths.length, 10);
-    assert.equal((await from('192.0.2.1')).status, 200);
   });
 
   /** Starts the recipe for outgoing calls. The provider responds to `/exhausted` with a 429. */

@@ -11,6 +11,7 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse } from 'yaml';
 import { seededRandom } from '../../../src/core/random.ts';
+import { GUIDES, readFinalFile } from '../../docs/guides/guide.ts';
 import { readRecipe } from '../../docs/markdown.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
@@ -25,10 +26,8 @@ import { MODEL, startApplication } from './application.ts';
 import type { Credential } from './moves.ts';
 import { headersOf, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
 
-const TENANT = 'docs/guides/stop-a-noisy-tenant.md';
-const SCRAPERS = 'docs/guides/stop-scrapers.md';
 const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
-const SELLING = 'docs/guides/sell-llm-tokens.md';
+const SELLING = 'docs/guides/sell-an-api.md';
 
 const HOSTILE_KEY = 'sk-hostile';
 const LIGHT_CLIENTS = [
@@ -49,6 +48,7 @@ const QUOTA_TOKENS = 50_000;
 /** The settings of a guide that the tests change. */
 interface Recipe {
   redis?: object;
+  server?: object;
   customers?: string;
   upstreams: Record<string, { servers: string[] }>;
   routes: { limits?: string[]; requireCustomer?: boolean }[];
@@ -57,6 +57,17 @@ interface Recipe {
 
 function recipeOf(title: string, guide: string): Recipe {
   return parse(readRecipe(title, guide));
+}
+
+/** Returns the guide's file without the limits of each tenant, so that `fair` alone must hold. */
+function recipeForTenants(): Recipe {
+  const recipe: Recipe = parse(readFinalFile(GUIDES.tenants).replaceAll('x-tenant', 'x-api-key'));
+  delete recipe.limits['requests'];
+  delete recipe.limits['per-tenant'];
+  for (const route of recipe.routes) {
+    route.limits = (route.limits ?? []).filter((name) => name in recipe.limits);
+  }
+  return recipe;
 }
 
 /** Adds a limit to all routes that have limits. */
@@ -94,7 +105,7 @@ async function startSite(
   const gateway = stack.use(await startGateway({ config, env: { OPENAI_API_KEY: 'sk-operator' } }));
   if (recipe.customers !== undefined) {
     for (const key of [HOSTILE_KEY, ...LIGHT_CLIENTS.map((client) => client.key)]) {
-      await admin(gateway, 'PUT', `/v1/customers/${key}`, '{}');
+      await admin(gateway, 'PUT', `/v1/customers/${key}`, JSON.stringify({ team: key }));
     }
   }
 
@@ -222,7 +233,7 @@ async function attackBudget(site: Site, ownLimit: string, unitsPerToken: number)
 
 describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () => {
   it('does not take the application from other tenants', async () => {
-    const recipe = recipeOf('Share the application between all tenants', TENANT);
+    const recipe = recipeForTenants();
     // Without verified keys, a client can have any number of identities.
     recipe.customers = 'header:x-api-key';
     for (const route of recipe.routes) route.requireCustomer = true;
@@ -232,14 +243,18 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
   });
 
   it('does not take the application from other visitors', async () => {
-    const recipe = recipeOf('Prepare for the next flood', SCRAPERS);
+    const recipe: Recipe = parse(readFinalFile(GUIDES.website));
+    // The guide asks for this setting if no nginx buffers the uploads.
+    recipe.server = { maxBodyBytes: '1MiB' };
+    // `fair` alone must hold, without the rate and the ban of each IP address.
+    recipe.limits['pages'] = { key: 'ip', rate: '6000/1m' };
 
     await using site = await startSite(recipe, 'x-api-key');
     await attackCapacity(site);
   });
 
   it('does not block the queue of a short budget with calls that it only announces', async () => {
-    const recipe = recipeOf('Share the application between all tenants', TENANT);
+    const recipe = recipeForTenants();
     recipe.customers = 'header:authorization';
     for (const route of recipe.routes) route.requireCustomer = true;
     recipe.limits['capacity'] = {
@@ -259,7 +274,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
   });
 
   it('does not use up the tokens that all customers share', async () => {
-    const recipe = recipeOf('Count the tokens of each customer', SELLING);
+    const recipe = recipeOf('5. Sell LLM tokens', SELLING);
     addLimit(recipe, 'shared', { key: 'global', rate: '1000000000/1mo', cost: 'llm-tokens' });
 
     await using site = await startSite(recipe, 'authorization');
