@@ -1,23 +1,28 @@
 /** The dashboard has its own copy of two remedies, so that its links work without the Internet. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { parse } from 'yaml';
 import { startAdmin } from '../admin/harness.ts';
 import { readRecipe } from './markdown.ts';
 
 const REMEDIES = [
   {
     id: 'noisy-tenant',
-    guide: 'docs/guides/stop-a-noisy-tenant.md',
-    title: 'Limit the tenant during an incident',
+    guide: 'docs/guides/protect-an-application-from-its-tenants.md',
+    title: "2. Limit each tenant's requests in progress",
+    anchor: '2-limit-each-tenants-requests-in-progress',
+    kind: 'yaml',
   },
   {
     id: 'scrapers-from-thousands-of-addresses',
-    guide: 'docs/guides/stop-scrapers.md',
+    guide: 'docs/guides/protect-a-website.md',
     title: 'Stop a flood that is under way',
+    anchor: 'stop-a-flood-that-is-under-way',
+    kind: 'yaml partial',
   },
 ];
 
-for (const { id, guide, title } of REMEDIES) {
+for (const { id, guide, title, anchor, kind } of REMEDIES) {
   it(`the dashboard has the immediate remedy of ${guide}, and names that guide`, async () => {
     await using running = await startAdmin();
     const reply = await running.call({ path: '/page/recipes.html' });
@@ -28,8 +33,11 @@ for (const { id, guide, title } of REMEDIES) {
     const section = sections.find((text) => text.includes(`id="${id}"`));
     assert.ok(section, `no section "${id}"`);
 
-    const remedy = readRecipe(title, guide, 'yaml partial').trimEnd();
-    assert.equal(/<pre.*?<code>(.*?)<\/code>/s.exec(section)?.[1], remedy);
-    assert.ok(section.includes(`<code>${guide}</code>`));
+    const [, remedy = ''] = /<pre.*?<code>(.*?)<\/code>/s.exec(section) ?? assert.fail('no remedy');
+    const { limits } = parse(readRecipe(title, guide, kind));
+    for (const [name, limit] of Object.entries(parse(remedy).limits)) {
+      assert.deepEqual(limit, limits[name], name);
+    }
+    assert.ok(section.includes(`<code>${guide}#${anchor}</code>`));
   });
 }

@@ -1,7 +1,7 @@
 /** Starts each complete configuration in the guides below, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { after, before, describe, it } from 'node:test';
 import OpenAI, { AuthenticationError, NotFoundError, RateLimitError } from 'openai';
@@ -16,7 +16,6 @@ import { freePort } from '../support/free-port.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { LLM_FORMATS } from '../support/llm-formats.ts';
-import { metric } from '../support/metrics.ts';
 import { startRedis } from '../support/redis.ts';
 import { startTokenServer } from '../support/token-server.ts';
 import { readPage, readRecipe } from './markdown.ts';

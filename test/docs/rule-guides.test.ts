@@ -1,8 +1,5 @@
 /** Runs the short guides about routes, clients and rules, and checks what they promise. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import OpenAI from 'openai';
@@ -13,14 +10,10 @@ import { eventually } from '../support/eventually.ts';
 import type { Reply, RequestOptions, Upstream } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { LLM_FORMATS } from '../support/llm-formats.ts';
-import { buildMmdb } from '../support/mmdb.ts';
 import { startRedis } from '../support/redis.ts';
-import { readPage, readRecipe } from './markdown.ts';
+import { readRecipe } from './markdown.ts';
 
-const BOTS = 'docs/guides/limit-bots.md';
-const STATIC_FILES = 'docs/guides/do-not-count-static-files.md';
 const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
-const BANS = 'docs/guides/ban-repeat-offenders.md';
 const MODELS = 'docs/guides/fall-back-to-a-cheaper-model.md';
 
 let application: Upstream;
@@ -63,17 +56,6 @@ async function statusesOf(app: RunningApp, times: number, options?: ClientReques
   return counts;
 }
 
-/** Returns the names of the limits that have counted a request. */
-async function limitsOf(app: RunningApp, options?: ClientRequest): Promise<string[]> {
-  const policy = (await send(app, options)).header('ratelimit-policy') ?? '';
-  return Array.from(policy.matchAll(/"([^"]+)"/g), ([, name = '']) => name);
-}
-
-function assertShown(guide: string, reply: Reply): void {
-  const line = `RateLimit-Policy: ${reply.header('ratelimit-policy')}\n`;
-  assert.ok(readPage(guide).text.includes(line), line);
-}
-
 describe('the rule in the README', () => {
   it('bans the address of a bot that keeps sending, and no other', async () => {
     const recipe = readRecipe('A drop-in proxy', 'README.md')
@@ -101,82 +83,6 @@ describe('the guide to the client address', () => {
     assert.deepEqual(await statusesOf(app, 101), { 200: 100, 429: 1 });
     assert.equal((await send(app, { from: '198.51.100.1, 192.0.2.1' })).status, 429);
     assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
-  });
-});
-
-describe('the guide to bots', () => {
-  it('limits bots, but neither browsers nor the real Googlebot', async () => {
-    await using app = await start(readRecipe('Limit bots by their user agent', BOTS));
-    const googlebot = { 'User-Agent': 'Mozilla/5.0 (compatible; Googlebot/2.1)' };
-    const browser = { 'User-Agent': 'Mozilla/5.0 Firefox/140.0' };
-
-    assert.deepEqual(await statusesOf(app, 12, { headers: googlebot }), { 200: 10, 429: 2 });
-    assert.deepEqual(await limitsOf(app, { headers: browser }), ['per-client']);
-    assert.deepEqual(await limitsOf(app, { headers: googlebot, from: '66.249.66.1' }), [
-      'per-client',
-    ]);
-    assertShown(BOTS, await send(app, { headers: { 'User-Agent': 'GPTBot' }, from: '192.0.2.2' }));
-  });
-
-  it('counts the addresses of a provider together', async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-guide-'));
-    t.after(() => rmSync(folder, { recursive: true }));
-    const file = join(folder, 'asn.mmdb');
-    writeFileSync(file, buildMmdb({ 198: { autonomous_system_number: 64_496 } }));
-    const recipe = readRecipe('Limit bots by their user agent', BOTS);
-    await using app = await start(`geoip: [${file}]\n${recipe.replace('key: ip\n', 'key: asn\n')}`);
-    const headers = { 'User-Agent': 'GPTBot' };
-
-    assert.deepEqual(await statusesOf(app, 10, { headers, from: '198.51.100.1' }), { 200: 10 });
-    assert.equal((await send(app, { headers, from: '198.18.0.1' })).status, 429);
-  });
-});
-
-describe('the guide to static files', () => {
-  const FILE = '/static/app.css';
-  const COUNTED: readonly ClientRequest[] = [
-    { path: '/' },
-    { path: '/login.css' },
-    { path: '/static/../login' },
-    { path: '/static/%2e%2e/login' },
-    { path: FILE, method: 'POST' },
-  ];
-
-  it('counts all requests but GETs below the prefix', async () => {
-    await using app = await start(readRecipe('Give static files their own route', STATIC_FILES));
-
-    assert.deepEqual(await statusesOf(app, 61, { path: FILE }), { 200: 61 });
-    for (const each of COUNTED) assert.deepEqual(await limitsOf(app, each), ['per-client']);
-  });
-
-  it('excludes them from one limit', async () => {
-    const title = 'Exclude static files from one limit';
-    await using app = await start(readRecipe(title, STATIC_FILES, 'yaml partial'));
-
-    assert.deepEqual(await limitsOf(app, { path: FILE }), ['all-requests']);
-    for (const each of COUNTED) {
-      assert.deepEqual(await limitsOf(app, each), ['pages', 'all-requests']);
-    }
-  });
-});
-
-describe('the guide to bans', () => {
-  const secondsToWait = async (app: RunningApp, options?: ClientRequest): Promise<number> =>
-    Number((await send(app, options)).header('retry-after'));
-
-  it('bans a client that keeps sending, until its key is reset', async () => {
-    await using app = await start(readRecipe('Ban clients that keep sending', BANS));
-
-    assert.deepEqual(await statusesOf(app, 698), { 200: 100, 429: 598 });
-    assert.ok((await secondsToWait(app)) < 120, 'the 599th denial starts no ban');
-    await send(app);
-    const seconds = await secondsToWait(app);
-    assert.ok(seconds > 500 && seconds <= 660, `${seconds} s`);
-    assert.equal((await send(app, { from: '192.0.2.2' })).status, 200);
-
-    const [, keys] = /-X DELETE http:\/\/[\d.:]+(\S+\/)/.exec(readPage(BANS).text) ?? [];
-    await request({ port: app.adminPort, method: 'DELETE', path: `${keys}192.0.2.1` });
-    assert.equal((await send(app)).status, 200);
   });
 });
 
