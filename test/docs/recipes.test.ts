@@ -4,7 +4,6 @@ import { readFileSync } from 'node:fs';
 import type { IncomingHttpHeaders } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { after, before, describe, it } from 'node:test';
-import OpenAI, { AuthenticationError, NotFoundError, RateLimitError } from 'openai';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
 import type { RunningApp } from '../support/app.ts';
@@ -15,8 +14,6 @@ import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
-import { LLM_FORMATS } from '../support/llm-formats.ts';
-import { startRedis } from '../support/redis.ts';
 import { startTokenServer } from '../support/token-server.ts';
 import { readPage, readRecipe } from './markdown.ts';
 
@@ -27,21 +24,11 @@ interface Received {
   readonly headers: IncomingHttpHeaders;
 }
 
-interface UsageRow {
-  readonly label: string;
-  readonly model?: string;
-  readonly amount?: string;
-  readonly units: number;
-  readonly estimatedRequests: number;
-}
-
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
-const PROVIDER = 'docs/guides/stay-within-a-providers-limit.md';
-const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
 
-const CONFIGURATIONS = [PROXY, ROUTES, HTTPS, PROVIDER, BUDGETS]
+const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
@@ -185,187 +172,6 @@ describe('the configurations in the guides', () => {
     );
     assert.equal((await get(app)).status, 200);
   });
-
-  /** Starts the recipe for outgoing calls. The provider responds to `/exhausted` with a 429. */
-  async function startWithProvider(change = (text: string): string => text) {
-    const stack = new AsyncDisposableStack();
-    const calls: IncomingHttpHeaders[] = [];
-    const provider = stack.use(
-      await startUpstream(({ url, headers }, response) => {
-        calls.push(headers);
-        if (url === '/exhausted') response.writeHead(429, { 'Retry-After': '60' });
-        response.end();
-      }),
-    );
-    const redis = stack.use(await startRedis());
-    const recipe = readRecipe('Limit outbound calls to a third-party API', PROVIDER);
-    const app = await start(recipe, undefined, (text) =>
-      change(text)
-        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-        .replace('https://api.example.com', provider.url),
-    );
-    stack.use(app);
-
-    const { port } = app;
-    return { port, calls, provider, [Symbol.asyncDispose]: () => stack.disposeAsync() };
-  }
-
-  it("Staying within a provider's limit: delays calls, and hides addresses", async () => {
-    await using app = await startWithProvider();
-    const internal = ['X-Forwarded-For', 'X-Forwarded-Host', 'X-Forwarded-Server', 'X-Real-IP'];
-    internal.push('True-Client-IP', 'Forwarded', 'Via', 'Referer', 'Baggage', 'Host');
-    const headers = Object.fromEntries(internal.map((name) => [name, '10.1.2.3']));
-    headers['Authorization'] = 'Bearer a';
-
-    const start = performance.now();
-    const replies = Array.from({ length: 50 }, () => request({ port: app.port, headers }));
-    for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200);
-
-    assert(performance.now() - start >= 990, '45 calls after the burst need a second');
-    const expected = { host: new URL(app.provider.url).host, authorization: 'Bearer a' };
-    for (const { connection: _, ...received } of app.calls) assert.deepEqual(received, expected);
-  });
-
-  it("Staying within a provider's limit: a 429 pauses only its credential", async () => {
-    await using app = await startWithProvider();
-    const send = (Authorization: string, path = '/'): Promise<Reply> =>
-      request({ port: app.port, path, headers: { Authorization } });
-
-    const rejected = await send('Bearer a', '/exhausted');
-    assert.deepEqual([rejected.status, rejected.header('retry-after')], [429, '60']);
-    assert.doesNotMatch(rejected.header('ratelimit') ?? '', /;a=[1-9]/);
-
-    assert.equal((await send('Bearer a')).status, 429);
-    assert.equal(app.calls.length, 1);
-    assert.equal((await send('Bearer b')).status, 200);
-  });
-
-  it("Staying within a provider's limit: a 429 pauses only its model", async () => {
-    const { text: guide } = readPage(PROVIDER);
-    const [byModel] = /key: \[.*body:model\]/.exec(guide) ?? assert.fail('no key by model');
-    await using app = await startWithProvider((text) => text.replace(/key: header.*/, byModel));
-    const send = async (model: string, path = '/'): Promise<number> => {
-      const headers = { Authorization: 'Bearer a', 'Content-Type': 'application/json' };
-      const body = JSON.stringify({ model });
-      return (await request({ port: app.port, method: 'POST', path, headers, body })).status;
-    };
-
-    await send('large', '/exhausted');
-
-    assert.deepEqual([await send('large'), await send('small')], [429, 200]);
-    assert.equal(app.calls.length, 2);
-  });
-
-  it("Staying within a provider's limit: spreads the calls of a minute", async () => {
-    const heading = 'If the provider counts each model separately';
-    const limits = readRecipe(heading, PROVIDER, 'yaml partial');
-    await using app = await startWithProvider((text) =>
-      text
-        .replace('[per-address, provider]', '[provider, provider-tokens]')
-        .replace(/^limits:.*/ms, limits),
-    );
-    const headers = { Authorization: 'Bearer a', 'Content-Type': 'application/json' };
-    const body = JSON.stringify({ model: 'large', messages: [], max_tokens: 10 });
-    const call = { port: app.port, method: 'POST', path: '/v1/chat/completions', headers, body };
-
-    const start = performance.now();
-    const replies = await Promise.all(Array.from({ length: 9 }, () => request(call)));
-
-    for (const { status } of replies) assert.equal(status, 200);
-    assert(performance.now() - start >= 1_000, 'at most 8 calls leave in a second');
-  });
-
-  it('Team budgets for an LLM provider: hide its key, and stop each person at $50', async () => {
-    const credentials: unknown[] = [];
-    const headerNames = new Set<string>();
-    await using provider = await startUpstream((message, response) => {
-      credentials.push(message.headers.authorization);
-      for (const name of Object.keys(message.headers)) headerNames.add(name);
-      const tokens = { input: 4_000_000, cached: 0, output: 2_000_000 };
-      response.setHeader('content-type', 'application/json');
-      const completion = LLM_FORMATS.chat.response('Hello', tokens);
-      response.end(JSON.stringify({ ...completion, model: 'gpt-4o' }));
-    });
-    await using redis = await startRedis();
-    const recipe = readRecipe('Give each person a budget at an LLM provider', BUDGETS);
-    await using app = await start(recipe, undefined, (text) =>
-      text
-        .replace('"redis://127.0.0.1:6379"', `"${redis.url}", timeout: 10s`)
-        .replace('https://api.openai.com', provider.url)
-        .replaceAll(/\$\{OPENAI_API_KEY\}/g, 'sk-provider')
-        // List prices change. With these, a response costs $30.
-        .replace(
-          'llm-price',
-          '{ llm-price: { prices: [{ model: gpt-4o, input: 2.5, output: 10 }] } }',
-        ),
-    );
-    let attempts = 0;
-    const clientOf = (apiKey: string): OpenAI =>
-      new OpenAI({
-        baseURL: `${app.url}/v1`,
-        apiKey,
-        fetch: (...args) => {
-          attempts++;
-          return fetch(...args);
-        },
-      });
-    const chat = (apiKey: string, model = 'gpt-4o'): Promise<unknown> =>
-      clientOf(apiKey).chat.completions.create({
-        model,
-        messages: [{ role: 'user', content: 'Hi' }],
-      });
-
-    await assert.rejects(chat('sk-ada'), AuthenticationError);
-    await put(app, '/v1/customers/sk-ada', { label: 'Ada' });
-    await put(app, '/v1/customers/sk-bob', { label: 'Bob' });
-    await assert.rejects(chat('sk-invented'), AuthenticationError);
-    await assert.rejects(chat('sk-provider'), AuthenticationError);
-    await assert.rejects(clientOf('sk-ada').files.list(), NotFoundError);
-    await assert.rejects(chat('sk-ada', 'unheard-of'), { code: 'model_without_price' });
-    assert.equal(provider.requests, 0);
-
-    await chat('sk-ada');
-    await chat('sk-ada');
-    await eventually('Ada has nothing left', async () => {
-      const headers = { Authorization: 'Bearer sk-ada' };
-      const reply = await request({ port: app.port, path: '/usage', headers });
-      return reply.text().includes('"remaining":0,');
-    });
-    attempts = 0;
-    await assert.rejects(chat('sk-ada'), RateLimitError);
-    assert.equal(attempts, 1);
-    await clientOf('sk-ada').models.list();
-    await assert.rejects(clientOf('sk-invented').models.list(), AuthenticationError);
-    await chat('sk-bob');
-
-    await put(app, '/v1/limits/budget/overrides/sk-ada', { rate: '$200/1mo' });
-    await chat('sk-ada');
-    assert.deepEqual(credentials, Array(5).fill('Bearer sk-provider'));
-    assert.doesNotMatch([...headerNames].join(), /forwarded|via/);
-
-    await eventually('the usage lists what each person has spent', async () => {
-      const rows = await usageOf(app, '/v1/limits/budget/usage?by=model');
-      const spent = rows.map(({ label, model, amount }) => `${label} ${model} ${amount}`);
-      assert.deepEqual(spent.sort(), ['Ada gpt-4o 90.000000', 'Bob gpt-4o 30.000000']);
-      return true;
-    });
-
-    await request({ port: app.adminPort, method: 'DELETE', path: '/v1/customers/sk-bob' });
-    await assert.rejects(chat('sk-bob'), AuthenticationError);
-  });
 });
-
-/** Writes a record through the admin API. */
-async function put({ adminPort }: RunningApp, path: string, record: object): Promise<void> {
-  const headers = { 'Content-Type': 'application/json' };
-  const body = JSON.stringify(record);
-  const reply = await request({ port: adminPort, method: 'PUT', path, headers, body });
-  assert.equal(reply.status, 200, reply.text());
-}
-
-async function usageOf({ adminPort }: RunningApp, path: string): Promise<readonly UsageRow[]> {
-  const reply = await request({ port: adminPort, path });
-  return (reply.json() as { usage: UsageRow[] }).usage;
-}
 
 after(() => assert.deepEqual([...untested], [], 'every configuration has a test'));

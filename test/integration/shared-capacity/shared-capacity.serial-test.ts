@@ -26,7 +26,6 @@ import { MODEL, startApplication } from './application.ts';
 import type { Credential } from './moves.ts';
 import { headersOf, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
 
-const BUDGETS = 'docs/guides/give-a-team-llm-budgets.md';
 const SELLING = 'docs/guides/sell-an-api.md';
 
 const HOSTILE_KEY = 'sk-hostile';
@@ -285,7 +284,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
     // At this price, the budget of $50 buys as many tokens as a trial has.
     const cost = { 'llm-price': { prices: [{ model: MODEL, input: '$1000', output: '$1000' }] } };
     const microdollarsPerToken = 1000;
-    const recipe = recipeOf('Give each person a budget at an LLM provider', BUDGETS);
+    const recipe = recipeOf('1. Give each person a budget', GUIDES.budgets);
     recipe.limits['budget'] = { ...recipe.limits['budget'], cost };
     addLimit(recipe, 'shared', { key: 'global', rate: '$1000000/1mo', cost });
 
