@@ -25,7 +25,7 @@ after(() => assert.deepEqual([...untested], [], 'every recipe has a test'));
 
 let application: Upstream;
 before(async () => {
-  application = await startUpstream((_, response) => response.end());
+  application = await startUpstream((_, response) => void response.end());
 });
 after(() => application.close());
 

@@ -6,16 +6,15 @@ import { request as httpsRequest } from 'node:https';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import type { Certificates } from '../support/certificates.ts';
-import { createCertificates, withFiles } from '../support/certificates.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import type { Reply } from '../support/http.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { startTokenServer } from '../support/token-server.ts';
-import { readPage, readRecipe } from './markdown.ts';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import type { Certificates } from '../../support/certificates.ts';
+import { createCertificates, withFiles } from '../../support/certificates.ts';
+import { eventually } from '../../support/eventually.ts';
+import { freePort } from '../../support/free-port.ts';
+import type { Reply } from '../../support/http.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import { readPage, readRecipe } from '../markdown.ts';
 
 interface Received {
   /** As in the recipe. */
@@ -27,6 +26,7 @@ interface Received {
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
+const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
 
 const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
   .flatMap((path) => readPage(path).blocks)
@@ -35,12 +35,11 @@ const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
 const untested = new Set(CONFIGURATIONS);
 
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
-describe('the configurations in the guides', () => {
+describe('the guides to proxying, routes, HTTPS and the client address', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
   let files: Certificates;
   before(async () => {
     files = await createCertificates();
-    upstreams.set('http://127.0.0.1:8000', await startTokenServer({ length: () => 60 }));
     for (const [server] of CONFIGURATIONS.join('').matchAll(/http:\/\/[\d.]+:\d+/g)) {
       if (upstreams.has(server)) continue;
       const upstream = await startUpstream(({ url, headers }, response) => {
@@ -89,6 +88,18 @@ describe('the configurations in the guides', () => {
     assert.equal(String(message), 'hello');
     socket.terminate();
     assert.equal((await get(app)).header('ratelimit-policy'), '"per-client";q=100;w=60');
+  });
+
+  it('Behind a load balancer: counts each client, whatever addresses it forges', async () => {
+    const recipe = readRecipe('Trust your load balancer', CLIENT_ADDRESS);
+    await using app = await start(recipe.replace('10.0.0.0/8', '127.0.0.1/32'));
+    const statusFrom = async (addresses: string): Promise<number> =>
+      (await request({ port: app.port, headers: { 'X-Forwarded-For': addresses } })).status;
+
+    for (let i = 0; i < 100; i++) assert.equal(await statusFrom('192.0.2.1'), 200);
+    assert.equal(await statusFrom('192.0.2.1'), 429);
+    assert.equal(await statusFrom('198.51.100.1, 192.0.2.1'), 429);
+    assert.equal(await statusFrom('192.0.2.2'), 200);
   });
 
   it('Load balancing: uses all servers', async () => {
