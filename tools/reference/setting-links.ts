@@ -60,7 +60,8 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'limits.<name>.fair': 'docs/concepts/waiting.md#fair-shares',
   'limits.<name>.reserve': 'docs/reference/costs.md#reservations',
   'limits.<name>.allowUnmetered': 'docs/reference/costs.md#what-cannot-be-metered',
-  'limits.<name>.charge.status': 'docs/guides/protect-a-login.md#2-limit-wrong-passwords-for-each-account',
+  'limits.<name>.charge.status':
+    'docs/guides/protect-a-login.md#2-limit-wrong-passwords-for-each-account',
   'limits.<name>.calendar.timeZone': 'docs/guides/sell-an-api.md#3-set-a-monthly-quota',
   'limits.<name>.plan': 'docs/reference/customers.md#plans-from-a-token',
   'limits.<name>.plans.<name>.priority': 'docs/concepts/waiting.md#priorities',
