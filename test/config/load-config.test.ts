@@ -92,7 +92,7 @@ limits:
     plan: jwt:plan
     plans: { pro: { rate: 100000/1mo }, enterprise: { unlimited: true } }
     calendar: { timeZone: Europe/Berlin, firstDay: 15 }
-  per-address: { key: ip, rate: 300/1m, plans: { pro: { rate: 1000/1m } } }
+  per-address: { key: ip, rate: 300/1m, plans: { pro: { rate: 1000/1m }, enterprise: {} } }
 `;
 
 test('limits with plans determine what identifies a customer, and share where the plan is', () => {
