@@ -77,7 +77,8 @@ async function startSite(guide: string, replacements: Fields = {}): Promise<Site
   const application = await startUpstream(async (message, response) => {
     const { url = '' } = message;
     const body = await text(message);
-    bodies.push(body);
+    // The browser can ask for its icon at any time, so only requests with a body are recorded.
+    if (body !== '') bodies.push(body);
     if (url.endsWith('/slow')) {
       response.write(HALF_OF_FILE);
       downloads.push(response);
