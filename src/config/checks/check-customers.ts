@@ -195,7 +195,7 @@ function appliesToAll(other: LimitShape, limit: LimitShape): boolean {
 
 /**
  * Warns if a limit has plans, but lacks a plan of another limit on one of its routes. Customers
- * with that plan silently get the numbers of the free tier from it.
+ * with that plan silently get the default quota of the limit that lacks it.
  */
 export function checkMissingPlans(context: ValidationContext): void {
   const { file } = context;

@@ -18,7 +18,7 @@ const MAX_RESERVED_SHARE = 1 / 4;
  * By default, a client gets another stream while it has less than this share of the free ones.
  * One client, such as an office behind NAT, can then have a fifth of all streams. This only delays
  * exhaustion: clients that come one after another each take a fifth of the free streams, so 27
- * take all of 1,000. With a fixed quota of a fifth, five would.
+ * take all of 1,000. With a fixed quota of a fifth, five clients would take all.
  */
 const CLIENT_SHARE_OF_FREE = 1 / 4;
 
