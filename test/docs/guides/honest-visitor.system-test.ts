@@ -20,14 +20,16 @@ type Fields = Readonly<Record<string, string>>;
 const IMAGES_PER_PAGE = 75;
 /** With their images, these pages exceed the 300 requests per minute of the website and login. */
 const PAGES = 5;
-const IMAGE = '<svg xmlns="http://www.w3.org/2000/svg" width="8" height="8"/>';
+/** A GIF of one pixel. */
+const IMAGE = Buffer.from('R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7', 'base64');
 const LOGIN_FORM =
   '<form method="post" action="/login"><input name="username" value="ada">' +
   '<input name="password"><button>Log in</button></form>';
 
 /** More than the `max` of any guide's `capacity`. */
 const DOWNLOADS = 10;
-const HALF_OF_FILE = 'x'.repeat(500_000);
+const PIECE_OF_FILE = 'x'.repeat(50_000);
+const PIECE_INTERVAL_MS = 500;
 
 /** The query and the prompt have about 100 kB each. */
 const LONG_QUERY = { query: `{ ${'orders { id } '.repeat(7_200)}}` };
@@ -39,21 +41,27 @@ const API_KEY = 'sk-ada';
 const CUSTOMER: Fields = { Authorization: `Bearer ${API_KEY}` };
 const TENANT: Fields = { 'X-Tenant': 'acme' };
 
+/** A response that the application is still sending. */
+interface Download {
+  /** Ends the response, and returns the number of bytes in its body. */
+  finish(): number;
+}
+
 /** Sluice with the final file of a guide, in front of an application. */
 interface Site extends AsyncDisposable {
   readonly url: string;
   /** The request bodies that have reached the application. */
   readonly bodies: readonly string[];
-  /** Responses for `…/slow`, of which the application has sent the first half. */
-  readonly downloads: readonly ServerResponse[];
+  /** The responses for files in a directory `slow`, by path. */
+  readonly downloads: ReadonlyMap<string, Download>;
   send(options: Omit<RequestOptions, 'port'>): Promise<Reply>;
   registerCustomer(record: object): Promise<void>;
 }
 
 /** Responds as a website, a login and an LLM server. A page for `?images=/a` has images in `/a`. */
 function respond(path: string, body: string, response: ServerResponse): void {
-  if (path.endsWith('.svg')) {
-    response.setHeader('Content-Type', 'image/svg+xml').end(IMAGE);
+  if (path.endsWith('.gif')) {
+    response.setHeader('Content-Type', 'image/gif').end(IMAGE);
   } else if (path.startsWith('/v1/')) {
     const format = path === '/v1/responses' ? LLM_FORMATS.responses : LLM_FORMATS.chat;
     const answer = { ...format.response('Hello', TOKENS), model: LONG_CHAT.model };
@@ -64,27 +72,46 @@ function respond(path: string, body: string, response: ServerResponse): void {
     const { searchParams } = new URL(path, 'http://application');
     const directory = searchParams.get('images');
     const length = directory === null ? 0 : IMAGES_PER_PAGE;
-    const images = Array.from({ length }, (_, i) => `<img src="${directory}/${i}.svg">`);
+    const images = Array.from({ length }, (_, i) => `<img src="${directory}/${i}.gif">`);
     const status = body.includes('password=wrong') ? 401 : 200;
     response.writeHead(status, { 'Content-Type': 'text/html' }).end(LOGIN_FORM + images.join(''));
   }
 }
 
+/**
+ * Sends pieces of a file until the download is finished. It must not stall, because the visit that
+ * it accompanies can outlast the client's read timeout on a busy machine.
+ */
+function sendSlowly(response: ServerResponse): Download {
+  let bytes = 0;
+  const sendPiece = (): void => {
+    response.write(PIECE_OF_FILE);
+    bytes += PIECE_OF_FILE.length;
+  };
+  sendPiece();
+  const timer = setInterval(sendPiece, PIECE_INTERVAL_MS);
+  response.on('close', () => clearInterval(timer));
+
+  return {
+    finish() {
+      clearInterval(timer);
+      response.end();
+      return bytes;
+    },
+  };
+}
+
 async function startSite(guide: string, replacements: Fields = {}): Promise<Site> {
   await using stack = new AsyncDisposableStack();
   const bodies: string[] = [];
-  const downloads: ServerResponse[] = [];
+  const downloads = new Map<string, Download>();
   const application = await startUpstream(async (message, response) => {
     const { url = '' } = message;
     const body = await text(message);
     // The browser can ask for its icon at any time, so only requests with a body are recorded.
     if (body !== '') bodies.push(body);
-    if (url.endsWith('/slow')) {
-      response.write(HALF_OF_FILE);
-      downloads.push(response);
-    } else {
-      respond(url, body, response);
-    }
+    if (url.includes('/slow/')) downloads.set(url, sendSlowly(response));
+    else respond(url, body, response);
   });
   stack.use(application);
 
@@ -136,18 +163,16 @@ async function assertPagesLoad(page: Page, site: Site): Promise<void> {
   for (let i = 0; i < PAGES; i++) await assertImagesLoad(page, site, `/static/${i}`);
 }
 
-/** Starts downloads that stall halfway. The returned function finishes and checks them. */
-async function startDownloads(site: Site, path: string, headers: Fields = {}) {
-  const replies = Promise.all(
-    Array.from({ length: DOWNLOADS }, () => site.send({ path, headers })),
-  );
-  await eventually('all downloads have started', () => site.downloads.length === DOWNLOADS);
+/** Starts slow downloads. The returned function finishes and checks them. */
+async function startDownloads(site: Site, directory: string, headers: Fields = {}) {
+  const paths = Array.from({ length: DOWNLOADS }, (_, i) => `${directory}/${i}`);
+  const replies = Promise.all(paths.map((path) => site.send({ path, headers })));
+  await eventually('all downloads have started', () => site.downloads.size === DOWNLOADS);
 
   return async (): Promise<void> => {
-    for (const download of site.downloads) download.end(HALF_OF_FILE);
-    for (const { status, complete, body } of await replies) {
-      assert.deepEqual([status, complete, body.length], [200, true, 2 * HALF_OF_FILE.length]);
-    }
+    const sent = paths.map((path) => [200, true, site.downloads.get(path)?.finish()]);
+    const received = (await replies).map((r) => [r.status, r.complete, r.body.length]);
+    assert.deepEqual(received, sent);
   };
 }
 
