@@ -14,7 +14,7 @@ export interface ProblemResponse {
   readonly body: string;
   /** Creates an HTML page with the same content for browsers. Without it, they get `body`. */
   readonly page?: () => string;
-  /** The error code for the access log, if the request is invalid. */
+  /** The error code for the access log, if the response is an error and not a denial. */
   readonly code?: string;
   /** Names the part of the key for which `whenMissing: deny` has denied the request. */
   readonly missingKeyPart?: string;

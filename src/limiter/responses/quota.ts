@@ -1,6 +1,7 @@
 /** Answers the requests to a route with `usage`, which shows callers what is left to them. */
 import type { Policy } from '../../algorithms/policy.ts';
 import type { Clock } from '../../core/clock.ts';
+import { StoreError } from '../../core/errors.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import { decimalDollars } from '../../core/money.ts';
 import { calendarUnitOf, formatRate } from '../../core/units.ts';
@@ -12,7 +13,7 @@ import { findPlan } from '../demands/subject.ts';
 import type { RateCounter } from '../key-admin.ts';
 import { readBanMs, readCounters } from '../key-admin.ts';
 import type { Limit } from '../limit.ts';
-import { badRequest, reducedCapacity } from './problem.ts';
+import { badRequest, INTERNAL_ERROR, reducedCapacity } from './problem.ts';
 
 /** The state of one rate, as the response shows it. */
 interface RateQuota {
@@ -48,8 +49,12 @@ export async function quotaResponse(
   } catch (error) {
     if (error instanceof AmbiguousField) return badRequest('ambiguous_credential', error.message);
 
+    if (error instanceof StoreError) {
+      return { ...reducedCapacity(shown.map(({ name }) => name)), code: 'usage_unavailable' };
+    }
+
     errors.report('limiter', error);
-    return reducedCapacity(shown.map(({ name }) => name));
+    return INTERNAL_ERROR.response;
   }
 }
 

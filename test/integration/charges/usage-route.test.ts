@@ -1,7 +1,9 @@
 /** What customers see of their quota, through a whole instance. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { startApp } from '../../support/app.ts';
+import { logLines, startApp } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { freePort } from '../../support/free-port.ts';
 import { request } from '../../support/http.ts';
 
 const MONTHLY = {
@@ -83,6 +85,18 @@ describe('the usage route', () => {
     assert.equal(daily.resetsAt, daily.bannedUntil);
     assert.ok(minutesUntil(daily.resetsAt) > 9 && minutesUntil(daily.resetsAt) < 12);
     assert.ok(minutesUntil(hourly.resetsAt) > 55);
+  });
+
+  it('logs its 503 as an error with a cause while Redis is down', async () => {
+    const redis = { url: `redis://127.0.0.1:${await freePort()}` };
+    await using app = await startWith({ api: { key: 'ip', rate: '1/1h' } }, { redis });
+    assert.equal((await request({ port: app.port, path: '/usage' })).status, 503);
+
+    const line = await eventually('the request is logged', () =>
+      logLines(app).find(({ path }) => path === '/usage'),
+    );
+    assert.deepEqual([line['outcome'], line['error']], ['error', 'usage_unavailable']);
+    assert.match(String(line['cause']), /cannot be reached/);
   });
 
   it('hides limits in shadow mode', async () => {
