@@ -88,9 +88,50 @@ class SystemClock implements Clock {
 
 export const systemClock: Clock = new SystemClock();
 
+/** A timer that fires at least this late shows a pause. Timers are never exactly on time. */
+const MIN_PAUSE_MS = 5;
+
 /**
- * Settles like `work`, or rejects with `late()` after `ms` milliseconds. Does not stop the work;
- * its later result is dropped.
+ * Calls `late` when a call to another process has had `timeoutMs` for its reply, unless the timer
+ * is canceled. Start it after the call was made.
+ *
+ * All timeouts of calls to Redis and peers follow this rule: a pause of the caller does not count.
+ * A CPU quota, a busy machine or garbage collection can stop a process for longer than a timeout,
+ * and Node.js then runs its timers before it reads its sockets. A plain timer would blame a healthy
+ * server in two ways:
+ *
+ * - The reply has arrived, but was not read. A call therefore fails only after the process has read
+ *   its input.
+ * - The call itself was delayed, because writes are batched or it needs a second round trip. A call
+ *   whose timer fires late therefore gets as much time again as the timer was late. That happens
+ *   once, and for at most one timeout, so that a process that is always starved still decides.
+ */
+export function afterTimeout(clock: Clock, timeoutMs: number, late: () => void): Timer {
+  const deadline = clock.monotonic() + timeoutMs;
+  let isCanceled = false;
+  const timer = clock.after(timeoutMs, () => {
+    afterPause(clock, deadline, timeoutMs, () => {
+      if (!isCanceled) late();
+    });
+  });
+  return {
+    cancel() {
+      isCanceled = true;
+      timer.cancel();
+    },
+  };
+}
+
+/** Calls `late` for a deadline that has passed, after the waits of {@link afterTimeout}. */
+function afterPause(clock: Clock, deadline: number, timeoutMs: number, late: () => void): void {
+  const overdueMs = clock.monotonic() - deadline;
+  if (overdueMs < MIN_PAUSE_MS) clock.endOfTurn(late);
+  else clock.after(Math.min(overdueMs, timeoutMs), () => clock.endOfTurn(late));
+}
+
+/**
+ * Settles like `work`, or rejects with `late()` after `ms` milliseconds, by the rule of
+ * {@link afterTimeout}. Does not stop the work; its later result is dropped.
  */
 export function withDeadline<T>(
   clock: Clock,
@@ -99,34 +140,35 @@ export function withDeadline<T>(
   late: () => Error,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    const timer = clock.after(ms, () => reject(late()));
+    const timer = afterTimeout(clock, ms, () => reject(late()));
     void work.then(resolve, reject).finally(() => timer.cancel());
   });
 }
 
 /**
- * Time limits for many short calls, with one timer for all. Setting one per call would take longer
- * than the call.
+ * Applies the rule of {@link afterTimeout} to many short calls, with one timer for all. Setting one
+ * per call would take longer than the call.
  */
 export class Deadlines {
   readonly #clock: Clock;
-  /** By what to do then. */
+  readonly #timeoutMs: number;
+  /** The deadline of each call, by its callback. It is infinite once the call is overdue. */
   readonly #deadlines = new Map<() => void, number>();
   #next = Number.POSITIVE_INFINITY;
 
-  constructor(clock: Clock) {
+  /** @param timeoutMs the timeout of the calls, which bounds their wait after a pause */
+  constructor(clock: Clock, timeoutMs: number) {
     this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
   }
 
-  /** Calls `late` after `deadline`, on the monotonic clock. */
+  /** Calls `late` after `deadline`, on the monotonic clock. Add it after the call was made. */
   add(late: () => void, deadline: number): void {
     this.#deadlines.set(late, deadline);
     if (deadline >= this.#next) return;
     this.#next = deadline;
     this.#clock.after(Math.max(0, Math.ceil(deadline - this.#clock.monotonic())), () => {
-      const now = Math.max(deadline, this.#clock.monotonic());
-      // If the event loop was blocked, replies may have arrived that are not read yet.
-      if (deadline === this.#next) this.#clock.endOfTurn(() => this.#check(now));
+      if (deadline === this.#next) this.#check(Math.max(deadline, this.#clock.monotonic()));
     });
   }
 
@@ -139,7 +181,14 @@ export class Deadlines {
     this.#next = Number.POSITIVE_INFINITY;
     for (const [late, deadline] of [...this.#deadlines]) {
       if (deadline > now) this.add(late, deadline);
-      else if (this.remove(late)) late();
+      else this.#expire(late, deadline);
     }
+  }
+
+  #expire(late: () => void, deadline: number): void {
+    this.#deadlines.set(late, Number.POSITIVE_INFINITY);
+    afterPause(this.#clock, deadline, this.#timeoutMs, () => {
+      if (this.remove(late)) late();
+    });
   }
 }

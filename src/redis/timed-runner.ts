@@ -34,7 +34,7 @@ export class TimedRunner implements ScriptRunner {
     this.#connection = connection;
     this.#clock = clock;
     this.#waitMs = maxWaitMs(timeoutMs);
-    this.#deadlines = new Deadlines(clock);
+    this.#deadlines = new Deadlines(clock, this.#waitMs);
   }
 
   run(

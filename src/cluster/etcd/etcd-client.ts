@@ -8,6 +8,7 @@ import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { expiredOn } from '../../config/pem-files.ts';
 import type { Clock } from '../../core/clock.ts';
+import { afterTimeout } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { Agent as PlainAgent, request } from '../../core/network/http.ts';
@@ -239,7 +240,7 @@ export class EtcdClient {
           text(response).then(parseReply).then(resolve, reject);
         },
       );
-      const timer = this.#clock.after(ms, () => {
+      const timer = afterTimeout(this.#clock, ms, () => {
         reject(new StoreError('SLUICE_STORE_TIMEOUT', 'etcd: no reply'));
         sent.destroy();
       });

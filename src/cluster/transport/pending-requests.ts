@@ -1,5 +1,6 @@
 /** The requests to one peer that wait for their responses. */
 import type { Clock, Timer } from '../../core/clock.ts';
+import { afterTimeout } from '../../core/clock.ts';
 import { codeOf, PeerError, reasonOf, UnsentRequestError } from '../../core/errors.ts';
 import { MAX_REQUEST_ID, numberedFrame, REQUEST } from './frame.ts';
 import type { FrameStream } from './frame-stream.ts';
@@ -66,7 +67,7 @@ export class PendingRequests {
       id,
       frame: numberedFrame(REQUEST, id, bytes),
       response: Promise.withResolvers(),
-      timeout: this.#clock.after(REQUEST_TIMEOUT_MS, () => {
+      timeout: afterTimeout(this.#clock, REQUEST_TIMEOUT_MS, () => {
         this.fail(id, `no response in ${REQUEST_TIMEOUT_MS} ms`);
         this.#onTimeout();
       }),

@@ -130,7 +130,8 @@ export class TcpEndpoint {
         this.#server = server;
         this.#timers = [
           clock.every(ACK_INTERVAL_MS, () => this.#tickAccepted()),
-          clock.every(CONNECTION_TICK_MS, () => this.#tickConnections()),
+          // After a pause of this process, acknowledgments may have arrived that are not read yet.
+          clock.every(CONNECTION_TICK_MS, () => clock.endOfTurn(() => this.#tickConnections())),
         ];
         resolve((server.address() as AddressInfo).port);
       });

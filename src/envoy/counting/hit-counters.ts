@@ -122,7 +122,7 @@ export class HitCounters {
       failing: 'redis: counting failed',
       working: 'redis: counting works',
     });
-    this.#deadlines = new Deadlines(clock);
+    this.#deadlines = new Deadlines(clock, options.timeoutMs);
     const onGone = (counter: Counter): void => {
       counter.isGone = true;
       this.#unsent.delete(counter);
@@ -258,6 +258,7 @@ export class HitCounters {
       resolve(kind);
     };
 
+    const reply = runner.run(this.#script, keys, args);
     const late = (): void => failed('timeout');
     this.#deadlines.add(late, this.deadline(this.#timeoutMs));
 
@@ -271,7 +272,7 @@ export class HitCounters {
       resolve(counts as readonly number[]);
     };
 
-    runner.run(this.#script, keys, args).then(replied, (error: StoreError) => {
+    reply.then(replied, (error: StoreError) => {
       const reason = error.message.replace(PERMISSION_ADVICE, SEE_ENVOY_GUIDE);
       if (kindOf(error) === 'reply') this.#log.failed(reason);
       if (this.#deadlines.remove(late)) failed(kindOf(error));

@@ -32,7 +32,7 @@ export class SupervisorCalls {
   constructor(options: SupervisorCallsOptions) {
     const { clock, logger, timeoutMs } = options;
     this.#options = options;
-    this.#deadlines = new Deadlines(clock);
+    this.#deadlines = new Deadlines(clock, timeoutMs);
     this.#timeout = new StoreError(
       'SLUICE_STORE_TIMEOUT',
       `workers: no reply from the supervisor within ${timeoutMs} ms`,

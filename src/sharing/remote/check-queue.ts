@@ -80,7 +80,7 @@ export class CheckQueue {
     const { section } = options.store;
     this.#options = options;
     this.#errors = new ErrorLog(clock, logger);
-    this.#deadlines = new Deadlines(clock);
+    this.#deadlines = new Deadlines(clock, options.timeoutMs);
     this.#noNode = new StoreError(
       'SLUICE_STORE_CONNECTION',
       `${section}: no known node serves the slot of this key`,
@@ -172,27 +172,35 @@ export class CheckQueue {
 
       const isAll = end - start === groups.length;
       const batch = isAll ? groups : groups.slice(start, end);
-      void this.#send(load, batch, this.#deadlineOf(batch));
+      void this.#send(load, batch, Number.POSITIVE_INFINITY);
       start = end;
       checks = 0;
     }
   }
 
-  /** @param deadline the monotonic time at which the checks fail, even in a second attempt */
-  async #send(load: Load, batch: readonly WaitingGroup[], deadline: number): Promise<void> {
+  /** @param latest the deadline of the first attempt if this is the second, or else infinity */
+  async #send(load: Load, batch: readonly WaitingGroup[], latest: number): Promise<void> {
     const { clock, store, decisions } = this.#options;
     load.groupsInLastBatch = batch.length;
     const sentAt = clock.monotonic();
     const sentWall = clock.now();
-    const onTimeout = (): void => this.#failed(load, batch, timeoutError(store.section), deadline);
-    this.#deadlines.add(onTimeout, deadline);
+    let deadline = latest;
+    let isInTime = true;
+    const onTimeout = (): void => {
+      isInTime = false;
+      this.#failed(load, batch, timeoutError(store.section), deadline);
+    };
 
     let replies: readonly GroupReply[];
     try {
-      replies = await store.check(batch.map(({ group }) => group));
+      const call = store.check(batch.map(({ group }) => group));
+      // The time that this process takes to encode and write the call does not count.
+      deadline = Math.min(latest, this.#deadlineOf(batch));
+      this.#deadlines.add(onTimeout, deadline);
+      replies = await call;
     } catch (error) {
       this.#errors.reportIfBug(store.section, error);
-      const isInTime = this.#deadlines.remove(onTimeout);
+      this.#deadlines.remove(onTimeout);
       if (isInTime) this.#failed(load, batch, asStoreError(error), deadline);
 
       // The fallback decisions of checks that have timed out assume that the node has charged them.
@@ -202,7 +210,7 @@ export class CheckQueue {
       return;
     }
 
-    const isInTime = this.#deadlines.remove(onTimeout);
+    this.#deadlines.remove(onTimeout);
     if (isInTime) this.#replied(load, batch, replies, sentAt, sentWall);
     else this.#repliedLate(batch, replies);
   }

@@ -5,6 +5,7 @@
  */
 import type { Membership, Peer } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
+import { afterTimeout } from '../../../core/clock.ts';
 import { StoreError, WireError } from '../../../core/errors.ts';
 import type { Json } from '../../../core/json-readers.ts';
 import { ListReader } from './list-reader.ts';
@@ -114,7 +115,7 @@ export class PeerCalls {
     const serial = this.#lastSerial;
     return new Promise((resolve, reject) => {
       let timer = clock.after(SLOW_MS, () => {
-        timer = clock.after(timeoutMs + LATE_ANSWER_MS - SLOW_MS, () => {
+        timer = afterTimeout(clock, timeoutMs + LATE_ANSWER_MS - SLOW_MS, () => {
           this.#pending.delete(serial);
           reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
         });
