@@ -8,6 +8,10 @@ import { drawPartition } from '../../../tools/lab/simulation/draw-fleet.ts';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
 import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import {
+  checkSteadyClient,
+  withOnlySteadyClient,
+} from '../../../tools/lab/simulation/steady-client.ts';
 
 const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };
@@ -48,6 +52,27 @@ describe('a request whose estimate falls and rises again', () => {
 
     const { reads } = await playHistory(historyFrom(13_500));
     assert.match(checkHistory(history, { ...played, reads }).join(), /2 units .* at most 1/);
+  });
+});
+
+describe('checks that time out, and that Redis runs when it wakes', () => {
+  it('may each cost a steady client one request, but no more', async () => {
+    const history = withOnlySteadyClient({
+      ...WITH_REDIS,
+      instances: 2,
+      limits: { a: { rate: '14/10s', buckets: 12 } },
+      events: [{ at: 19_615, do: 'redis hangs', node: 0, ms: 4_000 }, ...requests(0, 40_000, 1)],
+    });
+    assert.ok(history);
+    const played = await playHistory(history);
+    assert.deepEqual(checkSteadyClient(history, played), []);
+
+    const firstTimeout = played.requests.find(({ fallbacks }) => fallbacks.size > 0);
+    const withOneTimeout = played.requests.filter(
+      (request) => request === firstTimeout || request.fallbacks.size === 0,
+    );
+    const violations = checkSteadyClient(history, { ...played, requests: withOneTimeout });
+    assert.match(violations.join(), /is denied 2 times/);
   });
 });
 

@@ -4,10 +4,10 @@
  * over. The exceptions are those of docs/concepts/guarantees.md.
  */
 import type { LimitConfig } from '../../../src/config/config.ts';
-import { mayLoseCharges } from './check-history.ts';
+import { endOfWindow, mayLoseCharges } from './check-history.ts';
 import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
-import { configOf } from './history.ts';
-import type { PlayedHistory } from './play-history.ts';
+import { configOf, TIMEOUT_MS } from './history.ts';
+import type { PlayedHistory, PlayedRequest } from './play-history.ts';
 
 /** The part of its limit that the client uses. */
 const LOAD = 0.8;
@@ -22,6 +22,8 @@ const RECOVERY_MS = 3_000;
 const QUOTA_GAP_MS = 100;
 /** In this time after its `wait`, a request is decided. */
 const DECISION_MS = 500;
+/** A check that has timed out has waited this long, even on an instance whose clock is fast. */
+const TIMED_OUT_MS = TIMEOUT_MS - 1;
 
 /** Returns the history with the steady client in addition to the other clients. */
 export function withSteadyClient(history: History): History {
@@ -87,10 +89,11 @@ export function checkSteadyClient(history: History, played: PlayedHistory): read
     if (limit.algorithm === 'concurrency') continue;
 
     const from = calmAt + overcountedMsOf(limit, history);
-    const denials = requests.filter(({ sentAt, decision }) => {
+    const allDenials = requests.filter(({ sentAt, decision }) => {
       if (decision === undefined || sentAt < from) return false;
       return decision.denied.includes(limit.name) || decision.shadowDenied.includes(limit.name);
     });
+    const denials = notCausedByLateChecks(allDenials, requests, limit);
     const [first] = denials;
     if (first === undefined) continue;
 
@@ -109,6 +112,32 @@ export function checkSteadyClient(history: History, played: PlayedHistory): read
 function overcountedMsOf({ algorithm, rates }: LimitConfig, history: History): number {
   if (algorithm !== 'sliding-window' || !mayLoseCharges(history)) return 0;
   return Math.max(...rates.map(({ windowMs }) => windowMs));
+}
+
+/**
+ * Returns the denials that checks which have timed out do not explain. The store may run such a
+ * check at the end of the failure, so that it still counts after its own window has ended. Each
+ * check can then take the place of one later request.
+ */
+function notCausedByLateChecks(
+  denials: readonly PlayedRequest[],
+  requests: readonly PlayedRequest[],
+  { name, algorithm, rates }: LimitConfig,
+): readonly PlayedRequest[] {
+  if (algorithm !== 'sliding-window' && algorithm !== 'fixed-window') return denials;
+
+  const windowEnds = requests
+    .filter(({ fallbacks }) => fallbacks.has(name))
+    .filter(({ sentAt, decidedAt }) => decidedAt - sentAt >= TIMED_OUT_MS)
+    .map(({ sentAt }) => Math.min(...rates.map((rate) => endOfWindow(sentAt, rate, algorithm))));
+
+  const unexplained: PlayedRequest[] = [];
+  for (const denial of denials) {
+    const [windowEnd] = windowEnds;
+    if (windowEnd !== undefined && windowEnd < denial.decidedAt) windowEnds.shift();
+    else unexplained.push(denial);
+  }
+  return unexplained;
 }
 
 function isDisturbance(event: HistoryEvent): event is Disturbance {
