@@ -12,6 +12,7 @@ import type { History } from './history.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
+import { checkShares, drawShares } from './shares-scenario.ts';
 import { checkSteadyClient, withOnlySteadyClient, withSteadyClient } from './steady-client.ts';
 import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
 
@@ -38,6 +39,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...andSteadyClientAlone({ name: 'records', draw: drawRecords, check: checkRecords }),
   ...andSteadyClientAlone({ name: 'rates', draw: drawHistory, check: checkHistory }),
   ...andSteadyClientAlone({ name: 'refunds', draw: drawRefunds, check: checkRefunds }),
+  ...andSteadyClientAlone({ name: 'shares', draw: drawShares, check: checkShares }),
   joinedBySteadyClient({ name: 'data', draw: drawData, check: checkData }),
   joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
   joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),

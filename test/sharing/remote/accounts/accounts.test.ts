@@ -452,6 +452,52 @@ describe('while Redis is down', () => {
     }
   });
 
+  describe('the share of a short sliding window, whose units Redis never gets,', () => {
+    const SHORT: Policy = { algorithm: 'sliding-window', limit: 12, windowMs: MINUTE, buckets: 36 };
+    /** The instance looks for finished fallbacks once in this time. */
+    const PAUSE_MS = 1_000;
+
+    /** One of three instances, which has allowed one request. Its circuit breaker is closed. */
+    async function afterFirstRequest() {
+      const scene = new Scene();
+      const strategy = await scene.start(3);
+      const c = check(SHORT);
+      scene.isDown = true;
+      assert.equal((await scene.reserve(strategy, c)).decisions[0]?.by, 'local');
+      return { scene, strategy, c };
+    }
+
+    it('includes the requests before a pause of the client', async () => {
+      const { scene, strategy, c } = await afterFirstRequest();
+      await scene.pass(PAUSE_MS);
+      assert.equal(await allowed(scene, strategy, c), 3);
+    });
+
+    it('includes the requests after a late reply, if Redis has failed again', async () => {
+      const { scene, strategy, c } = await afterFirstRequest();
+      scene.isDown = false;
+      scene.delayMs = 100;
+      await scene.pass(PAUSE_MS + scene.delayMs);
+      assert.deepEqual(scene.calls, ['restore']);
+
+      scene.isDown = true;
+      await scene.reserve(strategy, c);
+      await scene.pass(PAUSE_MS);
+      assert.equal(await allowed(scene, strategy, c), 2);
+    });
+
+    it('ends with one call when Redis is back, and the next outage has a new share', async () => {
+      const { scene, strategy, c } = await afterFirstRequest();
+      scene.isDown = false;
+      await scene.pass(3 * PAUSE_MS);
+      assert.deepEqual(scene.calls, ['restore']);
+      assert.equal((await strategy.peek(c)).remaining, 12);
+
+      scene.isDown = true;
+      assert.equal(await allowed(scene, strategy, c), 4);
+    });
+  });
+
   it('a denial asks for a retry in a few seconds, unless the whole quota is spent', async () => {
     for (const used of [50, 99, 100]) {
       const scene = new Scene();
