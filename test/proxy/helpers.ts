@@ -405,8 +405,13 @@ export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
   return { clock, skip };
 }
 
+const POLL_MS = 3;
+
 /**
  * Waits for a condition, which it checks every few milliseconds. `nudge` runs before each check.
+ *
+ * `timeoutMs` counts only the planned pauses between checks, so a busy machine gets as many checks
+ * and nudges as an idle one. In real time, the wait ends after {@link PATIENCE_MS}.
  */
 export async function until(
   condition: () => boolean,
@@ -414,13 +419,13 @@ export async function until(
   timeoutMs = PATIENCE_MS,
   nudge?: () => Promise<void>,
 ): Promise<void> {
-  const end = Date.now() + timeoutMs;
-  for (;;) {
+  const end = Date.now() + PATIENCE_MS;
+  for (let pausedMs = 0; ; pausedMs += POLL_MS) {
     await nudge?.();
     if (condition()) return;
-    if (Date.now() > end)
+    if (pausedMs > timeoutMs || Date.now() > end)
       assert.fail(`timeout while waiting for ${typeof what === 'string' ? what : what()}`);
-    await new Promise((resolve) => setTimeout(resolve, 3));
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
 

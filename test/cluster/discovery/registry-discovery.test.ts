@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
 import type { RegistryStore } from '../../../src/cluster/discovery/registry-discovery.ts';
 import {
   EtcdRegistryStore,
@@ -137,10 +138,12 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
       const b = await start('10.0.0.2:7946');
       const c = await start('[fd00::3]:7946');
       await all([a, b, c], a.address, b.address, c.address);
-      const left = performance.now();
       await b.registry.stop();
-      await all([a, c], a.address, c.address);
-      assert.ok(performance.now() - left < 3_000, 'after the next heartbeat');
+      const leftAt = performance.now();
+      for (const { renewedAt, found } of [a, c]) {
+        await eventually('the next heartbeat is answered', () => renewedAt() > leftAt);
+        assert.deepEqual(found(), [a.address, c.address]);
+      }
       const crashing = c.crash();
       await all([a], a.address);
       const sinceRenewalMs = performance.now() - c.renewedAt();
@@ -184,15 +187,40 @@ function registrySuite(source: string, startServer: () => Promise<Server>, join:
 
     it('start and stop do not wait for a frozen server', async () => {
       server.freeze();
-      const began = performance.now();
       const instance = await start('a:1');
       assert.equal(instance.found(), undefined);
       await instance.registry.stop();
-      assert.ok(performance.now() - began < 12_000);
       server.thaw();
     });
   });
 }
+
+it('start and stop together wait only seconds for a store that never replies', async () => {
+  const clock = new VirtualClock();
+  const silence = new Promise<never>(() => {});
+  const registry = new RegistryDiscovery({
+    source: 'redis',
+    store: { beat: () => silence, leave: () => silence },
+    address: 'a:1',
+    clock,
+    logger: silentLogger,
+  });
+  let hasStopped = false;
+  const startAndStop = async (): Promise<void> => {
+    await registry.start(() => {});
+    await registry.stop();
+    hasStopped = true;
+  };
+
+  const stopping = startAndStop();
+  for (let ms = 0; ms < 12_000; ms += 100) {
+    clock.advance(100);
+    await turn();
+  }
+
+  assert.ok(hasStopped);
+  await stopping;
+});
 
 it('of two instances that register in etcd at once, at least one sees the other', async () => {
   await using etcd = await startEtcd();

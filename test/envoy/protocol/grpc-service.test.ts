@@ -25,6 +25,7 @@ import type { KeyPair } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
 import { EchoClient } from '../../support/grpc.ts';
 import { request } from '../../support/http.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 
 const PATH = '/test.Echo/Unary';
 
@@ -103,10 +104,10 @@ describe('a gRPC service', { concurrency: true }, () => {
 
   test('knows how long the client waits', async (t) => {
     const client = echo(t, await start(t, { method: (_, timeoutMs) => String(timeoutMs) }));
-    const timeoutMs = Number(
-      await client.unary('', new Metadata(), { deadline: Date.now() + 20_000 }),
-    );
-    assert.ok(timeoutMs > 10_000 && timeoutMs <= 20_000, `${timeoutMs} ms`);
+    const deadline = Date.now() + PATIENCE_MS;
+    const timeoutMs = Number(await client.unary('', new Metadata(), { deadline }));
+    const leftMs = deadline - Date.now();
+    assert.ok(timeoutMs >= leftMs && timeoutMs <= PATIENCE_MS, `${timeoutMs} ms`);
     assert.equal(await client.unary(''), 'undefined');
   });
 

@@ -200,15 +200,11 @@ describe('upstream failures', () => {
   });
 
   test('an idle connection is closed before gunicorn closes it, after 2 s', async (t) => {
-    // The timer of the pool starts last. Here, timers are 100 times faster.
-    let timer = { elapsedMs: 0 };
-    const every: Clock['every'] = (ms, fn) => {
-      const own = { elapsedMs: 0 };
-      timer = own;
-      return systemClock.every(ms / 100, () => {
-        own.elapsedMs += ms;
-        fn();
-      });
+    // The timer of the pool starts last. Here, timers run only when the test calls them.
+    let timer: { readonly ms: number; readonly run: () => void } | undefined;
+    const every: Clock['every'] = (ms, run) => {
+      timer = { ms, run };
+      return { cancel: () => {} };
     };
     let isClosed = false;
     const upstream = await startRawUpstream(t, (socket: Socket) => {
@@ -222,8 +218,9 @@ describe('upstream failures', () => {
       clock: { ...stoppedClock().clock, every },
     });
     assert.equal((await exchange(t, port, POST)).status, 200);
+    assert.ok(timer);
+    for (let elapsedMs = timer.ms; elapsedMs < 2_000; elapsedMs += timer.ms) timer.run();
     await until(() => isClosed, 'the end of the idle connection');
-    assert.ok(timer.elapsedMs < 2_000, `closed after ${timer.elapsedMs} ms`);
   });
 
   test('a request is not retried once its response has begun', async (t) => {
