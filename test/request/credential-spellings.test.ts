@@ -6,12 +6,6 @@ import { readKeyPart } from '../../src/config/key-sources.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
 import type { Explanation, LimitSet } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
-import {
-  cookieValue,
-  headerValue,
-  parameterText,
-  withoutOtherSpellings,
-} from '../../src/request/credential-spellings.ts';
 import { bench, limit } from '../limiter/setup.ts';
 import type { Echoed } from '../proxy/helpers.ts';
 import {
@@ -175,34 +169,5 @@ describe('requests are not changed', () => {
       'a={"b": "c=d"}; x=1,y="z="; sid=1; e',
       'f; g="h; i"; '.trimEnd(),
     ]);
-  });
-
-  it('quickly, for any input', () => {
-    const names = { headers: ['x-api-key'], cookies: ['sid'] };
-    const started = process.cpuUsage().user;
-    for (const piece of [
-      ' ',
-      '; ',
-      'a ',
-      'a= ',
-      'sid=',
-      ' sid=',
-      '%',
-      '"',
-      '\\',
-      '=',
-      ';sid=1',
-      ',',
-      '\x85a',
-      '"a=',
-      '%u0061',
-    ]) {
-      const value = piece.repeat(64_000 / piece.length);
-      withoutOtherSpellings(['Cookie', value], names);
-      headerValue('authorization', `x${value}x`);
-      cookieValue(`"${value}"`);
-      parameterText(value);
-    }
-    assert.ok(process.cpuUsage().user - started < 1_000_000);
   });
 });

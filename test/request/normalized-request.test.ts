@@ -1,8 +1,6 @@
 /** Tests how the target, the host and the credentials of a request are read. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import type { HttpVersion } from '../../src/http/http-message.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { fieldKind, HOP_BY_HOP, PLAIN } from '../../src/http/http-syntax.ts';
@@ -10,7 +8,6 @@ import { requestFraming } from '../../src/http/http1/http1-parser.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { NormalizedRequest } from '../../src/request/normalized-request.ts';
 import { parseTarget } from '../../src/request/request-target.ts';
-import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 
 describe('hosts', () => {
   test('are compared without case, port and trailing dot', () => {
@@ -127,30 +124,4 @@ describe('the normalized request', () => {
     assert.equal(facts.query('flag'), '');
     assert.equal(facts.query('none'), undefined);
   });
-});
-
-test('does not keep the whole header in memory', () => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const kept: (string | undefined)[] = [];
-  const size = 200_000;
-  const proxies = new TrustedProxies(['10.0.0.0/8'], 'x-real-ip');
-  const heapBytes = (): number => {
-    collect();
-    return process.memoryUsage().heapUsed;
-  };
-  const before = heapBytes();
-  for (let i = 0; i < 100; i++) {
-    const name = `a-name-that-is-long-${i}`;
-    const head = Buffer.from(
-      `/${name}|${name}|c=${name}|?q=${name}|203.0.113.${100 + i}|${'x'.repeat(size)}`,
-    ).toString('latin1');
-    const [path = '', header = '', cookie = '', query = '', client = ''] = head.split('|', 5);
-    const facts = requestOf(path + query, ['host', 'h', 'x-key', header, 'cookie', cookie]);
-    kept.push(facts.path, facts.header('x-key'), facts.cookie('c'), facts.query('q'));
-    kept.push(normalizeHost(head.slice(1, name.length + 1)));
-    kept.push(proxies.clientOf('10.0.0.1', new RequestHead(['x-real-ip', client])));
-  }
-  assert.ok(heapBytes() - before < 20 * size);
-  assert.equal(kept.length, 600);
 });

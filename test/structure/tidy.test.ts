@@ -1,6 +1,7 @@
 /**
  * Keeps idioms that save lines at the expense of readers out of src/ and lua/, where neither the
- * formatter nor the linter notices them. The model is `src/tidy.zig` of TigerBeetle.
+ * formatter nor the linter notices them. The model is `src/tidy.zig` of TigerBeetle. Also
+ * keeps measurements of a shared process out of `npm test`.
  */
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
@@ -70,9 +71,9 @@ interface SourceLine {
   readonly text: string;
 }
 
-/** Reads all lines of hand-written code. */
-function readSourceLines(): SourceLine[] {
-  const paths = globSync(['src/**/*.{ts,js}', 'lua/**/*.lua'], { cwd: ROOT });
+/** Reads all lines of hand-written code in the files that match the glob patterns. */
+function readSourceLines(patterns: readonly string[]): SourceLine[] {
+  const paths = globSync(patterns, { cwd: ROOT });
   const handWritten = paths.filter((path) => !path.includes('/generated/'));
 
   return handWritten.flatMap((path) => {
@@ -88,7 +89,7 @@ function assertNone(offending: readonly SourceLine[], reason: string): void {
 }
 
 describe('the code in src/ and lua/', () => {
-  const lines = readSourceLines();
+  const lines = readSourceLines(['src/**/*.{ts,js}', 'lua/**/*.lua']);
 
   it('is found', () => {
     assert.ok(lines.some(({ path }) => path.endsWith('.ts')));
@@ -109,5 +110,23 @@ describe('the code in src/ and lua/', () => {
       ({ text }) => text.length > MAX_COLUMNS && !UNBREAKABLE.test(text),
     );
     assertNone(tooLong, 'The formatter does not break comments and strings. Break them by hand.');
+  });
+});
+
+describe('the files of npm test', () => {
+  it('do not read the memory or CPU time of their process', () => {
+    const pattern = /\b(memory|cpu|resource)Usage[.(]|\bused_heap_size\b/;
+    const lines = readSourceLines(['test/**/*.test.ts']);
+    const serialLines = readSourceLines(['test/**/*.serial-test.ts']);
+    assert.ok(
+      serialLines.some(({ text }) => pattern.test(text)),
+      'the pattern finds measurements',
+    );
+
+    assertNone(
+      lines.filter(({ text }) => pattern.test(text)),
+      'The files of a folder share a process. Assert the cause, such as buffered bytes or steps, ' +
+        'or move the test to a *.serial-test.ts.',
+    );
   });
 });

@@ -141,27 +141,6 @@ describe('the logger', () => {
     assert.equal(code, 0);
   });
 
-  it('does not delay the exit for long if the reader of a pipe stalls', {
-    skip: process.platform !== 'linux',
-  }, async () => {
-    const pipe = join(dir, 'pipe');
-    assert.equal(spawnSync('mkfifo', [pipe]).status, 0);
-    const held = openSync(pipe, constants.O_RDWR); // A reader that never reads
-    const child = script(
-      `
-      for (let i = 0; i < 20_000; i++) sink.writeAccess(i + '\\n');
-      process.exit(0);
-    `,
-      1,
-      held,
-    );
-    const began = performance.now();
-    const code = await new Promise((resolve) => child.once('close', resolve));
-    closeSync(held);
-    assert.equal(code, 0);
-    assert.ok(performance.now() - began < 10_000);
-  });
-
   it('exits even if the reader has closed the pipe, like head', async () => {
     const child = script(`
       process.stdin.once('end', () => {

@@ -69,31 +69,6 @@ describe('frames of a stream', () => {
     assert.deepEqual(taken, []);
   });
 
-  it('use memory for received bytes, not for announced ones', () => {
-    const target = new PeerFrameReader(
-      false,
-      () => 16 << 20,
-      () => true,
-    );
-    const before = process.memoryUsage().arrayBuffers;
-    const readers = Array.from(
-      { length: 200 },
-      () =>
-        new PeerFrameReader(
-          false,
-          () => 16 << 20,
-          () => true,
-        ),
-    );
-    for (const each of [target, ...readers]) {
-      each.push(Buffer.of(1, 0xff, 0xff, 0xff));
-      each.push(Buffer.alloc(100));
-      assert.equal(each.held, 104);
-    }
-    const taken = process.memoryUsage().arrayBuffers - before;
-    assert.ok(taken < 10 << 20, `${taken} bytes for 20,904 received of 3.4 GB promised`);
-  });
-
   it('are no longer parsed once the handler returns false', () => {
     let count = 0;
     const target = new PeerFrameReader(

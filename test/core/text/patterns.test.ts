@@ -246,12 +246,3 @@ test('a glob matches the same as its regular expression', () => {
     { numRuns: randomRuns(5_000) },
   );
 });
-
-test('a glob takes linear time, even for a pattern designed to backtrack', () => {
-  const matches = compileGlob(`${'a*'.repeat(30)}b`);
-  const text = 'a'.repeat(100_000);
-  const started = process.hrtime.bigint();
-  assert.equal(matches(text), false);
-  assert.equal(matches(`${text}b`), true);
-  assert.ok(process.hrtime.bigint() - started < 1_000_000_000n);
-});

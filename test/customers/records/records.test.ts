@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -121,28 +119,6 @@ test('an instance is ready after its first sync, or after 2 s with a warning', a
     }
     assert.deepEqual([waited, logged], [readyAfter, warnings]);
   }
-});
-
-test('100,000 customers need at most 50 MB', () => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const records = new Records(new VirtualClock());
-  collect();
-  const before = process.memoryUsage().heapUsed;
-  for (let i = 0; i < 100_000; i++) {
-    const value = {
-      plan: 'pro',
-      label: `Customer ${i}`,
-      team: `team-${i}`,
-      expires: '2030-01-31T00:00:00Z',
-    };
-    records.replica.merge([
-      [`c:jwt:sub=auth0|${i}`, 1.8e12 + i, JSON.parse(JSON.stringify(value))],
-    ]);
-  }
-  collect();
-  const used = (process.memoryUsage().heapUsed - before) / 1e6;
-  assert.ok(records.size === 100_000 && used < 50, `${used} MB`);
 });
 
 test('stored IDs keep their format, and records of unknown kinds are passed on', async () => {

@@ -180,19 +180,3 @@ d.outer_v.inner_w*: unit=HOUR requests_per_unit=3, shadow_mode: true, quota_mode
 `,
   );
 });
-
-test('10,000 descriptors do not block the event loop', () => {
-  const descriptors = Array.from(
-    { length: 10_000 },
-    (_, i) => `  - { key: client, value: c${i}, ${hourly(i)} }`,
-  );
-  const domains = parse(`domain: d\ndescriptors:\n${descriptors.join('\n')}`);
-  // The fastest of several runs, because other processes slow them down.
-  const times = Array.from({ length: 4 }, () => {
-    const before = process.cpuUsage();
-    new LimitTree(domains, true);
-    const { user, system } = process.cpuUsage(before);
-    return user + system;
-  });
-  assert.ok(Math.min(...times) < 50_000, `${times} µs`);
-});

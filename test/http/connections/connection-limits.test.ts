@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import type { ConnectionCloseReason } from '../../../src/core/telemetry.ts';
 import type { RunningGateway } from '../../proxy/helpers.ts';
 import {
@@ -147,32 +145,4 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     );
     assert.ok([...clients, ...idle].every(({ text }) => !text.includes('503')));
   });
-});
-
-test('uploads in small chunks occupy little more memory than their content', async (t) => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const used = (): number => {
-    collect();
-    return process.memoryUsage().arrayBuffers;
-  };
-  let received = 0;
-  const upstream = await startRawUpstream(t, (socket) => {
-    socket.on('data', (chunk) => {
-      received += chunk.length;
-    });
-  });
-  const { port } = await startGateway(t, { servers: [upstream.origin] });
-  const clients = await open(t, port, 30, GREEDY);
-  const before = used();
-  const body = '1\r\nx\r\n'.repeat(50_000);
-  for (const each of clients)
-    each.send(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
-  await until(() => received > 30 * 50_000, 'the uploads');
-  let growth = 0;
-  const isLittle = (): boolean => {
-    growth = used() - before;
-    return growth < 4_000_000;
-  };
-  await until(isLittle, () => `less than ${growth} bytes for 1,500,000`);
 });

@@ -3,8 +3,6 @@ import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import type { Clock } from '../../../src/core/clock.ts';
 import type { ConnectionCloseReason } from '../../../src/core/telemetry.ts';
 import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
@@ -331,40 +329,6 @@ test('when memory is full, a trusted proxy loses only its largest requests', asy
   await client.frame(FRAMES.ping);
   assert.equal(gateway.inFlight, 2);
   assert.equal(client.ofType(FRAMES.goaway, 0).length, 0);
-});
-
-test('a body in single bytes occupies little memory', async (t) => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const used = (): number => {
-    collect();
-    const { heapUsed, arrayBuffers } = process.memoryUsage();
-    return heapUsed + arrayBuffers;
-  };
-  const held = limitSet(() => new Promise(() => {}));
-  const bytes = frame(FRAMES.data, 0, 1, 'x').repeat(60_000);
-  for (const [what, options, length] of [
-    ['held until the limiter decides', { limits: held }, []],
-    [
-      'collected for the upstream',
-      { servers: ['http://127.0.0.1:9'] },
-      ['content-length', '65536'],
-    ],
-  ] as const) {
-    const { client, gateway } = await start(t, options);
-    client.send(headers(1, [...POST, ...length], 0));
-    await until(() => gateway.inFlight === 1, 'the request');
-    const before = used();
-    client.send(`${bytes}${PING}`);
-    await client.frame(FRAMES.ping);
-    // Memory outside the heap is freed a little later.
-    let growth = 0;
-    const isLittle = (): boolean => {
-      growth = used() - before;
-      return growth < 3_000_000;
-    };
-    await until(isLittle, () => `less than ${growth} bytes for a body of 60,000, ${what}`);
-  }
 });
 
 describe('an HTTP/2 client is not disconnected', () => {

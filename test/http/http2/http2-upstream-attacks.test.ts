@@ -4,8 +4,6 @@ import { createServer } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import type { Clock } from '../../../src/core/clock.ts';
 import {
   exchange,
@@ -91,38 +89,6 @@ test('requests use another connection if the upstream does not read those before
   const [first] = upstream.sockets;
   const ping = async (): Promise<void> => void first?.write(PING, 'latin1');
   await until(() => first?.destroyed === true, 'the end of the first connection', 5_000, ping);
-});
-
-test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes', async (t) => {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  const used = (): number => {
-    collect();
-    const { heapUsed, arrayBuffers } = process.memoryUsage();
-    return heapUsed + arrayBuffers;
-  };
-  const upstream = await attacker(
-    t,
-    (socket) => void socket.write(headers(1, [':status', '200'], 0), 'latin1'),
-  );
-  const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
-  const client = await RawHttp2Client.connect(t, port, '\0\x04\0\0\0\0');
-  client.send(get(1));
-  await client.status(1);
-  const before = used();
-  const [socket] = upstream.sockets;
-  let hasReplied = false;
-  socket?.on('data', (chunk) => {
-    hasReplied ||= chunk.includes('12345678');
-  });
-  socket?.write(frame(FRAMES.data, 0, 1, 'x').repeat(100_000) + PING, 'latin1');
-  await until(() => hasReplied, 'the reply');
-  let growth = 0;
-  const isLittle = (): boolean => {
-    growth = used() - before;
-    return growth < 3_000_000;
-  };
-  await until(isLittle, () => `less than ${growth} bytes`);
 });
 
 test('informational responses are dropped while the client does not read them', async (t) => {

@@ -1,4 +1,5 @@
 /** Instances whose leaders decide, with real sockets and the shipped membership. */
+import type { Policy } from '../../../src/algorithms/policy.ts';
 import { Swim } from '../../../src/cluster/membership/swim.ts';
 import { Messenger } from '../../../src/cluster/wire/messenger.ts';
 import { systemClock } from '../../../src/core/clock.ts';
@@ -7,10 +8,14 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import type { Telemetry } from '../../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import type { FailurePolicy } from '../../../src/core/types.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import { LeaderSharing } from '../../../src/sharing/leaders/leader-sharing.ts';
+import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
+import type { Reservation } from '../../../src/sharing/strategy.ts';
 import { network } from '../../cluster/transport/networks.ts';
+import { check } from '../../conformance/strategy.ts';
 import { eventually } from '../../support/eventually.ts';
 import { PATIENCE_MS } from '../../support/patience.ts';
 
@@ -101,4 +106,28 @@ export function areSettled(all: readonly LeaderInstance[]): boolean {
     const leader = all.reduce((best, each) => (weightOf(each) > weightOf(best) ? each : best));
     return all.every((each) => each.sharing.leadership.leads(partition) === (each === leader));
   });
+}
+
+export const TEN_A_DAY: Policy = {
+  algorithm: 'sliding-window',
+  limit: 10,
+  windowMs: 86_400_000,
+  buckets: 25,
+};
+
+/** A counter on which `leader` decides. */
+export function counterOn(leader: LeaderInstance, name: string): string {
+  for (let n = 0; ; n++) {
+    const counter = `limit:s:${name}${n}`;
+    if (leader.sharing.leadership.leads(partitionOf(counter))) return counter;
+  }
+}
+
+/** Asks an instance for one unit of a counter with the policy {@link TEN_A_DAY}. */
+export async function use(
+  { sharing }: LeaderInstance,
+  counter: string,
+  onFailure: FailurePolicy = 'local',
+): Promise<Reservation> {
+  return sharing.strategy.reserve([check(TEN_A_DAY, { counter, onFailure })]);
 }

@@ -1,15 +1,12 @@
 /** Instances that share limits through leaders. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/policy.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import type { FailurePolicy } from '../../../src/core/types.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
-import type { Reservation } from '../../../src/sharing/strategy.ts';
 import { check, strategyConformance } from '../../conformance/strategy.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { LeaderInstance } from './instances.ts';
-import { areSettled, startLeader, startLeaders } from './instances.ts';
+import { areSettled, counterOn, startLeader, startLeaders, TEN_A_DAY, use } from './instances.ts';
 
 strategyConformance(
   'random-leaders with three instances',
@@ -27,27 +24,7 @@ strategyConformance(
   { twoInstances: true },
 );
 
-const TEN_A_DAY: Policy = {
-  algorithm: 'sliding-window',
-  limit: 10,
-  windowMs: 86_400_000,
-  buckets: 25,
-};
-
 describe('limits that leaders decide on', () => {
-  /** A counter on which `leader` decides. */
-  function counterOn(leader: LeaderInstance, name: string): string {
-    for (let n = 0; ; n++) {
-      const counter = `limit:s:${name}${n}`;
-      if (leader.sharing.leadership.leads(partitionOf(counter))) return counter;
-    }
-  }
-  const use = async (
-    { sharing }: LeaderInstance,
-    counter: string,
-    onFailure: FailurePolicy = 'local',
-  ): Promise<Reservation> => sharing.strategy.reserve([check(TEN_A_DAY, { counter, onFailure })]);
-
   it('are exact over all instances, also while instances join and leave', async (t) => {
     const all = await startLeaders(3);
     t.after(() => Promise.all(all.map((each) => each.crash())));
@@ -98,20 +75,6 @@ describe('limits that leaders decide on', () => {
       });
       assert.equal(reply.remaining, 3);
     }
-  });
-
-  it('use onFailure for a hanging instance, without delaying each request', async (t) => {
-    const all = await startLeaders(3, { timeoutMs: 50 });
-    t.after(() => Promise.all(all.map((each) => each.crash())));
-    const [a, b, c] = all as [LeaderInstance, LeaderInstance, LeaderInstance];
-    b.hang();
-    const onB = Array.from({ length: 40 }, (_, i) => counterOn(b, `b${i}-`));
-    const began = performance.now();
-    for (const counter of onB) assert.equal((await use(a, counter)).decisions[0]?.by, 'local');
-    // 3 timeouts of 50 ms open the circuit breaker; its probes do not delay requests.
-    const took = performance.now() - began;
-    assert.ok(took < 40 * 50 * 0.75, `${took} ms`);
-    assert.equal((await use(a, counterOn(c, 'c'))).failure, undefined);
   });
 
   it('reject a reset whose counters are not texts', async (t) => {

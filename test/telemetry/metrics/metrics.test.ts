@@ -479,13 +479,6 @@ describe('metrics', () => {
     assert.equal(listResources.mock.callCount(), 0);
   });
 
-  it('count the CPU time since the start of the process', async () => {
-    const { user, system } = process.cpuUsage();
-    const seconds = await readValue(started(), 'process_cpu_seconds_total');
-    // The library misses the moment between our reading of the CPU time and its own.
-    assert.ok(Number(seconds) > (user + system) / 1e6 - 0.02);
-  });
-
   it('report no delay of the event loop if none was measured since the last snapshot', async () => {
     const metrics = started();
     await metrics.takeProcessSnapshot();

@@ -1,0 +1,224 @@
+/**
+ * Bounds the memory that parts of Sluice keep. These tests read the memory of their own process,
+ * so they run one after the other, and apart from other tests.
+ */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { PeerFrameReader } from '../../src/cluster/transport/frame.ts';
+import { BoundedCache } from '../../src/core/bounded-cache.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { Records } from '../../src/customers/records/records.ts';
+import { RequestHead } from '../../src/http/http-message.ts';
+import { normalizeHost } from '../../src/request/host.ts';
+import { NormalizedRequest } from '../../src/request/normalized-request.ts';
+import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
+import { network } from '../cluster/transport/networks.ts';
+import { startInstance } from '../conformance/transport.ts';
+import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
+import { limitSet, RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+
+const PING = frame(FRAMES.ping, 0, 0, '12345678');
+
+setFlagsFromString('--expose-gc');
+const collectGarbage: () => void = runInNewContext('gc');
+
+/** Returns the referenced memory, which excludes data that the kernel has accepted. */
+function usedMemory(): NodeJS.MemoryUsage {
+  collectGarbage();
+  // The second collection waits until another thread has freed the buffers of the first.
+  collectGarbage();
+  return process.memoryUsage();
+}
+
+/** Returns the referenced bytes in the heap and in buffers together. */
+function usedBytes(): number {
+  const { heapUsed, arrayBuffers } = usedMemory();
+  return heapUsed + arrayBuffers;
+}
+
+test('a BoundedCache does not keep the text from which the key of a lookup was cut', () => {
+  const generationSize = 100;
+  const headerBytes = 100_000;
+  const keys = Array.from({ length: generationSize }, (_, index) => `host-${index}.example.com`);
+  const cache = new BoundedCache<string, string>(2 * generationSize);
+  for (const key of keys) cache.set(key, key);
+  // This starts a new generation, so each lookup below makes an old entry young again.
+  cache.set('another', 'value');
+
+  const before = usedMemory().heapUsed;
+  for (const key of keys) {
+    const header = key.padEnd(headerBytes);
+    assert.equal(cache.get(header.slice(0, key.length)), key);
+  }
+  const keptBytes = usedMemory().heapUsed - before;
+
+  assert.ok(keptBytes < (generationSize * headerBytes) / 4, `${keptBytes} bytes are kept`);
+  // The cache must still be in use here. Otherwise, it could have been collected as a whole.
+  assert.equal(cache.get('another'), 'value');
+});
+
+test('the parts of a request do not keep its whole header in memory', () => {
+  const kept: (string | undefined)[] = [];
+  const size = 200_000;
+  const proxies = new TrustedProxies(['10.0.0.0/8'], 'x-real-ip');
+  const before = usedMemory().heapUsed;
+  for (let i = 0; i < 100; i++) {
+    const name = `a-name-that-is-long-${i}`;
+    const head = Buffer.from(
+      `/${name}|${name}|c=${name}|?q=${name}|203.0.113.${100 + i}|${'x'.repeat(size)}`,
+    ).toString('latin1');
+    const [path = '', header = '', cookie = '', query = '', client = ''] = head.split('|', 5);
+    const fields = new RequestHead(['host', 'h', 'x-key', header, 'cookie', cookie]);
+    const facts = new NormalizedRequest(
+      { method: 'GET', target: path + query, version: '1.1', head: fields },
+      '1.1.1.1',
+    );
+    kept.push(facts.path, facts.header('x-key'), facts.cookie('c'), facts.query('q'));
+    kept.push(normalizeHost(head.slice(1, name.length + 1)));
+    kept.push(proxies.clientOf('10.0.0.1', new RequestHead(['x-real-ip', client])));
+  }
+  assert.ok(usedMemory().heapUsed - before < 20 * size);
+  assert.equal(kept.length, 600);
+});
+
+test('100,000 customers need at most 50 MB', () => {
+  const records = new Records(new VirtualClock());
+  const before = usedMemory().heapUsed;
+  for (let i = 0; i < 100_000; i++) {
+    const value = {
+      plan: 'pro',
+      label: `Customer ${i}`,
+      team: `team-${i}`,
+      expires: '2030-01-31T00:00:00Z',
+    };
+    records.replica.merge([
+      [`c:jwt:sub=auth0|${i}`, 1.8e12 + i, JSON.parse(JSON.stringify(value))],
+    ]);
+  }
+  const used = (usedMemory().heapUsed - before) / 1e6;
+  assert.ok(records.size === 100_000 && used < 50, `${used} MB`);
+});
+
+test('frames of peers use memory for received bytes, not for announced ones', () => {
+  const target = new PeerFrameReader(
+    false,
+    () => 16 << 20,
+    () => true,
+  );
+  const before = usedMemory().arrayBuffers;
+  const readers = Array.from(
+    { length: 200 },
+    () =>
+      new PeerFrameReader(
+        false,
+        () => 16 << 20,
+        () => true,
+      ),
+  );
+  for (const each of [target, ...readers]) {
+    each.push(Buffer.of(1, 0xff, 0xff, 0xff));
+    each.push(Buffer.alloc(100));
+    assert.equal(each.held, 104);
+  }
+  const taken = process.memoryUsage().arrayBuffers - before;
+  assert.ok(taken < 10 << 20, `${taken} bytes for 20,904 received of 3.4 GB promised`);
+});
+
+test('messages to a peer that does not read occupy little memory', async (t) => {
+  const clock = new VirtualClock();
+  const { transport } = await startInstance(network('tcp', { clock }));
+  t.after(() => transport.stop());
+  const peer = await startRawUpstream(t, (socket) => void socket.pause());
+  const address = new URL(peer.origin).host;
+  const before = usedMemory().arrayBuffers;
+  const block = Buffer.alloc(60_000);
+  let most = 0;
+  for (let i = 0; i < 2_000; i++) {
+    transport.send(address, block.subarray(i % 7));
+    // This flushes the messages of the turn.
+    clock.advance(0);
+    if (i % 100 !== 0) continue;
+    most = Math.max(most, usedMemory().arrayBuffers - before);
+    await turn();
+  }
+  assert.equal(peer.sockets.size, 1);
+  assert.ok(most < 4 << 20, `${most} bytes held of 120 MB sent`);
+});
+
+test('uploads in small chunks occupy little more memory than their content', async (t) => {
+  let received = 0;
+  const upstream = await startRawUpstream(t, (socket) => {
+    socket.on('data', (chunk) => {
+      received += chunk.length;
+    });
+  });
+  const { port } = await startGateway(t, { servers: [upstream.origin] });
+  const clients = await Promise.all(Array.from({ length: 30 }, () => RawClient.open(t, port)));
+  const before = usedMemory().arrayBuffers;
+  const body = '1\r\nx\r\n'.repeat(50_000);
+  for (const each of clients)
+    each.send(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
+  await until(() => received > 30 * 50_000, 'the uploads');
+  let growth = 0;
+  const isLittle = (): boolean => {
+    growth = usedMemory().arrayBuffers - before;
+    return growth < 4_000_000;
+  };
+  await until(isLittle, () => `less than ${growth} bytes for 1,500,000`);
+});
+
+test('the body of an HTTP/2 request in single bytes occupies little memory', async (t) => {
+  const held = limitSet(() => new Promise(() => {}));
+  const bytes = frame(FRAMES.data, 0, 1, 'x').repeat(60_000);
+  for (const [what, options, length] of [
+    ['held until the limiter decides', { limits: held }, []],
+    [
+      'collected for the upstream',
+      { servers: ['http://127.0.0.1:9'] },
+      ['content-length', '65536'],
+    ],
+  ] as const) {
+    const { port, gateway } = await startGateway(t, options);
+    const client = await RawHttp2Client.connect(t, port);
+    client.send(headers(1, [...POST, ...length], 0));
+    await until(() => gateway.inFlight === 1, 'the request');
+    const before = usedBytes();
+    client.send(`${bytes}${PING}`);
+    await client.frame(FRAMES.ping);
+    // Memory outside the heap is freed a little later.
+    let growth = 0;
+    const isLittle = (): boolean => {
+      growth = usedBytes() - before;
+      return growth < 3_000_000;
+    };
+    await until(isLittle, () => `less than ${growth} bytes for a body of 60,000, ${what}`);
+  }
+});
+
+test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes', async (t) => {
+  const upstream = await startRawUpstream(t, (socket) => {
+    const response = frame(FRAMES.settings, 0, 0) + headers(1, [':status', '200'], 0);
+    socket.once('data', () => socket.write(response, 'latin1'));
+  });
+  const { port } = await startGateway(t, { servers: [upstream.origin], upstream: { http2: true } });
+  const client = await RawHttp2Client.connect(t, port, '\0\x04\0\0\0\0');
+  client.send(get(1));
+  await client.status(1);
+  const before = usedBytes();
+  const [socket] = upstream.sockets;
+  let hasReplied = false;
+  socket?.on('data', (chunk) => {
+    hasReplied ||= chunk.includes('12345678');
+  });
+  socket?.write(frame(FRAMES.data, 0, 1, 'x').repeat(100_000) + PING, 'latin1');
+  await until(() => hasReplied, 'the reply');
+  let growth = 0;
+  const isLittle = (): boolean => {
+    growth = usedBytes() - before;
+    return growth < 3_000_000;
+  };
+  await until(isLittle, () => `less than ${growth} bytes`);
+});
