@@ -88,7 +88,7 @@ describe('a failed upstream', () => {
       upstream,
       match: { path: `/${upstream}` },
     }));
-    gateway = await startApp({ log: { level: 'warn' }, upstreams, routes });
+    gateway = await startApp({ log: { level: 'info' }, upstreams, routes });
     for (const name of Object.keys(CAUSES)) {
       const response = await request({ port: gateway.port, path: `/${name}` }).catch(
         () => undefined,
@@ -157,10 +157,13 @@ describe('a failed upstream', () => {
   it('works after its CA file was replaced and the configuration reloaded', async () => {
     copyFileSync(certificates.ca, ca);
     const reload = await request({ port: gateway.adminPort, path: '/v1/reload', method: 'POST' });
-    assert.deepEqual(reload.json(), {
-      result: 'success',
-      changes: ['upstream untrusted: tls.ca changed'],
-    });
+    assert.equal(reload.status, 200);
+    // The file watcher may apply the new file first, so only the log is sure to name the change.
+    const reloads = logLines(gateway).filter(({ msg }) => msg === 'reloaded');
+    assert.deepEqual(
+      reloads.map(({ changes }) => changes),
+      [['upstream untrusted: tls.ca changed']],
+    );
     assert.equal((await request({ port: gateway.port, path: '/untrusted' })).text(), 'secure');
   });
 });

@@ -38,6 +38,12 @@ async function reload(gateway: Gateway): Promise<Report> {
   return { ...(reply.json() as Report), status: reply.status };
 }
 
+/** Replaces a file by a rename, so that the file watcher never finds it empty. */
+function replaceFile(file: string, text: string): void {
+  writeFileSync(`${file}.new`, text);
+  renameSync(`${file}.new`, file);
+}
+
 /**
  * Writes the configuration, and waits until a request or the file watcher has reloaded it,
  * whichever comes first.
@@ -47,10 +53,7 @@ async function change(
   config: object,
 ): Promise<void> {
   assert.ok(gateway.configFile);
-  // A rename is atomic, unlike an edit in place.
-  const written = `${gateway.configFile}.new`;
-  writeFileSync(written, JSON.stringify(config));
-  renameSync(written, gateway.configFile);
+  replaceFile(gateway.configFile, JSON.stringify(config));
   const { status, errors = [] } = await reload(gateway);
   assert.equal(status, 200, errors.join('\n'));
 }
@@ -82,13 +85,13 @@ describe('a changed configuration', () => {
     (await request({ port: gateway.port, headers: KEY })).header('ratelimit-policy');
 
   it('is applied when the file is edited in place or replaced', async () => {
-    await using gateway = await startGateway({ config: config({ rate: '10/1h' }) });
+    await using gateway = await startGateway({ config: text('10/1h') });
     assert.ok(gateway.configFile);
     assert.equal(await policy(gateway), '"l";q=10;w=3600');
-    writeFileSync(gateway.configFile, text('20/1h'));
+    // The file is not truncated first, because the file watcher could reload it while it is empty.
+    writeFileSync(gateway.configFile, text('20/1h'), { flag: 'r+' });
     await eventually('20', async () => (await policy(gateway)) === '"l";q=20;w=3600');
-    writeFileSync(`${gateway.configFile}~`, text('30/1h'));
-    renameSync(`${gateway.configFile}~`, gateway.configFile);
+    replaceFile(gateway.configFile, text('30/1h'));
     await eventually('30', async () => (await policy(gateway)) === '"l";q=30;w=3600');
     assert.equal(await reloads(gateway, 'success'), 2);
     assert.equal(await reloads(gateway, 'failure'), 0);
@@ -127,10 +130,7 @@ describe('a changed configuration', () => {
     await using gateway = await startGateway({ config: config({ rate: '2/1h' }) });
     assert.ok(gateway.configFile);
     assert.equal(await status(gateway), 200);
-    writeFileSync(
-      gateway.configFile,
-      'listen: 127.0.0.1:0\nlimits:\n  l: { key: ip, rate: lots }\n',
-    );
+    replaceFile(gateway.configFile, 'listen: 127.0.0.1:0\nlimits:\n  l: { key: ip, rate: lots }\n');
     await eventually('it is rejected', async () => (await reloads(gateway, 'failure')) === 1);
     await eventually('it is logged', () => gateway.stdout().includes('reload failed'));
     assert.match(
