@@ -10,10 +10,11 @@ import { Evictions } from '../../src/redis/evictions.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import type { RunningApp } from '../support/app.ts';
 import { logLines, startApp } from '../support/app.ts';
+import { ENDLESS } from '../support/endless-window.ts';
 import { eventually } from '../support/eventually.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { metric } from '../support/metrics.ts';
-import { PATIENCE } from '../support/patience.ts';
+import { PATIENCE, PATIENCE_MS } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
 
@@ -48,7 +49,7 @@ describe('an evicted counter', { concurrency: true }, () => {
       await using redis = await startRedis();
       await evictOtherKey(redis);
       await using upstream = await startUpstream();
-      await using gateway = await start(redis, upstream.url, { rate: '5/7d', algorithm });
+      await using gateway = await start(redis, upstream.url, { rate: `5/${ENDLESS}`, algorithm });
       // Replies round the level of a token bucket, so the loss of a single unit is not noticed.
       await request({ port: gateway.port });
       await request({ port: gateway.port });
@@ -69,7 +70,7 @@ it('missing counters count only if their node has evicted keys, with one warning
   const runner = new RedisConnection({
     address: { host: '127.0.0.1', port: redis.port, database: 0 },
     access: NO_CREDENTIALS,
-    timeoutMs: 20_000,
+    timeoutMs: PATIENCE_MS,
     clientName: 'test',
     clock: systemClock,
     logger: silentLogger,

@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { program } from 'commander';
+import { MID_MONTH } from '../support/endless-window.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { FROM_SOURCES } from '../support/gateway-process.ts';
@@ -33,9 +34,6 @@ const BUSY_PAUSE_MS = 100;
  */
 const MISCOUNTED_PER_RESTART = { redis: 0, peers: 2 };
 
-/** In this time zone, the month does not end within the next twelve hours. */
-const TIME_ZONE = new Date().getUTCHours() < 12 ? 'UTC' : 'Etc/GMT+12';
-
 /** Asserts that an instance knows something that was written earlier. */
 type Expectation = (instance: Gateway) => Promise<void>;
 /** Writes state through `writer`, for API keys that contain `name`. */
@@ -54,7 +52,7 @@ const QUOTAS: Scenario = {
     key: 'header:x-api-key',
     rate: `${QUOTA}/1mo`,
     plans: { pro: { rate: `${PRO_QUOTA}/1mo` } },
-    calendar: { timeZone: TIME_ZONE },
+    calendar: MID_MONTH,
   },
   writes: [writeCounter, writeReset, writeCustomer, writeBlock],
 };

@@ -11,9 +11,10 @@ import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import type { TokenCounts } from '../../support/llm-formats.ts';
 import { LLM_FORMATS } from '../../support/llm-formats.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { readPage, readRecipe } from '../markdown.ts';
-import { configOf, GUIDES, readFinalFile, readSteps, readStepsFrom } from './guide.ts';
+import { configOf, GUIDES, inMidMonth, readFinalFile, readSteps, readStepsFrom } from './guide.ts';
 
 const GUIDE = GUIDES.budgets;
 const MODEL = 'gpt-4o';
@@ -54,8 +55,8 @@ async function startTeam(file: string) {
   const provider = stack.use(await startModelServer());
   const own = stack.use(await startModelServer());
   const redis = stack.use(await startRedis());
-  const config = configOf(file.replace(/\$\{OPENAI_API_KEY\}/g, 'sk-provider'), {
-    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: 10s`,
+  const config = configOf(inMidMonth(file).replace(/\$\{OPENAI_API_KEY\}/g, 'sk-provider'), {
+    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
     'https://api.openai.com': provider.url,
     'http://127.0.0.1:8000': own.url,
     'llm-price': COST,

@@ -1,5 +1,6 @@
 /** Reads the guides that grow one file step by step. Each step shows the whole file. */
 import { parse } from 'yaml';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { readPage } from '../markdown.ts';
 
 export const GUIDES = {
@@ -45,6 +46,14 @@ export function readFinalFile(guide: string): string {
   const last = readSteps(guide).at(-1);
   if (last === undefined) throw new Error(`${guide} has no step with a file`);
   return last.text;
+}
+
+/** Gives the monthly limits of a file the calendar {@link MID_MONTH}, so that no month ends. */
+export function inMidMonth(file: string): string {
+  const firstDay = `firstDay: ${MID_MONTH.firstDay}`;
+  return file
+    .replaceAll('firstDay: 1 }', `${firstDay} }`)
+    .replaceAll('/1mo,', `/1mo, calendar: { ${firstDay} },`);
 }
 
 /**

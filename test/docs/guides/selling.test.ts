@@ -15,7 +15,7 @@ import { LLM_FORMATS, totalOf } from '../../support/llm-formats.ts';
 import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { readPage } from '../markdown.ts';
-import { configOf, GUIDES, readFinalFile, readStepsFrom } from './guide.ts';
+import { configOf, GUIDES, inMidMonth, readFinalFile, readStepsFrom } from './guide.ts';
 
 const GUIDE = GUIDES.selling;
 const FREE = { team: 'acme' };
@@ -45,7 +45,7 @@ async function startShop(file: string, handler = respondWithStatus): Promise<Sho
   await using stack = new AsyncDisposableStack();
   const redis = stack.use(await startRedis());
   const server = stack.use(await startUpstream(handler));
-  const config = configOf(file, {
+  const config = configOf(inMidMonth(file), {
     '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
     'http://127.0.0.1:3000': server.url,
     'http://127.0.0.1:8000': server.url,

@@ -11,6 +11,7 @@ import { accessibilityErrors } from '../../admin/axe.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
 import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
@@ -51,7 +52,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       limits: {
         'per-client': { key: 'header:x-api-key|ip', rate: '5/1m' },
         login: { key: 'ip', rate: '3/1m', mode: 'shadow', sharing: 'local' },
-        monthly: { key: 'ip', rate: ['900/1m', '1000/1mo'] },
+        monthly: { key: 'ip', rate: ['900/1m', '1000/1mo'], calendar: MID_MONTH },
       },
     };
     gateway = await startApp(config);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Upstream } from '../../support/http.ts';
@@ -49,7 +50,12 @@ describe('a customer', () => {
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['monthly'] }],
       limits: {
-        monthly: { key: 'header:x-api-key', rate: '3/1mo', plans: { pro: { rate: '5/1mo' } } },
+        monthly: {
+          key: 'header:x-api-key',
+          rate: '3/1mo',
+          calendar: MID_MONTH,
+          plans: { pro: { rate: '5/1mo' } },
+        },
       },
       ...shared,
     });

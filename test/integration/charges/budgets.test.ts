@@ -5,6 +5,7 @@ import { it } from 'node:test';
 import { topLines } from '../../../src/cli/top-table.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Reply, Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
@@ -64,7 +65,13 @@ function leaves(app: RunningApp, amount: string): Promise<unknown> {
 it('a ban does not change the amount that is left of a budget', async () => {
   await using provider = await startProvider();
   const ban = { for: '10m', after: 1 };
-  const limit = { key: 'ip', rate: ['$0.003501/1h', '$1/1mo'], reserve: 0, ban };
+  const limit = {
+    key: 'ip',
+    rate: ['$0.003501/1h', '$1/1mo'],
+    reserve: 0,
+    calendar: MID_MONTH,
+    ban,
+  };
   await using app = await startApp(configOf(provider, limit));
   await chat(app);
   await leaves(app, '0.000000');
@@ -78,7 +85,7 @@ it('a ban does not change the amount that is left of a budget', async () => {
 it('a large budget is exact in Redis, and is shown as money', async () => {
   await using redis = await startRedis();
   await using provider = await startProvider();
-  const config = configOf(provider, { rate: '$50000/1mo' });
+  const config = configOf(provider, { rate: '$50000/1mo', calendar: MID_MONTH });
   await using app = await startApp({ ...config, redis: { url: redis.url, timeout: PATIENCE } });
 
   const reply = await chat(app);
@@ -99,7 +106,7 @@ it('a large budget is exact in Redis, and is shown as money', async () => {
 
 it('a model without a price is refused, and a budget that is used up is named', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '$0.003/1mo' }));
+  await using app = await startApp(configOf(provider, { rate: '$0.003/1mo', calendar: MID_MONTH }));
 
   const unpriced = await chat(app, 'invented');
   assert.equal(unpriced.status, 400);
@@ -126,12 +133,14 @@ it('the admin API accepts only overrides in money that the algorithm can hold', 
 
 it('a reload from tokens to money keeps neither counters nor overrides', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '9000/1mo', cost: 'llm-tokens' }));
+  await using app = await startApp(
+    configOf(provider, { rate: '9000/1mo', calendar: MID_MONTH, cost: 'llm-tokens' }),
+  );
   await admin(app, 'PUT', '/v1/limits/budget/overrides/ann', { rate: '5000/1mo' });
   assert.equal((await chat(app)).status, 200);
 
   const before = JSON.parse(readFileSync(app.configFile, 'utf8')) as object;
-  const budget = configOf(provider, { rate: '$1/1mo' });
+  const budget = configOf(provider, { rate: '$1/1mo', calendar: MID_MONTH });
   writeFileSync(app.configFile, JSON.stringify({ ...before, ...budget }));
   assert.equal((await admin(app, 'POST', '/v1/reload', {})).status, 200);
 
@@ -141,7 +150,7 @@ it('a reload from tokens to money keeps neither counters nor overrides', async (
 
 it('a reload applies a changed price', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '$1/1mo' }));
+  await using app = await startApp(configOf(provider, { rate: '$1/1mo', calendar: MID_MONTH }));
 
   writeFileSync(app.configFile, readFileSync(app.configFile, 'utf8').replace('$2.50', '$5'));
   assert.equal((await admin(app, 'POST', '/v1/reload', {})).status, 200);

@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { PATIENCE } from '../../support/patience.ts';
@@ -26,6 +27,8 @@ const KEYS = {
   shared: 'header:authorization|header:x-api-key',
   combined: ['header:authorization', 'method'],
 };
+/** The first day of a customer's months, which differs from that of the limits. */
+const OWN_FIRST_DAY = MID_MONTH.firstDay + 1;
 const OVERRIDES = [
   { key: 'in-file', rate: '2000/1mo' },
   { key: 'partner-*', rate: '3000/1mo' },
@@ -38,7 +41,7 @@ describe('a key in Authorization, without plans or customers', () => {
   before(async () => {
     const limits = Object.entries(KEYS).map(([name, key]) => {
       const overrides = name === 'alone' || name === 'first' ? OVERRIDES : [];
-      return [name, { key, rate: '1000/1mo', overrides }];
+      return [name, { key, rate: '1000/1mo', overrides, calendar: MID_MONTH }];
     });
     redis = await startRedis();
     app = await startApp({
@@ -79,7 +82,7 @@ describe('a key in Authorization, without plans or customers', () => {
   }
 
   it('has one row with the label, the hash and the first day of its record', async () => {
-    await put('/v1/customers/header:authorization=k1', { label: 'ACME', firstDay: 20 });
+    await put('/v1/customers/header:authorization=k1', { label: 'ACME', firstDay: OWN_FIRST_DAY });
     for (const limit of Object.keys(KEYS)) {
       for (const spelling of ['Bearer k1', 'bearer  k1', 'Token k1', 'k1']) {
         await send(limit, spelling);
@@ -89,7 +92,7 @@ describe('a key in Authorization, without plans or customers', () => {
     for (const limit of Object.keys(KEYS)) {
       const { key, from } = await rowOf(limit, 'ACME', 4);
       assert.equal(key.split(',')[0], hashText('k1'), limit);
-      assert.match(from, /-20T00:00/, limit);
+      assert.match(from, new RegExp(`-0?${OWN_FIRST_DAY}T00:00`), limit);
     }
   });
 
@@ -136,6 +139,7 @@ describe('a budget in money', () => {
         budget: {
           key: 'header:authorization',
           rate: '$50/1mo',
+          calendar: MID_MONTH,
           cost: { 'llm-price': { defaultPrice: { input: 2, output: 10 } } },
         },
       },
@@ -182,7 +186,7 @@ describe('a budget in money', () => {
 describe('the usage list', () => {
   it('has the quota of each customer and the percentage used, unless it is unknown', async () => {
     const key = 'header:x-api-key';
-    const rate = ['100/1d', '300/1mo'];
+    const quota = { rate: ['100/12h', '300/1mo'], calendar: MID_MONTH };
     const plans = { pro: { rate: '400/1mo' }, internal: { unlimited: true } };
     await using redis = await startRedis();
     await using app = await startApp({
@@ -190,13 +194,13 @@ describe('the usage list', () => {
       customers: key,
       routes: [{ respond: { status: 204 }, limits: ['monthly', 'patterns', 'by-method'] }],
       limits: {
-        monthly: { key, rate, plans, overrides: [{ key: 'in-file', rate: '50/1mo' }] },
-        patterns: { key, rate, overrides: [{ key: 'in-*', rate: '50/1mo' }] },
-        'by-method': { key: 'method', rate, plans },
+        monthly: { key, ...quota, plans, overrides: [{ key: 'in-file', rate: '50/1mo' }] },
+        patterns: { key, ...quota, overrides: [{ key: 'in-*', rate: '50/1mo' }] },
+        'by-method': { key: 'method', ...quota, plans },
       },
     });
     const records = {
-      '/v1/customers/header:x-api-key=pro': { plan: 'pro', firstDay: 20 },
+      '/v1/customers/header:x-api-key=pro': { plan: 'pro', firstDay: OWN_FIRST_DAY },
       '/v1/customers/header:x-api-key=internal': { plan: 'internal' },
       '/v1/limits/monthly/overrides/raised': { rate: '1000/1mo' },
     };
@@ -242,7 +246,9 @@ describe('the usage list', () => {
     await using app = await startApp({
       redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
-      limits: { monthly: { key: 'header:authorization', rate: '300/1mo', overrides } },
+      limits: {
+        monthly: { key: 'header:authorization', rate: '300/1mo', overrides, calendar: MID_MONTH },
+      },
     });
 
     await request({ port: app.port, headers: { authorization: 'Bearer partner' } });

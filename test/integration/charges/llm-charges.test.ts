@@ -5,8 +5,10 @@ import { connect } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const INPUT_TOKENS = 20;
@@ -76,7 +78,9 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
     upstreams: { llm: { servers: [upstream.url], ...settings.upstream } },
     redis: settings.redis,
     routes: [{ upstream: 'llm', limits: ['tokens'] }],
-    limits: { tokens: { key: 'header:x-api-key', cost: 'llm-tokens', ...limit } },
+    limits: {
+      tokens: { key: 'header:x-api-key', cost: 'llm-tokens', calendar: MID_MONTH, ...limit },
+    },
   });
   stack.use(app);
 
@@ -107,7 +111,7 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
 describe('charges of LLM calls', { concurrency: true }, () => {
   it('a call that times out on a new instance costs little, and is not invoiced', async () => {
     await using stack = new AsyncDisposableStack();
-    const redis = { url: stack.use(await startRedis()).url, timeout: '30s' };
+    const redis = { url: stack.use(await startRedis()).url, timeout: PATIENCE };
     const upstream = { timeout: '100ms' };
     const gateway = await start(stack, { rate: '100000000/1mo' }, { redis, upstream });
     assert.equal(await gateway.chat('a', { waits: true }), 504);
@@ -142,7 +146,7 @@ describe('charges of LLM calls', { concurrency: true }, () => {
 
   it('a guess holds the rest of a quota at every instance, until its call ends', async () => {
     await using stack = new AsyncDisposableStack();
-    const redis = { url: stack.use(await startRedis()).url, timeout: '30s' };
+    const redis = { url: stack.use(await startRedis()).url, timeout: PATIENCE };
     const limit = { rate: '500/1mo', onFailure: 'deny' };
     const first = await start(stack, limit, { redis });
     const second = await start(stack, limit, { redis });

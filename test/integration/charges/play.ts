@@ -4,6 +4,7 @@ import { createHash, randomUUID } from 'node:crypto';
 import { request as httpRequest } from 'node:http';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { request } from '../../support/http.ts';
 import { LLM_FORMATS } from '../../support/llm-formats.ts';
 import { PATIENCE } from '../../support/patience.ts';
@@ -106,8 +107,6 @@ function configOf(limit: object, provider: Provider, redis: Redis): object {
   const servers = [provider.url];
   const limits = ['llm'];
   const timeouts = Object.entries(TIMEOUTS);
-  // The period must not end during the test.
-  const firstDay = new Date().getUTCDate() < 15 ? 21 : 7;
   return {
     redis: { url: redis.url, timeout: PATIENCE, keyPrefix: randomUUID() },
     upstreams: {
@@ -123,7 +122,7 @@ function configOf(limit: object, provider: Provider, redis: Redis): object {
       })),
       { upstream: 'patient', limits },
     ],
-    limits: { llm: { key: 'header:x-api-key', calendar: { firstDay }, ...limit } },
+    limits: { llm: { key: 'header:x-api-key', calendar: MID_MONTH, ...limit } },
   };
 }
 

@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
@@ -57,10 +58,10 @@ describe('a budget', () => {
 
     const budget = { key: 'header:x-api-key', cost: { 'llm-price': { prices: PRICES } } };
     const limits = {
-      monthly: { ...budget, rate: '$1/1mo' },
+      monthly: { ...budget, rate: '$1/1mo', calendar: MID_MONTH },
       sliding: { ...budget, rate: '$1/1h' },
       local: { ...budget, rate: '$1/1h', sharing: 'local' },
-      strict: { ...budget, rate: '$1/1mo', reserve: 'max' },
+      strict: { ...budget, rate: '$1/1mo', calendar: MID_MONTH, reserve: 'max' },
     };
     app = await startApp({
       redis: { url: redis.url, timeout: PATIENCE },

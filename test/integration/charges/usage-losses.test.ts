@@ -5,13 +5,15 @@ import { gzipSync } from 'node:zlib';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const PATH = '/v1/limits/monthly/usage';
-const MONTHLY = { key: 'header:x-api-key', rate: '1000/1mo' };
+const MONTHLY = { key: 'header:x-api-key', rate: '1000/1mo', calendar: MID_MONTH };
 
 interface Usage {
   readonly usage: { key: string; units: number; incompleteSince?: string }[];
@@ -20,7 +22,7 @@ interface Usage {
 
 function start(redis: Redis, settings: object = {}): Promise<RunningApp> {
   return startApp({
-    redis: { url: redis.url, timeout: '5s' },
+    redis: { url: redis.url, timeout: PATIENCE },
     routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
     limits: { monthly: MONTHLY },
     ...settings,

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { request } from '../../support/http.ts';
@@ -9,7 +10,7 @@ import { request } from '../../support/http.ts';
 const MONTHLY = {
   key: 'header:x-api-key',
   rate: '1000/1mo',
-  calendar: { timeZone: 'Europe/Berlin', firstDay: 15 },
+  calendar: { timeZone: 'Europe/Berlin', firstDay: MID_MONTH.firstDay },
 };
 
 describe('customers', () => {
@@ -39,7 +40,8 @@ describe('customers', () => {
         timeStyle: 'short',
         timeZone: 'Europe/Berlin',
       });
-      assert.match(reset.format(new Date(resetsAt)), /^15\/.*, 00:00$/);
+      const midnight = new RegExp(`^0?${MID_MONTH.firstDay}/.*, 00:00$`);
+      assert.match(reset.format(new Date(resetsAt)), midnight);
     }
   });
 });

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { blockCommand } from '../../../src/cli/block.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { freePort } from '../../support/free-port.ts';
 import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -51,7 +52,7 @@ describe('the data directory', () => {
     startApp({
       data,
       routes: [{ respond: {}, limits: ['monthly'] }],
-      limits: { monthly: { key: 'header:x-api-key', rate: '1/1mo' } },
+      limits: { monthly: { key: 'header:x-api-key', rate: '1/1mo', calendar: MID_MONTH } },
       ...settings,
     });
 

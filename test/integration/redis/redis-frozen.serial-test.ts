@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ENDLESS } from '../../support/endless-window.ts';
+import { ENDLESS, MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { startUpstream } from '../../support/http.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -71,7 +71,7 @@ describe('Redis frozen under load', { concurrency: false }, () => {
     const fleet = await startFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
-      limit: { rate: '1000/1mo' },
+      limit: { rate: '1000/1mo', calendar: MID_MONTH },
       redisTimeout: '50ms',
       gateways: 1,
     });

@@ -6,6 +6,7 @@ import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';
 import type { Redis } from '../../support/redis.ts';
@@ -27,7 +28,7 @@ function start(redis: object): Promise<RunningApp> {
   return startApp({
     redis: { ...redis, timeout: '10s' },
     routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
-    limits: { monthly: { key: 'header:x-api-key', rate: `${LIMIT}/1mo` } },
+    limits: { monthly: { key: 'header:x-api-key', rate: `${LIMIT}/1mo`, calendar: MID_MONTH } },
   });
 }
 

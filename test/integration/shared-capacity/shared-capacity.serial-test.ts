@@ -11,8 +11,9 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse } from 'yaml';
 import { seededRandom } from '../../../src/core/random.ts';
-import { GUIDES, readFinalFile } from '../../docs/guides/guide.ts';
+import { GUIDES, inMidMonth, readFinalFile } from '../../docs/guides/guide.ts';
 import { readRecipe } from '../../docs/markdown.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
@@ -55,7 +56,7 @@ interface Recipe {
 }
 
 function recipeOf(title: string, guide: string): Recipe {
-  return parse(readRecipe(title, guide));
+  return parse(inMidMonth(readRecipe(title, guide)));
 }
 
 /** Returns the guide's file without the limits of each tenant, so that `fair` alone must hold. */
@@ -274,7 +275,12 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
 
   it('does not use up the tokens that all customers share', async () => {
     const recipe = recipeOf('5. Sell LLM tokens', SELLING);
-    addLimit(recipe, 'shared', { key: 'global', rate: '1000000000/1mo', cost: 'llm-tokens' });
+    addLimit(recipe, 'shared', {
+      key: 'global',
+      rate: '1000000000/1mo',
+      calendar: MID_MONTH,
+      cost: 'llm-tokens',
+    });
 
     await using site = await startSite(recipe, 'authorization');
     await attackBudget(site, 'tokens', 1);
@@ -286,7 +292,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
     const microdollarsPerToken = 1000;
     const recipe = recipeOf('1. Give each person a budget', GUIDES.budgets);
     recipe.limits['budget'] = { ...recipe.limits['budget'], cost };
-    addLimit(recipe, 'shared', { key: 'global', rate: '$1000000/1mo', cost });
+    addLimit(recipe, 'shared', { key: 'global', rate: '$1000000/1mo', calendar: MID_MONTH, cost });
 
     await using site = await startSite(recipe, 'authorization');
     await attackBudget(site, 'budget', microdollarsPerToken);

@@ -15,6 +15,7 @@ import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { formatRequest, request } from '../../support/http.ts';
 import { destroySession, openSession } from '../../support/node-http2.ts';
@@ -74,7 +75,13 @@ async function start(t: TestContext, options: Options = {}) {
   await once(server.listen(0, '127.0.0.1').unref(), 'listening');
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 
-  const tokens = { key: 'global', rate: `${QUOTA}/1mo`, cost: 'llm-tokens', ...options.tokens };
+  const tokens = {
+    key: 'global',
+    rate: `${QUOTA}/1mo`,
+    calendar: MID_MONTH,
+    cost: 'llm-tokens',
+    ...options.tokens,
+  };
   const limits = { tokens, ...options.limits };
   const app = await startApp({
     log: { access: 1 },

@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
 import { logLines, startApp } from '../../support/app.ts';
+import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const QUOTA = 100_000;
@@ -22,10 +24,10 @@ async function startRequest(redisArgs: readonly string[]) {
   const quota = { key: 'global', rate: `${QUOTA}/1mo`, cost: { response: 'header:x-credits' } };
   const config = {
     log: { access: 'off' },
-    redis: { url: redis.url, timeout: '5s' },
+    redis: { url: redis.url, timeout: PATIENCE },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: ['quota'] }],
-    limits: { quota: { ...quota, sharing: 'redis' } },
+    limits: { quota: { ...quota, sharing: 'redis', calendar: MID_MONTH } },
   };
   const gateway = stack.use(await startApp(config));
 
