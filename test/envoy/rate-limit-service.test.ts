@@ -16,7 +16,7 @@ import type { Descriptor as EncodedDescriptor } from '../support/rate-limit-serv
 import { encodeRequest } from '../support/rate-limit-service.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
-import { assertEndOfWindow } from './end-of-window.ts';
+import { assertEndOfWindow, clockInMidYear } from './end-of-window.ts';
 
 const LIMITS = `
 domain: d
@@ -41,6 +41,9 @@ descriptors:
 `;
 const CODES = ['UNKNOWN', 'OK', 'OVER_LIMIT'];
 const UNITS = ['UNKNOWN', 'SECOND', 'MINUTE', 'HOUR', 'DAY', 'MONTH', 'YEAR', 'WEEK'];
+
+/** It stops during each call, because the service waits only milliseconds for a fast Redis. */
+const clock = clockInMidYear();
 
 interface Descriptor extends Omit<EncodedDescriptor, 'entries'> {
   /** `key=value,key=value` */
@@ -69,7 +72,10 @@ class Service implements AsyncDisposable {
     const config = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
     if (limits !== '') writeFileSync(join(config, 'limits.yaml'), limits);
     const rateLimitService = { listen: '127.0.0.1:0', config, ...settings };
-    const app = await startApp({ redis: { url: redis.url, timeout: PATIENCE }, rateLimitService });
+    const app = await startApp(
+      { redis: { url: redis.url, timeout: PATIENCE }, rateLimitService },
+      clock,
+    );
     rmSync(config, { recursive: true });
     return new Service(app);
   }
@@ -87,10 +93,12 @@ class Service implements AsyncDisposable {
   }
 
   call(method: string, message: Buffer): Promise<Message> {
-    return new Promise((resolve, reject) => {
+    return clock.whileStopped(() => {
+      const { promise, resolve, reject } = Promise.withResolvers<Message>();
       const done = (error: ServiceError | null, reply: Message | undefined): void =>
         reply === undefined ? reject(error) : resolve(reply);
       this.#client.makeUnaryRequest(method, (bytes: Buffer) => bytes, readMessage, message, done);
+      return promise;
     });
   }
 
@@ -112,12 +120,10 @@ class Service implements AsyncDisposable {
   }
 
   json(body: unknown): Promise<{ readonly status: number; text(): string }> {
-    return request({
-      port: this.port,
-      method: 'POST',
-      path: '/json',
-      body: typeof body === 'string' ? body : JSON.stringify(body),
-    });
+    const text = typeof body === 'string' ? body : JSON.stringify(body);
+    return clock.whileStopped(() =>
+      request({ port: this.port, method: 'POST', path: '/json', body: text }),
+    );
   }
 }
 

@@ -6,11 +6,12 @@ import type { Decision, LimiterOptions } from '../../src/library/types/index.d.t
 import { startApp } from '../support/app.ts';
 import { eventually } from '../support/eventually.ts';
 import { request } from '../support/http.ts';
+import { PATIENCE, PATIENCE_MS } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 
-/** A busy machine must not cause fallbacks. */
-const PATIENT = '5s';
+/** Limiters with different timeouts have connections of their own, like separate processes. */
+const THREE_TIMEOUTS = [0, 1, 2].map((less) => `${PATIENCE_MS - less}ms`);
 
 /** Collects warnings and errors. */
 function logger() {
@@ -30,7 +31,7 @@ function allowedOf(decisions: readonly Decision[]): number {
  */
 function limiterOn(
   { url }: Redis,
-  { timeout = PATIENT, ...options }: LimiterOptions & { readonly timeout?: string },
+  { timeout = PATIENCE, ...options }: LimiterOptions & { readonly timeout?: string },
 ) {
   return createLimiter({ name: 'api', logger: logger(), redis: { url, timeout }, ...options });
 }
@@ -38,9 +39,7 @@ function limiterOn(
 describe('take', () => {
   it('admits exactly the limit, over all limiters, from the first call on', async () => {
     await using redis = await startRedis();
-    const limiters = [PATIENT, '6s', '7s'].map((timeout) =>
-      limiterOn(redis, { rate: '100/1m', timeout }),
-    );
+    const limiters = THREE_TIMEOUTS.map((timeout) => limiterOn(redis, { rate: '100/1m', timeout }));
     const calls = Array.from(
       { length: 600 },
       (_, i) => limiters[i % 3]?.take('user-1') as Promise<Decision>,
@@ -65,7 +64,7 @@ describe('take', () => {
     ) as {
       [name: string]: { key: string | readonly string[]; rate: '4/1m' };
     };
-    const config = { url: redis.url, timeout: PATIENT };
+    const config = { url: redis.url, timeout: PATIENCE };
     const routes = Object.keys(keys).map((name) => ({
       match: { path: `/${name}` },
       respond: {},
@@ -96,7 +95,7 @@ describe('take', () => {
     await using redis = await startRedis();
     const api = { key: 'header:x-api-key', rate: '5/1m', plans: { pro: { rate: '50/1m' } } };
     const config = {
-      redis: { url: redis.url, timeout: PATIENT },
+      redis: { url: redis.url, timeout: PATIENCE },
       limits: { api },
       routes: [{ respond: {}, limits: ['api'] }],
     };
@@ -265,9 +264,7 @@ describe('several limiters', () => {
 describe('outages', { concurrency: true }, () => {
   it('Redis crashes under load: no call fails, and the excess is within its bound', async () => {
     await using redis = await startRedis();
-    const limiters = ['250ms', '251ms', '252ms'].map((timeout) =>
-      limiterOn(redis, { rate: '30/1h', timeout }),
-    );
+    const limiters = THREE_TIMEOUTS.map((timeout) => limiterOn(redis, { rate: '30/1h', timeout }));
     const takeAll = (): Promise<Decision[]> => Promise.all(limiters.map(({ take }) => take('a')));
     const scores = async (): Promise<readonly number[]> =>
       (await redis.cli('ZRANGE', 'sluice:{fleet}:instances', '0', '-1', 'WITHSCORES'))
@@ -303,7 +300,7 @@ describe('outages', { concurrency: true }, () => {
       name: 'api',
       rate: '5/1m',
       logger: log,
-      redis: redis.url.replace('//', '//:wrong@'),
+      redis: { url: redis.url.replace('//', '//:wrong@'), timeout: PATIENCE },
     });
     assert.equal(
       allowedOf(await Promise.all(Array.from({ length: 9 }, () => limiter.take('a')))),

@@ -3,61 +3,36 @@ import { after, before, describe, it } from 'node:test';
 import type { LimitConfig } from '../../src/config/config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { systemRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import type { SharingName } from '../../src/core/types.ts';
 import type { CompiledLimits } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
-import { RedisConnection } from '../../src/redis/connections/redis-connection.ts';
-import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
-import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
+import type { TestGateway } from '../integration/redis/redis-gateways.ts';
+import { gatewayOn } from '../integration/redis/redis-gateways.ts';
 import { ENDLESS_MS } from '../support/endless-window.ts';
 import { eventually } from '../support/eventually.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
+import { startRedis } from '../support/redis.ts';
 import { concurrency, facts, field, limit } from './setup.ts';
 
-// Windows of 10,000 days, aligned to Unix time, so none ends during a test.
 const TIMEOUT_MS = 500;
 
 describe('with a real Redis', () => {
   let redis: Redis;
-  let connection: RedisConnection;
-  let strategy: RedisStrategy;
-
   before(async () => {
     redis = await startRedis();
-    connection = new RedisConnection({
-      address: { host: '127.0.0.1', port: redis.port, database: 0 },
-      access: NO_CREDENTIALS,
-      timeoutMs: TIMEOUT_MS,
-      clientName: 'test',
-      clock: systemClock,
-      logger: silentLogger,
-    });
-    strategy = new RedisStrategy({
-      clock: systemClock,
-      store: new RedisStore(connection, redisKeys('limiter-test')),
-      random: systemRandom,
-      instance: 'test',
-      liveInstances: () => 2,
-      timeoutMs: TIMEOUT_MS,
-      telemetry: silentTelemetry,
-      logger: silentLogger,
-    });
-    await connection.start();
-    await strategy.start();
   });
-  after(async () => {
-    await strategy.close();
-    connection.close();
-    await redis.stop();
-  });
+  after(() => redis.stop());
 
-  function compile(...limits: LimitConfig[]): CompiledLimits {
+  function connect(timeoutMs: number): Promise<TestGateway> {
+    const address = { host: '127.0.0.1', port: redis.port, database: 0 };
+    return gatewayOn(address, { timeoutMs, instances: 2 });
+  }
+
+  function compile({ strategy }: TestGateway, ...limits: LimitConfig[]): CompiledLimits {
     const local = new LocalStrategy({
       clock: systemClock,
       maxKeys: 1_000,
@@ -77,6 +52,7 @@ describe('with a real Redis', () => {
   }
 
   it('two instances with two strategies allow exactly the limit, and refund denials', async () => {
+    await using gateway = await connect(PATIENCE_MS);
     const own = limit({
       name: 'own',
       algorithm: 'fixed-window',
@@ -88,7 +64,7 @@ describe('with a real Redis', () => {
       rates: [{ count: 100, windowMs: ENDLESS_MS }],
     });
     const held = concurrency({ name: 'held', sharing: 'redis', max: 1_000 });
-    const instances = [compile(own, shared, held), compile(own, shared, held)];
+    const instances = [compile(gateway, own, shared, held), compile(gateway, own, shared, held)];
     const outcomes = await Promise.all(
       instances.flatMap((compiled) => {
         const set = compiled.set([{ name: 'own' }, { name: 'shared' }, { name: 'held' }]);
@@ -111,7 +87,9 @@ describe('with a real Redis', () => {
   });
 
   it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
+    await using gateway = await connect(TIMEOUT_MS);
     const compiled = compile(
+      gateway,
       limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: ENDLESS_MS }] }),
     );
     const set = compiled.set([{ name: 'frozen' }]);

@@ -10,6 +10,7 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
 import { eventually } from '../support/eventually.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 import { startRedis } from '../support/redis.ts';
 import { marksOn, noMarks } from './marked-redis.ts';
 
@@ -94,7 +95,7 @@ describe('heartbeats in Redis', () => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },
-      { timeoutMs: 2_000 },
+      { timeoutMs: PATIENCE_MS },
     );
     const keys = redisKeys('team');
     const clock = new VirtualClock();

@@ -10,6 +10,7 @@ import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
 import { marksOn, noMarks } from './marked-redis.ts';
@@ -107,7 +108,7 @@ describe('the heartbeats of a fleet', () => {
   it('keep their registrations if a new instance has a short TTL', async () => {
     await using redis = await startRedis();
     const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-    await using gateway = await gatewayOn(address, { timeoutMs: 5_000 });
+    await using gateway = await gatewayOn(address, { timeoutMs: PATIENCE_MS });
     await register(redis, LARGE);
 
     const clock = new VirtualClock();

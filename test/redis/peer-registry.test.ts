@@ -7,6 +7,7 @@ import { RedisConnection } from '../../src/redis/connections/redis-connection.ts
 import { PeerRegistry } from '../../src/redis/peer-registry.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { eventually } from '../support/eventually.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
 
 const keys = redisKeys('team');
@@ -19,7 +20,7 @@ async function redisWith(count: number) {
   const connection = new RedisConnection({
     address: { host: '127.0.0.1', port: redis.port, database: 0 },
     access: NO_CREDENTIALS,
-    timeoutMs: 20_000,
+    timeoutMs: PATIENCE_MS,
     clientName: 'test',
     clock: systemClock,
     logger: silentLogger,

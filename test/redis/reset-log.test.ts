@@ -10,6 +10,7 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
+import { PATIENCE_MS } from '../support/patience.ts';
 import { startRedis } from '../support/redis.ts';
 import { marksOn } from './marked-redis.ts';
 
@@ -23,7 +24,7 @@ function resetsOf(count: number, prefix: string): CounterReset[] {
 it('an instance reads each reset since its start, page by page', async () => {
   await using redis = await startRedis();
   const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-  await using gateway = await gatewayOn(address, { timeoutMs: 30_000 });
+  await using gateway = await gatewayOn(address, { timeoutMs: PATIENCE_MS });
   const runner = gateway.connection;
   const keys = redisKeys('team');
   const store = new RedisStore(runner, keys);

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test';
 import { startApp } from '../../support/app.ts';
 import type { Reply } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import { startRedis } from '../../support/redis.ts';
 import { readPage } from '../markdown.ts';
 import { configOf, GUIDES, readFinalFile, readSteps, readStepsFrom } from './guide.ts';
@@ -26,7 +27,7 @@ async function startWithProvider(file: string) {
   );
   const redis = stack.use(await startRedis());
   const config = configOf(file, {
-    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: 10s`,
+    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
     'https://api.example.com': provider.url,
   });
   const { port } = stack.use(await startApp(config));

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
-import { systemClock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
@@ -15,24 +14,28 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
 import { gatewayOn } from '../../integration/redis/redis-gateways.ts';
+import { ENDLESS_MS } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { StoppableClock } from '../../support/stoppable-clock.ts';
 
 /** What Envoy sends by default. */
 const ENVOY_MS = 20;
 const DAY_MS = 86_400_000;
-const YEAR_MS = 365 * DAY_MS;
+/** Counters wait for Redis only twice as long as it usually takes, whatever the timeout is. */
+const realClock = new StoppableClock();
 let names = 0;
 
-/** One unit of 10 per year, on a new counter. */
+/** One unit of 10, on a new counter. */
 function hitsOf(options: Partial<Hits> = {}): Hits {
   const flags = { isRefund: false, isForced: false, shadow: false };
   return {
     counter: `test_key_${++names}_`,
     limit: 10,
-    windowMs: YEAR_MS,
+    windowMs: ENDLESS_MS,
     units: 1,
     ...flags,
     ...options,
@@ -46,7 +49,7 @@ interface Settings {
 
 type Source = Pick<TestGateway, 'connection' | 'strategy'>;
 
-function optionsFor({ connection, strategy }: Source, clock: Clock = systemClock) {
+function optionsFor({ connection, strategy }: Source, clock: Clock = realClock) {
   return {
     ...{
       clock,
@@ -72,7 +75,7 @@ async function instanceOn(
   settings: Settings = {},
   live = 1,
 ): Promise<Instance> {
-  const gateway = await gatewayOn(where, { timeoutMs: 2_000 });
+  const gateway = await gatewayOn(where, { clock: realClock, timeoutMs: PATIENCE_MS });
   const options = { ...optionsFor(gateway), liveInstances: () => live };
   const compatible = new HitCounters({ ...SETTINGS, ...settings }, options);
   const exact = new ExactCounters({ ...SETTINGS, ...settings }, options);
@@ -89,7 +92,8 @@ function addressOf({ port }: Redis): PrimaryAddress {
 }
 
 async function countOf(counters: HitCounter, ...hits: readonly Hits[]): Promise<readonly number[]> {
-  return (await counters.add(hits, 2_000)).map(({ count }) => count);
+  const counted = await realClock.whileStopped(() => counters.add(hits));
+  return counted.map(({ count }) => count);
 }
 
 function keyOf({ counter, windowMs }: Hits): string {
@@ -109,7 +113,7 @@ describe('counters of envoyproxy/ratelimit', () => {
     await using instance = await instanceOn(addressOf(redis), { keyPrefix: 'compare_' });
     const hits = hitsOf({ counter: 'café_key_', windowMs: 60_000, units: 3 });
     const startedAt = performance.now();
-    const [counted] = await instance.compatible.add([hits]);
+    const [counted] = await realClock.whileStopped(() => instance.compatible.add([hits]));
     assert.equal(counted?.count, 3);
     assert.ok((counted?.resetMs ?? 0) > 0 && (counted?.resetMs ?? 0) <= 60_000);
     const [key = ''] = (await redis.cli('KEYS', 'compare_*')).split('\n');
@@ -156,7 +160,10 @@ describe('counters of envoyproxy/ratelimit', () => {
 
   it('report common errors, so that connections to a former primary are replaced', async () => {
     await using own = await startRedis();
-    await using gateway = await gatewayOn(addressOf(own), { timeoutMs: 2_000 });
+    await using gateway = await gatewayOn(addressOf(own), {
+      clock: realClock,
+      timeoutMs: PATIENCE_MS,
+    });
     const errors: string[] = [];
     const telemetry = {
       ...silentTelemetry,
@@ -315,18 +322,18 @@ describe('exact counters', () => {
 
   it('charge nothing if one limit denies the request', async () => {
     await using instance = await instanceOn(addressOf(redis));
-    const [day, year, tight] = [
+    const [day, endless, tight] = [
       hitsOf({ windowMs: DAY_MS }),
       hitsOf(),
       hitsOf({ windowMs: DAY_MS, limit: 1 }),
     ];
-    assert.deepEqual(await countOf(instance.exact, day, year, tight), [1, 1, 1]);
+    assert.deepEqual(await countOf(instance.exact, day, endless, tight), [1, 1, 1]);
     for (let i = 0; i < 3; i++)
-      assert.equal((await countOf(instance.exact, day, year, tight))[2], 2);
-    const full = { ...year, units: 10 };
+      assert.equal((await countOf(instance.exact, day, endless, tight))[2], 2);
+    const full = { ...endless, units: 10 };
     assert.deepEqual((await countOf(instance.exact, day, full))[1], 11);
     await eventually('all is refunded', async () => {
-      const checks = [day, year].map((hits) => ({ ...hits, units: 0 }));
+      const checks = [day, endless].map((hits) => ({ ...hits, units: 0 }));
       assert.deepEqual(await countOf(instance.exact, ...checks), [1, 1]);
       return true;
     });

@@ -5,6 +5,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { clockInMidYear } from '../../envoy/end-of-window.ts';
 import { startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
@@ -16,6 +17,9 @@ const limits = (units: number): string =>
   'domain: shop\n' +
   `descriptors: [{ key: client, rate_limit: { unit: year, requests_per_unit: ${units} } }]\n`;
 
+/** It stops during each call, because the service waits only milliseconds for a fast Redis. */
+const clock = clockInMidYear();
+
 /** The status of each of `count` requests. */
 async function ask(port: number, client: string, count: number): Promise<readonly number[]> {
   const body = JSON.stringify({
@@ -23,8 +27,12 @@ async function ask(port: number, client: string, count: number): Promise<readonl
     descriptors: [{ entries: [{ key: 'client', value: client }] }],
   });
   const statuses: number[] = [];
-  for (let i = 0; i < count; i++)
-    statuses.push((await request({ port, path: '/json', method: 'POST', body })).status);
+  for (let i = 0; i < count; i++) {
+    const reply = await clock.whileStopped(() =>
+      request({ port, path: '/json', method: 'POST', body }),
+    );
+    statuses.push(reply.status);
+  }
   return statuses;
 }
 
@@ -35,11 +43,12 @@ test('without routes, only the service listens; changed limits apply on their ow
   await using redis = await startRedis();
   const proxyPort = await freePort();
   const otherPort = await freePort();
-  await using app = await startApp({
+  const config = {
     listen: `127.0.0.1:${proxyPort}`,
     redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', http: [`127.0.0.1:${otherPort}`], config: folder },
-  });
+  };
+  await using app = await startApp(config, clock);
   assert.deepEqual(await ask(app.port, 'alice', 3), [200, 200, 429]);
   assert.deepEqual(await ask(otherPort, 'alice', 1), [429]);
   const error = await new Promise((resolve) =>
@@ -70,12 +79,13 @@ test('an instance can also be a proxy, and replaces the Unix socket left by a cr
   await new Promise<void>((resolve) => crashed.listen(`${socket}.new`, resolve));
   renameSync(`${socket}.new`, socket);
   await new Promise((resolve) => crashed.close(resolve));
-  await using app = await startApp({
+  const config = {
     redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: `unix:${socket}`, http: [`127.0.0.1:${port}`], config: folder },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app' }],
-  });
+  };
+  await using app = await startApp(config, clock);
   assert.equal((await request({ port: app.port })).status, 200);
   assert.deepEqual(await ask(port, 'alice', 2), [200, 429]);
 });
@@ -86,11 +96,12 @@ test('Redis may be on a Unix socket, and the metrics at a second path', async (t
   writeFileSync(join(folder, 'shop.yaml'), limits(1));
   const socket = join(folder, '.redis');
   await using redis = await startRedis({ args: ['--unixsocket', socket] });
-  await using app = await startApp({
+  const config = {
     admin: { listen: '127.0.0.1:0', token: 'a-token-for-the-test' },
-    redis: { url: `unix:${socket}` },
+    redis: { url: `unix:${socket}`, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', config: folder, metricsPath: '/stats/prometheus' },
-  });
+  };
+  await using app = await startApp(config, clock);
   assert.deepEqual(await ask(app.port, 'alice', 2), [200, 429]);
   await eventually(
     'Redis has the counter',

@@ -12,6 +12,7 @@ import { eventually } from '../../support/eventually.ts';
 import type { Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { PeerFleet, PeerInstance, PeerSharingName } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 
@@ -48,7 +49,7 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       instances: INSTANCES,
       // On a busy machine, leaders sometimes need more than the default of 250 ms, after which
       // `onFailure` decides.
-      peers: { timeout: '5s' },
+      peers: { timeout: PATIENCE },
       more: {
         etcd: { endpoints: [etcd.endpoint] },
         limits: Object.fromEntries(

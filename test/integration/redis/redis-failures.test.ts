@@ -12,6 +12,7 @@ import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { addSlots, startRedis } from '../../support/redis.ts';
 import { count, startFleet } from '../fleet.ts';
@@ -33,7 +34,7 @@ function config(redisUrl: string, upstream: string, limit: object = {}): object 
   return {
     log: { access: 'off' },
     // A late reply would be another failure, with messages of its own.
-    redis: { url: redisUrl, timeout: '5s' },
+    redis: { url: redisUrl, timeout: PATIENCE },
     upstreams: { app: { servers: [upstream] } },
     routes: [{ upstream: 'app', limits: ['l'] }],
     limits: { l: { key: 'ip', rate: '100000/1m', sharing: 'redis', ...limit } },

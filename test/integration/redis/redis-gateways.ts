@@ -27,6 +27,7 @@ import { eventually } from '../../support/eventually.ts';
 import { NO_CREDENTIALS } from '../../support/redis.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
 import type { RedisSentinel } from '../../support/redis-sentinel.ts';
+import { StoppableClock } from '../../support/stoppable-clock.ts';
 
 /** A fixed window that never ends, so that all charges stay readable. */
 export function forever(limit: number): Policy {
@@ -57,7 +58,7 @@ export interface TestGateway extends AsyncDisposable {
 }
 
 export interface GatewayOptions {
-  /** Of the strategy; default: the system's. */
+  /** Of the strategy. By default, it is a real clock that stands still during the start. */
   readonly clock?: Clock;
   /** Default 250, as in production. */
   readonly timeoutMs?: number;
@@ -79,7 +80,8 @@ export async function gatewayOn(
   where: RedisCluster['addresses'] | PrimaryAddress,
   options: GatewayOptions = {},
 ): Promise<TestGateway> {
-  const { clock = systemClock, timeoutMs = 250, access = NO_CREDENTIALS } = options;
+  const realClock = new StoppableClock();
+  const { clock = realClock, timeoutMs = 250, access = NO_CREDENTIALS } = options;
   const logs: string[] = [];
   const log = (fields: object, text: string): void =>
     void logs.push(`${text} ${JSON.stringify(fields)}`);
@@ -107,7 +109,7 @@ export async function gatewayOn(
     logger,
   });
   await connection.start();
-  await strategy.start();
+  await realClock.whileStopped(() => strategy.start());
   const close = async (): Promise<void> => {
     await strategy.close();
     connection.close();

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { startRedis } from '../../support/redis.ts';
 import { checkOf, fleetOn } from './redis-gateways.ts';
@@ -40,7 +41,7 @@ describe('a sliding window over three instances', () => {
       3,
       { host: '127.0.0.1', port: redis.port, database: 0 },
       {
-        timeoutMs: 30_000,
+        timeoutMs: PATIENCE_MS,
         // Known denials expire by the same time.
         clock: { ...realTimers, now: () => now, monotonic: () => now },
         scripts: virtualScripts(),

@@ -11,6 +11,7 @@ import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
 import type { Upstream } from '../../support/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
@@ -163,14 +164,14 @@ describe('an instance that stops', () => {
 
   it('no longer counts as an instance, nor does one that could not start', async () => {
     const instances = () => redis.cli('ZCARD', 'sluice:{fleet}:instances');
-    await using gateway = await startApp(config({ redis: { url: redis.url } }));
-    // On a busy machine, the first heartbeat may miss its timeout.
+    const shared = { redis: { url: redis.url, timeout: PATIENCE } };
+    await using gateway = await startApp(config(shared));
     await eventually('the instance counts', async () => (await instances()) === '1');
     for (const more of [
       { listen: `127.0.0.1:${redis.port}` },
       { admin: { listen: `127.0.0.1:${redis.port}` } },
     ]) {
-      await assert.rejects(startApp(config({ redis: { url: redis.url }, ...more })), {
+      await assert.rejects(startApp(config({ ...shared, ...more })), {
         message: new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${redis.port}: .*in use`),
       });
       assert.equal(await instances(), '1');

@@ -17,10 +17,9 @@ import {
 } from '../../integration/redis/redis-gateways.ts';
 import { startDelayProxy } from '../../support/delay-proxy.ts';
 import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 import type { RedisCluster } from '../../support/redis-cluster.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
-
-const TIMEOUT_MS = 5_000;
 
 let cluster: RedisCluster;
 before(async () => {
@@ -29,7 +28,7 @@ before(async () => {
 after(() => cluster.stop());
 
 strategyConformance('redis over a cluster', async () => {
-  const { strategy, connection } = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });
+  const { strategy, connection } = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
   return {
     strategy,
     settlesLater: true,
@@ -38,12 +37,12 @@ strategyConformance('redis over a cluster', async () => {
 });
 
 test('calls to one shard keep their order', async () => {
-  await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });
+  await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
   await assertOrdered(gateway);
 });
 
 test('an idle instance of a large fleet reconnects to a node that it has lost', async () => {
-  const options = { timeoutMs: TIMEOUT_MS, instances: 1_000 };
+  const options = { timeoutMs: PATIENCE_MS, instances: 1_000 };
   await using gateway = await gatewayOn(cluster.addresses, options);
   const reconnected = new Set<string>();
   gateway.connection.onReconnect((node) => reconnected.add(node));
@@ -59,7 +58,7 @@ test('reads the slot map although connecting to a node is slow', async () => {
   assert.ok(node !== undefined);
   await using slowLink = await startDelayProxy(node.port, 300);
   const addresses = [{ host: '127.0.0.1', port: slowLink.port }];
-  await using gateway = await gatewayOn(addresses, { timeoutMs: TIMEOUT_MS });
+  await using gateway = await gatewayOn(addresses, { timeoutMs: PATIENCE_MS });
   await eventually('it knows the nodes', () => gateway.connection.nodeOf(0) !== undefined);
 });
 
@@ -69,7 +68,7 @@ test('explains that a node accepts no more clients', async () => {
   const operator = new Redis(address.port, address.host);
   await operator.config('SET', 'maxclients', '1');
   try {
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: TIMEOUT_MS });
+    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
     await eventually('the log names the fix', () =>
       gateway.logs.some((line) => line.includes('raise maxclients')),
     );
@@ -82,7 +81,7 @@ test('explains that a node accepts no more clients', async () => {
 describe('groups of checks on several shards', () => {
   let gateways: readonly TestGateway[];
   before(async () => {
-    gateways = await gatewaysOn(3, cluster.addresses, { timeoutMs: TIMEOUT_MS });
+    gateways = await gatewaysOn(3, cluster.addresses, { timeoutMs: PATIENCE_MS });
     await eventually('every gateway counts on every shard', async () => {
       for (const { strategy } of gateways) {
         for (let i = 0; i < 12; i++)

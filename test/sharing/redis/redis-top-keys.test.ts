@@ -142,7 +142,7 @@ describe('the busiest keys of a fleet', { concurrency: 3 }, () => {
     await using redis = await startRedis();
     const runner = new RedisConnection({
       ...common,
-      timeoutMs: 20_000,
+      timeoutMs: PATIENCE_MS,
       address: { host: '127.0.0.1', port: redis.port, database: 0 },
       clientName: 't',
     });
