@@ -345,6 +345,20 @@ describe('a limit in shadow mode', () => {
     assert.deepEqual([...local.used.values()], [1, 1]);
   });
 
+  it('denies no request by a cached denial', async () => {
+    const { set, redis } = bench([limit(), { ...shadow, sharing: 'redis' }]);
+    const denial = { allowed: false, remaining: 0, retryAfterMs: 1_000, resetMs: 1_000, at: 0 };
+    redis.knownDenial = () => ({ ...denial, by: 'memory' });
+    assert.equal((await set.decide(facts())).kind, 'pass');
+  });
+
+  it('does not supply the response to the denial of another limit', () => {
+    const response = { status: 418, body: undefined, contentType: 'text/plain', headers: {} };
+    const { set } = bench([{ ...shadow, response }, limit({ rates: shadow.rates })]);
+    sync(set.decide(facts()));
+    assert.equal(sync(set.decide(facts())).response?.status, 429);
+  });
+
   it('ignores missing keys and invalid costs', () => {
     const missing = bench([{ ...shadow, key: [[API_KEY]], whenMissing: 'deny' }]);
     assert.deepEqual(sync(missing.set.decide(facts())).shadowDenied, ['trial']);

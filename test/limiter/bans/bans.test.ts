@@ -186,6 +186,18 @@ describe('a ban', () => {
     assert.equal(await send(1), 'ok');
   });
 
+  it('does not count the denials by the share of an instance during a failure', async () => {
+    const { set, local } = bench([banning(1)]);
+    const denial = { allowed: false, remaining: 0, retryAfterMs: 1_000, resetMs: 1_000, at: 0 };
+    local.reserve = (checks) => ({
+      allowed: false,
+      decisions: checks.map(({ onlyReads }) =>
+        onlyReads ? undefined : { ...denial, by: 'local' },
+      ),
+    });
+    assert.equal(field((await set.decide(facts())).headers, 'Retry-After'), '1');
+  });
+
   it('spares the address of a trusted proxy, but not a credential that it sends', async () => {
     const proxy = { ip: '10.1.2.3', headers: { 'x-api-key': 'secret' } };
     assert.equal(await fleet(banning(1)).send(3, proxy), 'ok denied denied');
