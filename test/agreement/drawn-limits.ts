@@ -51,6 +51,14 @@ const NUMBERS = [
   { deny: true },
 ];
 
+/** The header field by which the laws recognize the `response` of a limit. */
+export const CONFIGURED_FIELD = 'x-configured';
+const RESPONSE = {
+  contentType: 'text/plain',
+  body: '{retryAfter}',
+  headers: { [CONFIGURED_FIELD]: 'yes' },
+};
+
 /** The rates are so low that a few requests exceed them. */
 const DRAWN = {
   key: fc.constantFrom(
@@ -69,7 +77,6 @@ const DRAWN = {
   burst: sometimes(40, 1, 4),
   sharing: sometimes(30, 'redis'),
   onFailure: sometimes(60, 'allow', 'deny'),
-  mode: sometimes(25, 'shadow'),
   whenMissing: sometimes(30, 'deny'),
   showKey: sometimes(10, 'ip', 'path'),
   ipv4Prefix: sometimes(15, 24),
@@ -84,7 +91,7 @@ const DRAWN = {
   plans: sometimes(25, ...NUMBERS.map((pro) => ({ pro })), { pro: { priority: 'high' } }),
   calendar: sometimes(30, { timeZone: 'Europe/Berlin' }),
   overrides: sometimes(30, ...NUMBERS.map((numbers) => [{ key: 'k2', ...numbers }])),
-  response: sometimes(10, { contentType: 'text/plain', body: '{retryAfter}', headers: { a: 'b' } }),
+  response: sometimes(10, RESPONSE),
 };
 
 const NEEDS_OVERLAP = 'concurrency limits deny only requests that overlap, and none do here';
@@ -105,6 +112,18 @@ export const NOT_DRAWN: Readonly<Record<string, string>> = {
   'response.status': 'the laws recognize a denial by the status 429',
 };
 
+/**
+ * A shadow limit can change a response only when it would deny. It therefore denies early, and
+ * often has what could reach the client then: a `response`, or a cached denial of Redis.
+ */
+const DRAWN_IN_SHADOW_MODE = {
+  ...DRAWN,
+  mode: fc.constant('shadow'),
+  rate: fc.oneof(fc.constant('1/1m'), DRAWN.rate),
+  sharing: sometimes(45, 'redis'),
+  response: sometimes(80, RESPONSE),
+};
+
 /** A limit with `deny` has few other settings, and always a `match`, so that some requests pass. */
 const DRAWN_WITH_DENY = {
   deny: fc.constant(true),
@@ -112,13 +131,14 @@ const DRAWN_WITH_DENY = {
   except: DRAWN.except,
   key: DRAWN.key,
   ban: DRAWN.ban,
-  mode: DRAWN.mode,
+  mode: sometimes(25, 'shadow'),
   sharing: DRAWN.sharing,
   onFailure: DRAWN.onFailure,
 };
 
 /** Draws a limit whose settings may contradict each other. Absent settings are undefined. */
 export const drawnLimits: fc.Arbitrary<unknown> = fc.oneof(
-  { weight: 5, arbitrary: fc.record(DRAWN) },
-  { weight: 1, arbitrary: fc.record(DRAWN_WITH_DENY) },
+  { weight: 15, arbitrary: fc.record(DRAWN) },
+  { weight: 5, arbitrary: fc.record(DRAWN_IN_SHADOW_MODE) },
+  { weight: 4, arbitrary: fc.record(DRAWN_WITH_DENY) },
 );

@@ -2,6 +2,7 @@
 import type { DescribedRequest } from '../../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../../src/request/normalized-request.ts';
 import { values } from '../../proxy/helpers.ts';
+import { CONFIGURED_FIELD } from '../drawn-limits.ts';
 import type { ClientRequest, TimedRequest } from '../drawn-requests.ts';
 import { headersOf, TRUSTED_PROXY } from '../drawn-requests.ts';
 import type { Settings } from '../settings.ts';
@@ -12,6 +13,8 @@ export interface Answer {
   readonly retryAfter: string | undefined;
   readonly rateLimit: string | undefined;
   readonly rateLimitPolicy: string | undefined;
+  /** Whether the setting `response` of a limit has supplied the response. */
+  readonly isConfigured: boolean;
 }
 
 /** Starts an entry point with empty counters, and returns its answer to each request. */
@@ -27,6 +30,7 @@ export function answerOf(status: number, fields: readonly string[]): Answer {
     retryAfter: values(fields, 'retry-after')[0],
     rateLimit: values(fields, 'ratelimit')[0],
     rateLimitPolicy: values(fields, 'ratelimit-policy')[0],
+    isConfigured: values(fields, CONFIGURED_FIELD).length > 0,
   };
 }
 

@@ -10,8 +10,8 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { DataPlane } from '../../../src/runtime/data-plane.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Strategy } from '../../../src/sharing/strategy.ts';
-import { decideWithoutCounters } from '../../../src/sharing/strategy.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
+import { redisStandIn } from './redis-stand-in.ts';
 
 /** The Unix milliseconds at which every entry point starts. */
 export const START_MS = 1_700_000_000_000;
@@ -21,23 +21,6 @@ class SocketClock extends VirtualClock {
   override endOfTurn(fn: () => void): void {
     queueMicrotask(fn);
   }
-}
-
-/** Counts in memory, but answers asynchronously and can be unreachable, as Redis. */
-function redisStandIn(store: LocalStrategy, isDown: () => boolean): Strategy {
-  return {
-    sharing: 'redis',
-    start: () => store.start(),
-    close: () => store.close(),
-    reserve: async (checks) =>
-      isDown() ? decideWithoutCounters(checks, undefined) : store.reserve(checks),
-    settle(check, decision, units) {
-      const isCounted = decision.by === undefined;
-      if (isCounted) store.settle(check, decision, units);
-    },
-    peek: (check) => store.peek(check),
-    reset: (check) => store.reset(check),
-  };
 }
 
 /** The instance that {@link withInstance} provides. */
@@ -70,7 +53,7 @@ export async function withInstance<T>(
     // A worker takes its strategies from outside, so the instance opens no connection.
     supervisorStrategies: new Map<SharingName, Strategy>([
       ['local', newStore()],
-      ['redis', redisStandIn(newStore(), () => isRedisDown)],
+      ['redis', redisStandIn(newStore(), clock, () => isRedisDown)],
     ]),
   });
 
