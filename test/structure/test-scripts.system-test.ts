@@ -29,7 +29,7 @@ const IMPORTS = `
 async function run(
   source: string,
   env: NodeJS.ProcessEnv = {},
-): Promise<{ status: number; output: string }> {
+): Promise<{ status: number; output: string; failedTests: string }> {
   using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-test-scripts-'));
   mkdirSync(join(project.path, 'test'));
   symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
@@ -46,7 +46,8 @@ async function run(
     env: { PATH: dirname(process.execPath), SLUICE_TEST_CLEANUP_MS: '3000', ...env },
   });
   const [output, [status]] = await Promise.all([text(runner.stdout), once(runner, 'close')]);
-  return { status, output };
+  const failedTests = readFileSync(join(project.path, '.cache/failed-tests.txt'), 'utf8');
+  return { status, output, failedTests };
 }
 
 const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
@@ -90,9 +91,10 @@ const NEEDS_REDIS = `
 describe('npm test', { concurrency: 2 }, () => {
   for (const [name, [source, expected]] of Object.entries(FAILURES)) {
     it(`ends with a failure and a summary if ${name}`, async () => {
-      const { status, output } = await run(source);
+      const { status, output, failedTests } = await run(source);
       assert.equal(status, 1, output);
       assert.match(output, expected);
+      assert.match(failedTests, expected);
       assert.match(output, /ℹ tests \d/);
     });
   }
@@ -110,9 +112,21 @@ describe('npm test', { concurrency: 2 }, () => {
     assert.doesNotMatch(output, /a good test/);
   });
 
+  it('keeps the list of failed tests short, however many and long the errors are', async () => {
+    const { failedTests } = await run(`
+      const fail = () => { throw new Error('wrong\\n'.repeat(500), { cause: 'the reason' }); };
+      for (let i = 0; i < 100; i++) it('test ' + i, fail);
+    `);
+    assert.match(failedTests, /^✖ test 0\n +Error: wrong\n/);
+    assert.match(failedTests, /caused by:\n +'the reason'/);
+    assert.match(failedTests, /✖ test 39\nand 60 more\n$/);
+    assert.ok(failedTests.split('\n').length < 200, failedTests);
+  });
+
   it('prints a line for each folder that has finished, and no warning', async () => {
-    const { status, output } = await run(`it('a', () => {});`);
+    const { status, output, failedTests } = await run(`it('a', () => {});`);
     assert.equal(status, 0, output);
+    assert.equal(failedTests, '');
     assert.match(output, /^✔ test \([\d.]+ s\)\nℹ tests 1\n/);
   });
 
