@@ -129,6 +129,16 @@ describe('a key that Redis has denied', () => {
     assert.deepEqual(scene.calls, []);
   });
 
+  it('gets the cached denials of all its rates, so that the longest wait counts', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const rates = [check({ ...WINDOW, windowMs: 1_000 }), check(WINDOW)];
+    for (let i = 0; i <= WINDOW.limit; i++) await scene.reserve(strategy, ...rates);
+
+    const waits = sync(strategy.reserve(rates)).decisions.map((each) => each?.retryAfterMs);
+    assert.deepEqual(waits, [1_000, MINUTE]);
+  });
+
   it('is checked again for refunds after 0.5 s, after 1 s, and then every 2 s', async () => {
     const { scene, strategy, c } = await denied();
     for (let ms = 0; ms < 50_000; ms += 100) {
