@@ -76,6 +76,31 @@ describe('checks that time out, and that Redis runs when it wakes', () => {
   });
 });
 
+describe('a leader that crashes while its backup is cut off', () => {
+  /** The key of this client has instance 0 as its leader, and instance 2 as its backup. */
+  const ofClient = (events: HistoryEvent[]) => events.map((event) => ({ ...event, client: 2 }));
+
+  it('may lose the counts of the split, but no earlier ones', async () => {
+    const history: History = {
+      ...WITH_PEERS,
+      instances: 4,
+      limits: { b: { sharing: 'random-leaders', onFailure: 'deny', rate: '20/20s' } },
+      events: [
+        ...ofClient(requests(0, 5_000, 8)),
+        { at: 7_780, do: 'isolate', all: [2], ms: 4_000 },
+        ...ofClient(requests(0, 9_500, 3)),
+        { at: 11_129, do: 'crash', on: 0, ms: 1_000 },
+        ...ofClient(requests(1, 15_000, 20)),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.equal(played.requests.filter(isAllowed).length, 23);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
 describe('a leader whose clock is set back by one window', () => {
   const limitsWith = (rate: string) => ({ a: { sharing: 'random-leaders', rate } });
   const history: History = {
