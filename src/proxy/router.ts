@@ -18,7 +18,7 @@ import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.t
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/request-decision.ts';
 import type { NormalPath } from '../request/normalize-path.ts';
-import { normalizePath } from '../request/normalize-path.ts';
+import { normalizePath, normalizeReading } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 import {
   addShorterReadings,
@@ -129,8 +129,8 @@ export class Router {
     const readings = firstReadingsOf(spellings);
     const covering = [route];
     for (const path of readings) {
-      const normal = normalizePath(path);
-      const found = path === received ? route : normal && this.match(method, host, normal);
+      const normal = normalizeReading(path);
+      const found = path === readings[0] ? route : normal && this.match(method, host, normal);
       if (normal === undefined || found === 'ambiguous') return 'ambiguous';
       if (found !== undefined && found.upstream === route.upstream && !covering.includes(found)) {
         covering.push(found);
@@ -236,7 +236,7 @@ function isNamed(path: string, { match }: Route): boolean {
   const pattern = match.path ?? '/*';
   if (pattern.includes('{')) return false;
   const [text, end] = splitPattern(loosePattern(pattern));
-  return end === '' || text === path;
+  return end === '' || text === path.toLowerCase();
 }
 
 /** Normalizes a pattern in the same way as the paths that it is compared with. */

@@ -4,6 +4,7 @@ import type { GeoIp } from '../core/network/geoip.ts';
 import type { EmbeddedFile } from './body/embedded-files.ts';
 import type { JsonFields } from './body/json-fields.ts';
 import type { Claims } from './claims.ts';
+import type { NormalPath } from './normalize-path.ts';
 
 /** The parts of a request that limits can use. */
 export interface LimitedRequest {
@@ -11,6 +12,8 @@ export interface LimitedRequest {
   readonly method: string;
   /** The normalized path, without the query. */
   readonly path: string;
+  /** All spellings of the path. */
+  readonly spellings: NormalPath;
   /** The normalized path with its escapes. Unlike `path`, it is read without making a copy. */
   readonly forwardedPath?: string;
   /** The path that the upstream gets, with its escapes. It is set if limits read the body. */

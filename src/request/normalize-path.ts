@@ -15,7 +15,7 @@
  * upstreams that compare paths in this way.
  */
 import type { PathMode } from '../core/text/patterns.ts';
-import { loosePath } from '../core/text/patterns.ts';
+import { looseAscii, loosePath } from '../core/text/patterns.ts';
 import { hexValue } from '../http/characters.ts';
 import { escapeByte, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
 
@@ -55,6 +55,7 @@ const SLASH = '/'.charCodeAt(0);
 const DELETE = 0x7f;
 const MAX_BYTE = 0xff;
 const ESCAPE_LENGTH = '%2F'.length;
+const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
 
 /** Marks the characters in {@link SPELLING} that loose mode changes: upper case and `;`. */
 const CHANGED_IF_LOOSE = 2;
@@ -80,11 +81,26 @@ export function normalizePath(path: string): NormalPath | undefined {
   if (unescaped === undefined) return undefined;
 
   const forward = removeDotSegments(unescaped);
-  const canonicalForward = canonical(forward);
+  return spellingsOf(forward, canonicalEscapes(forward), loosePath);
+}
+
+/**
+ * Like {@link normalizePath}, for a reading from `path-readings.ts`. A path has dozens of readings,
+ * and their characters are already in normal form, so this function does not decode them again.
+ */
+export function normalizeReading(reading: string): NormalPath | undefined {
+  const resolved = removeDotSegments(reading);
+  return spellingsOf(resolved, resolved, looseAscii);
+}
+
+function spellingsOf(
+  forward: string,
+  canonicalForward: string,
+  toLoose: (path: string) => string,
+): NormalPath | undefined {
   const match = mergeSlashes(canonicalForward);
-  if (!hasHiddenSlash(match)) return withLoose(forward, match, match);
-  const decoded = decodeHiddenSlashes(canonicalForward);
-  return decoded === undefined ? undefined : withLoose(forward, match, decoded);
+  const decoded = hasHiddenSlash(match) ? decodeHiddenSlashes(canonicalForward) : match;
+  return decoded === undefined ? undefined : withLoose(forward, match, decoded, toLoose);
 }
 
 /** The spellings for an upstream in this mode. */
@@ -104,12 +120,17 @@ export function hasControlCharacter(match: string): boolean {
   return /%(?:[01]|7F)/.test(match);
 }
 
-function withLoose(forward: string, match: string, decoded: string): NormalPath {
-  const looseMatch = loosePath(match);
+function withLoose(
+  forward: string,
+  match: string,
+  decoded: string,
+  toLoose = loosePath,
+): NormalPath {
+  const looseMatch = toLoose(match);
   const loose = {
     forward: forward.startsWith('//') ? forward.replace(/^\/+/, '/') : forward,
     match: looseMatch,
-    decoded: decoded === match ? looseMatch : loosePath(decoded),
+    decoded: decoded === match ? looseMatch : toLoose(decoded),
     ambiguous:
       forward.includes('\\') ||
       hasControlCharacter(match) ||
@@ -186,7 +207,7 @@ function escapedByte(path: string, i: number): number {
  * as segments.
  */
 function removeDotSegments(path: string): string {
-  if (!path.includes('/.')) return path;
+  if (!DOT_SEGMENT.test(path)) return path;
   const out: string[] = [];
   const segments = path.slice(1).split('/');
   for (const segment of segments) {
@@ -201,7 +222,7 @@ function removeDotSegments(path: string): string {
 }
 
 /** Decodes characters that are valid in a segment, and escapes all other bytes in upper case. */
-function canonical(path: string): string {
+export function canonicalEscapes(path: string): string {
   let out = '';
   for (let i = 0; i < path.length; i++) {
     const c = path.charCodeAt(i);
@@ -221,7 +242,8 @@ function mergeSlashes(path: string): string {
 }
 
 function hasHiddenSlash(canonicalPath: string): boolean {
-  return canonicalPath.includes('%2F') || canonicalPath.includes('%5C');
+  // In a path that is full of escapes, `includes` is several times slower.
+  return /%2F|%5C/.test(canonicalPath);
 }
 
 const HIDDEN_SLASH = /%2F|%5C/g;

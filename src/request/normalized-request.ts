@@ -23,7 +23,7 @@ import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
-import { paramOf, sentParamOf } from './path-params.ts';
+import { paramValuesOf, sentParamOf } from './path-params.ts';
 import { parseTarget } from './request-target.ts';
 import { cookieValuesIn, headerValuesIn, isReadAsField, parameterValuesIn } from './sent-values.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
@@ -94,6 +94,8 @@ export class NormalizedRequest implements LimitedRequest {
   #mode: PathMode = 'loose';
   /** The readings of the path whose routes have named segments. */
   #readings: RoutedPath[] | undefined = undefined;
+  /** The results of {@link paramValues} by name, which all limits share. */
+  #params: Map<string, readonly string[] | AmbiguousField> | undefined = undefined;
 
   /**
    * Normalizes a request. It does not throw for an invalid request, but sets `error`.
@@ -135,6 +137,7 @@ export class NormalizedRequest implements LimitedRequest {
     this.#pattern = pattern;
     this.#mode = paths;
     this.#readings = undefined;
+    this.#params = undefined;
     this.#path = pathFor(paths, this.spellings);
   }
 
@@ -149,6 +152,7 @@ export class NormalizedRequest implements LimitedRequest {
     if (!pattern?.includes('{')) return;
     this.#readings ??= [];
     this.#readings.push({ pattern, mode: 'loose', path });
+    this.#params = undefined;
   }
 
   /**
@@ -157,9 +161,12 @@ export class NormalizedRequest implements LimitedRequest {
    * @throws AmbiguousField if servers disagree about where the segment starts or ends
    */
   paramValues(name: string): readonly string[] {
-    const readings = [this.#routedPath, ...(this.#readings ?? [])];
-    const values = readings.flatMap((each) => paramOf(each, name) ?? []);
-    return [...new Set(values)].map(detached);
+    this.#params ??= new Map();
+    const values =
+      this.#params.get(name) ?? paramValuesOf([this.#routedPath, ...(this.#readings ?? [])], name);
+    this.#params.set(name, values);
+    if (values instanceof AmbiguousField) throw values;
+    return values;
   }
 
   /** Returns a named segment with its case, unless it has `;parameters`. */

@@ -1,7 +1,8 @@
 /** Reads the segments of a path that the pattern of a route names, such as `{tenant}`. */
-import { unescape as percentDecoded } from 'node:querystring';
+import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
 import { loosePath } from '../core/text/patterns.ts';
+import { percentDecoded } from '../core/text/percent-decoding.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { pathFor } from './normalize-path.ts';
@@ -18,30 +19,46 @@ export interface RoutedPath {
  * servers may read less than the whole segment.
  */
 export function sentParamOf({ pattern, path }: RoutedPath, name: string): string | undefined {
-  const segment = path.match.split('/')[indexIn(pattern, name)];
+  const segment = segmentAt(path.match, indexIn(pattern, name));
   return segment === undefined || segment.includes(';') ? undefined : percentDecoded(segment);
 }
 
 /**
- * Returns the decoded segment in the spelling of the key `path`, or `undefined` if the pattern has
- * no segment with this name.
- *
- * @throws AmbiguousField if servers disagree about where the segment starts or ends
+ * Returns the different values of a segment in the readings whose pattern has this name. They are
+ * decoded, and in the spelling of the key `path`. Returns an error if servers disagree about where
+ * the segment starts or ends.
  */
-export function paramOf({ pattern, mode, path }: RoutedPath, name: string): string | undefined {
-  const index = indexIn(pattern, name);
-  if (index === -1) return undefined;
+export function paramValuesOf(
+  readings: readonly RoutedPath[],
+  name: string,
+): readonly string[] | AmbiguousField {
+  const segments = new Set<string>();
+  for (const { pattern, mode, path } of readings) {
+    const index = indexIn(pattern, name);
+    if (index === -1) continue;
 
-  // Some servers split a path at `%2F` and drop segments such as `;a`. Others do neither.
-  const counted = pathFor(mode, path).decoded.split('/')[index] ?? '';
-  const received = path.match.split('/')[index] ?? '';
-  if (counted === (mode === 'loose' ? loosePath(received) : received)) {
-    return percentDecoded(counted);
+    // Some servers split a path at `%2F` and drop segments such as `;a`. Others do neither.
+    const counted = segmentAt(pathFor(mode, path).decoded, index) ?? '';
+    const received = segmentAt(path.match, index) ?? '';
+    const isSame = mode === 'loose' ? isLooseSpelling(counted, received) : counted === received;
+    if (!isSame) {
+      return new AmbiguousField(
+        `The path must have no escaped slash and no segment without a name up to the end of ` +
+          `{${name}}: a rate limit depends on it.`,
+      );
+    }
+    segments.add(counted);
   }
-  throw new AmbiguousField(
-    `The path must have no escaped slash and no segment without a name up to the end of ` +
-      `{${name}}: a rate limit depends on it.`,
-  );
+  return [...new Set(Array.from(segments, percentDecoded))].map(detached);
+}
+
+function isLooseSpelling(loose: string, segment: string): boolean {
+  // The first comparison is much cheaper, and suffices for the readings of a path.
+  return loose === segment.toLowerCase() || loose === loosePath(segment);
+}
+
+function segmentAt(path: string, index: number): string | undefined {
+  return path.split('/', index + 1)[index];
 }
 
 /** Returns the position of `{name}` among the segments of a pattern, or -1. */

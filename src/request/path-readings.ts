@@ -1,6 +1,10 @@
-/** Finds what else a framework may serve for a path, such as `/login` for `/login.json`. */
+/**
+ * Finds what else a framework may serve for a path, such as `/login` for `/login.json`. Such a
+ * reading is a loose spelling with its escapes in upper case, or a part of that spelling.
+ */
 import { loosePath } from '../core/text/patterns.ts';
 import type { NormalPath } from './normalize-path.ts';
+import { canonicalEscapes } from './normalize-path.ts';
 
 /**
  * Parts of a path that frameworks ignore when they compare it with their routes. Escaped slashes
@@ -9,13 +13,13 @@ import type { NormalPath } from './normalize-path.ts';
 const IGNORED_PARTS = [
   // What follows the script in `/wp-login.php/x`. It comes first, because a request counts as its
   // last reading that has a route: `/index.php/login` counts as `/login`, not as `/index.php`.
-  /(?<=\.php)(?:\/|%2f|%5c).*/,
+  /(?<=\.php)(?:\/|%2F|%5C).*/,
   // The front controller in `/index.php/login`. Symfony also ignores it in `/index.phplogin`.
-  /(?<=\/)[^/]+\.php(?:\/|%2f|%5c)*(?!\/|%2f|%5c|$)/,
+  /(?<=\/)[^/]+\.php(?:\/|%2F|%5C)*(?!\/|%2F|%5C|$)/,
   // The format in `/login.json`
-  /(?<=[^/])\.[^./]*(?:\/(?:%2f|%5c)*)*$/,
+  /(?<=[^/])\.[^./]*(?:\/(?:%2F|%5C)*)*$/,
   // A format with dots (Symfony)
-  /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2f|%5c)*)*$/,
+  /(?<=\/[^./]+)\.[^/]*(?:\/(?:%2F|%5C)*)*$/,
 ];
 /** Enough for each combination of the parts, in two spellings of the path. */
 const MAX_READINGS = 2 * 2 ** IGNORED_PARTS.length;
@@ -28,23 +32,29 @@ export function withNamelessSegments(path: string): string {
 /** Returns the loose spellings from which {@link addShorterReadings} starts. */
 export function firstReadingsOf({ match, loose }: NormalPath): string[] {
   const received = loose?.match ?? match;
-  return match.includes('/;') ? [received, withNamelessSegments(match)] : [received];
+  const spellings = match.includes('/;') ? [received, withNamelessSegments(match)] : [received];
+  return spellings.map(readingOf);
 }
 
 /** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
 export function addShorterReadings(readings: string[], path: string): void {
   for (const part of IGNORED_PARTS) {
+    if (readings.length >= MAX_READINGS) return;
     const shorter = path.replace(part, '');
-    if (readings.length < MAX_READINGS && !readings.includes(shorter)) readings.push(shorter);
+    if (!readings.includes(shorter)) readings.push(shorter);
   }
 }
 
 /** Returns every path that some upstream may take this path for, including its own spellings. */
 export function allReadingsOf({ match, decoded, loose }: NormalPath): readonly string[] {
-  const shortened = [...new Set([loose?.match ?? match, loose?.decoded ?? decoded])];
+  const shortened = [...new Set([loose?.match ?? match, loose?.decoded ?? decoded])].map(readingOf);
   // The loop also visits the readings that it adds.
   for (const path of shortened) addShorterReadings(shortened, path);
   return [...new Set([match, decoded, ...shortened])];
+}
+
+function readingOf(looseSpelling: string): string {
+  return looseSpelling.includes('%') ? canonicalEscapes(looseSpelling) : looseSpelling;
 }
 
 /** Whether all upstreams find the same segments in a path. */

@@ -9,6 +9,7 @@ import { createLimiter } from '../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../src/limiter/request-decision.ts';
 import { readFields } from '../../src/request/body/request-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../src/request/limited-request.ts';
+import { normalizePath } from '../../src/request/normalize-path.ts';
 import { AsyncStrategy, MemoryStrategy } from './memory-strategy.ts';
 
 export const IP: KeySource = { kind: 'ip' };
@@ -85,9 +86,16 @@ export function facts(parts: FactParts = {}): LimitedRequest {
     name: string,
   ): string | undefined =>
     record !== undefined && Object.hasOwn(record, name) ? record[name] : undefined;
+  const path = parts.path ?? '/';
   return {
     method: parts.method ?? 'GET',
-    path: parts.path ?? '/',
+    path,
+    spellings: normalizePath(path) ?? {
+      forward: path,
+      match: path,
+      decoded: path,
+      loose: undefined,
+    },
     host: parts.host ?? 'api.example',
     route: parts.route ?? 'route-1',
     clientIp: parts.ip ?? '192.0.2.1',

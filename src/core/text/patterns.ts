@@ -4,6 +4,7 @@
  */
 
 import { posix } from 'node:path';
+import { decodedIfValid } from './percent-decoding.ts';
 
 /** Why a pattern is invalid, and how to fix it. */
 export interface PatternError {
@@ -116,10 +117,14 @@ export function loosePath(path: string): string {
   let loose = path;
   if (loose.includes(';')) loose = loose.replace(/;[^/]*/g, '').replace(/\/{2,}/g, '/');
   if (loose.includes('%')) loose = loose.replace(ESCAPED_UNICODE, lowerCaseEscapes);
+  return looseAscii(loose);
+}
 
-  let end = loose.length;
-  while (end > 1 && loose.charCodeAt(end - 1) === SLASH) end--;
-  return loose.slice(0, end).toLowerCase();
+/** {@link loosePath} for a path without `;`, in which no escape stands for a capital letter. */
+export function looseAscii(path: string): string {
+  let end = path.length;
+  while (end > 1 && path.charCodeAt(end - 1) === SLASH) end--;
+  return path.slice(0, end).toLowerCase();
 }
 
 /** {@link loosePath} for a pattern. */
@@ -132,11 +137,8 @@ const ESCAPED_UNICODE = /(?:%[89A-F][0-9A-F])+/gi;
 
 /** `%C3%89` (É) becomes `%C3%A9` (é); invalid UTF-8 stays as it is. */
 function lowerCaseEscapes(escapes: string): string {
-  try {
-    return encodeURIComponent(decodeURIComponent(escapes).toLowerCase());
-  } catch {
-    return escapes;
-  }
+  const text = decodedIfValid(escapes);
+  return text === undefined ? escapes : encodeURIComponent(text.toLowerCase());
 }
 
 /**

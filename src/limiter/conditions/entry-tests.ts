@@ -7,11 +7,11 @@
  * has the field once, and the value matches as it was sent.
  */
 import assert from 'node:assert/strict';
-import { unescape as percentDecoded } from 'node:querystring';
 import type { ConditionEntry } from '../../config/conditions.ts';
 import type { KeySource } from '../../config/config.ts';
 import { IPV6_BITS } from '../../core/network/ip-address.ts';
 import { compileGlob } from '../../core/text/patterns.ts';
+import { percentDecoded } from '../../core/text/percent-decoding.ts';
 import { possibleKeys } from '../../request/authorization.ts';
 import { MAX_CONDITION_VALUES } from '../../request/body/field-values.ts';
 import { folded, MAX_TEXT } from '../../request/body/json-fields.ts';
@@ -22,18 +22,20 @@ import { readerOf } from '../../request/keys/key-sources.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import type { Identity, LimitedRequest, SentField } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
-import type { NormalPath } from '../../request/normalize-path.ts';
-import { normalizePath } from '../../request/normalize-path.ts';
-import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
+import type { ComparedText } from './path-texts.ts';
+import { foldedText, PathTexts } from './path-texts.ts';
 import { isTypedPattern, typedPatternsOf } from './typed-patterns.ts';
 
 /** Returns whether an entry holds for a request. */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
 
-/** Returns values in the spelling of keys, or `undefined` if a value has not been read. */
-type TextsReader = (request: LimitedRequest, identity: Identity) => readonly string[] | undefined;
+/** Returns the values of a source, or `undefined` if a value has not been read. */
+type TextsReader = (
+  request: LimitedRequest,
+  identity: Identity,
+) => readonly ComparedText[] | undefined;
 
 const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
@@ -46,11 +48,8 @@ export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
     const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
     const matchesFolded = anyGlob(foldedPatterns);
     const matchesTyped = anyTypedPattern(foldedPatterns);
-    const matches = (text: string, clientIp: string): boolean => {
-      if (matchesKey(text, clientIp)) return true;
-      const plain = foldedText(text);
-      return matchesFolded(plain) || matchesTyped(plain);
-    };
+    const matches = ({ text, plain }: ComparedText, clientIp: string): boolean =>
+      matchesKey(text, clientIp) || matchesFolded(plain) || matchesTyped(plain);
 
     return (request, identity) =>
       textsOf(request, identity)?.some((text) => matches(text, request.clientIp)) ?? true;
@@ -75,16 +74,15 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
       if (!value) return false;
       return matchesAsSent(value) || matchesHash(escapeValue(folded(value)));
     }
+    if (source.kind === 'path') {
+      const path = PathTexts.of(request).asSent;
+      return path !== undefined && matchesAsSent(path);
+    }
     if (isSentField(source) && request.sentValues(source).length !== 1) return false;
 
     const text = reader.read(request, identity);
     if (text === undefined) return false;
 
-    if (source.kind === 'path') {
-      const path = pathOf(request);
-      if (path === undefined || !hasPlainSegments(path)) return false;
-      return matchesAsSent(percentDecoded(path.match));
-    }
     if (source.kind === 'param') {
       const value = request.sentParam(source.name);
       return value !== undefined && matchesAsSent(value);
@@ -139,22 +137,30 @@ function anyTypedPattern(patterns: readonly string[]): (plain: string) => boolea
   return (plain) => typedPatternsOf(plain).some((each) => wanted.has(each));
 }
 
-/** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
-function foldedText(text: string): string {
-  return folded(percentDecoded(text));
+function comparedText(text: string): ComparedText {
+  return { text, plain: foldedText(text) };
 }
 
 /** Creates the reader of all values that applications may see for a source. */
 function textsReaderOf(source: KeySource, reader: KeyReader): TextsReader {
+  if (source.kind === 'path') return (request) => PathTexts.of(request).readings;
+  if (source.kind === 'param') {
+    return (request) => {
+      const values = request.paramValues(source.name);
+      return values[0] ? PathTexts.of(request).ofParam(values) : [];
+    };
+  }
   if (isSentField(source)) {
     return (request) =>
-      valuesOf(source, request)?.flatMap((value) => spellingsOf(value, source, reader));
+      valuesOf(source, request)
+        ?.flatMap((value) => spellingsOf(value, source, reader))
+        .map(comparedText);
   }
 
   const read = readerOf(source, IPV6_BITS);
   return (request, identity) => {
     const value = read(request, identity);
-    return value ? [escapeValue(value), ...otherReadingsOf(source, request)] : [];
+    return value ? [escapeValue(value), ...otherReadingsOf(source, request)].map(comparedText) : [];
   };
 }
 
@@ -185,15 +191,6 @@ function spellingsOf(value: string, source: KeySource, reader: KeyReader): reado
 
 /** Returns the values that applications may see in place of the value of a source. */
 function otherReadingsOf(source: KeySource, request: LimitedRequest): readonly string[] {
-  if (source.kind === 'param') return request.paramValues(source.name).map(escapeValue);
   // Applications handle HEAD like GET (RFC 9110, 9.3.2).
-  if (source.kind === 'method') return request.method === 'HEAD' ? ['GET'] : [];
-
-  const path = source.kind === 'path' ? pathOf(request) : undefined;
-  if (path === undefined) return [];
-  return allReadingsOf(path).flatMap((reading) => [reading, `${reading}/`]);
-}
-
-function pathOf(request: LimitedRequest): NormalPath | undefined {
-  return normalizePath(request.forwardedPath ?? request.path);
+  return source.kind === 'method' && request.method === 'HEAD' ? ['GET'] : [];
 }

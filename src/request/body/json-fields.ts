@@ -351,12 +351,17 @@ const NORMALIZED_PIECE = /.{1,32}/gsu;
  * characters.
  */
 export function folded(text: string): string {
+  return foldedPiece(text).trim();
+}
+
+/** Like {@link folded}, for a piece of a text. Spaces at its ends stay. */
+export function foldedPiece(text: string): string {
   if (/^[!-~]*$/.test(text)) return text.toLowerCase();
   const isAscii = !/[^\0-\x7f]/.test(text);
   const decomposed = isAscii ? text : text.replace(NORMALIZED_PIECE, (it) => it.normalize('NFKD'));
   const plain = decomposed.replace(/[\u0300-\u036f\p{C}]/gu, '');
   // `ı` and `i` differ in lower case only.
-  return plain.toUpperCase().toLowerCase().trim();
+  return plain.toUpperCase().toLowerCase();
 }
 
 /** A name as the most lenient servers read it: up to a zero byte, and without punctuation. */

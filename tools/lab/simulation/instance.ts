@@ -138,6 +138,7 @@ export class Instance {
     const request = {
       method: 'GET',
       path: '/',
+      spellings: { forward: '/', match: '/', decoded: '/', loose: undefined },
       host: 'api.example',
       route: 'api',
       clientIp,

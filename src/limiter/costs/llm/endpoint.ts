@@ -5,7 +5,7 @@
  * any other endpoint in every spelling that some server accepts.
  */
 import { posix } from 'node:path';
-import { unescape as decodePercents } from 'node:querystring';
+import { percentDecoded } from '../../../core/text/percent-decoding.ts';
 import type { LimitedRequest } from '../../../request/limited-request.ts';
 import type { Endpoint } from './providers.ts';
 import { ENDPOINTS, OTHER_ENDPOINT } from './providers.ts';
@@ -57,6 +57,6 @@ function freeEndpointAt(sentPath: string): Endpoint | undefined {
 
 /** Returns a path without escapes, parameters of segments, and needless slashes. */
 function lenientPath(path: string): string {
-  const decoded = decodePercents(path.replace(/;[^/]*/g, '')).replaceAll('\\', '/');
+  const decoded = percentDecoded(path.replace(/;[^/]*/g, '')).replaceAll('\\', '/');
   return posix.normalize(decoded).replace(/\/$/, '');
 }

@@ -1,0 +1,48 @@
+/**
+ * Decodes percent escapes without exceptions. `decodeURIComponent` throws for an invalid escape,
+ * and `querystring.unescape` catches that error. An exception takes as long as decoding several
+ * kilobytes, and one request can have thousands of invalid parts.
+ */
+import { isUtf8 } from 'node:buffer';
+
+const PERCENT = '%'.charCodeAt(0);
+const ESCAPE_LENGTH = '%2F'.length;
+const INCOMPLETE_ESCAPE = /%(?![0-9a-f]{2})/i;
+/** The value of each byte as a hexadecimal digit, or `NaN`. */
+const DIGITS = Array.from({ length: 256 }, (_, byte) =>
+  Number.parseInt(String.fromCharCode(byte), 16),
+);
+
+/** Like `decodeURIComponent`, but returns `undefined` where that function throws. */
+export function decodedIfValid(text: string): string | undefined {
+  if (!text.includes('%')) return text;
+  const isValid = !INCOMPLETE_ESCAPE.test(text) && isUtf8(bytesOf(text));
+  return isValid ? decodeURIComponent(text) : undefined;
+}
+
+/** Decodes any text. Bytes that are not UTF-8 become U+FFFD, and a `%` without digits stays. */
+export function percentDecoded(text: string): string {
+  return text.includes('%') ? bytesOf(text).toString() : text;
+}
+
+/** Returns a text in UTF-8, with a byte in place of each escape. */
+function bytesOf(text: string): Buffer {
+  const bytes = Buffer.from(text);
+  let length = 0;
+  for (let i = 0; i < bytes.length; i++) {
+    const byte = bytes[i] ?? 0;
+    const escaped =
+      byte === PERCENT ? digitAt(bytes, i + 1) * 16 + digitAt(bytes, i + 2) : Number.NaN;
+    if (Number.isNaN(escaped)) {
+      bytes[length++] = byte;
+    } else {
+      bytes[length++] = escaped;
+      i += ESCAPE_LENGTH - 1;
+    }
+  }
+  return bytes.subarray(0, length);
+}
+
+function digitAt(bytes: Buffer, index: number): number {
+  return DIGITS[bytes[index] ?? PERCENT] ?? Number.NaN;
+}

@@ -1,0 +1,105 @@
+/** The texts that conditions compare for `path` and `param`. All rules share them. */
+import { percentDecoded } from '../../core/text/percent-decoding.ts';
+import { foldedPiece } from '../../request/body/json-fields.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import type { NormalPath } from '../../request/normalize-path.ts';
+import { allReadingsOf, hasPlainSegments } from '../../request/path-readings.ts';
+
+/** A value in the two forms that `match` compares with its patterns. */
+export interface ComparedText {
+  /** The value in the spelling of keys. */
+  readonly text: string;
+  /** The {@link foldedText} of `text`. */
+  readonly plain: string;
+}
+
+/** Matches the runs of characters that need more than a change of case to be folded. */
+const NOT_PRINTABLE_ASCII = /[^ -~]+/g;
+
+/** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
+export function foldedText(text: string): string {
+  return caseless(percentDecoded(text)).trim();
+}
+
+/**
+ * Folds a piece of a text. In lower case, `Σ` is `ς` at the end of a word and `σ` elsewhere. With
+ * only one of these letters, the result does not depend on where a text is divided.
+ */
+function caseless(piece: string): string {
+  return foldedPiece(piece).replaceAll('ς', 'σ');
+}
+
+/** Computes each text of one path when the first rule needs it. */
+export class PathTexts {
+  /**
+   * Only the texts of the latest path are kept. Those of a hostile path take megabytes, which must
+   * not stay with each request in flight.
+   */
+  static #latest: PathTexts | undefined;
+
+  readonly #path: NormalPath;
+  readonly #key: string;
+  #readings: readonly ComparedText[] | undefined;
+  #asSent: string | undefined;
+  readonly #params = new Map<readonly string[], readonly ComparedText[]>();
+  /** Readings differ in few characters, so each run of characters is folded only once. */
+  readonly #foldedRuns = new Map<string, string>();
+
+  /** Returns the texts of the path of a request. */
+  static of({ spellings, path: key }: LimitedRequest): PathTexts {
+    const latest = PathTexts.#latest;
+    if (latest !== undefined && latest.#path === spellings && latest.#key === key) return latest;
+
+    PathTexts.#latest = new PathTexts(spellings, key);
+    return PathTexts.#latest;
+  }
+
+  private constructor(path: NormalPath, key: string) {
+    this.#path = path;
+    this.#key = key;
+  }
+
+  /** The key of the path, and all its readings with and without a slash at the end. */
+  get readings(): readonly ComparedText[] {
+    this.#readings ??= [
+      this.#textOf(this.#key),
+      ...allReadingsOf(this.#path).flatMap((text) => {
+        const plain = this.#folded(percentDecoded(text));
+        return [
+          { text, plain: plain.trim() },
+          { text: `${text}/`, plain: `${plain}/` },
+        ];
+      }),
+    ];
+    return this.#readings;
+  }
+
+  /** The decoded path with its case, or `undefined` if upstreams find different segments in it. */
+  get asSent(): string | undefined {
+    if (hasPlainSegments(this.#path)) this.#asSent ??= percentDecoded(this.#path.match);
+    return this.#asSent;
+  }
+
+  /** Returns the texts of a named segment, for the result of `LimitedRequest.paramValues`. */
+  ofParam(values: readonly string[]): readonly ComparedText[] {
+    const texts = this.#params.get(values) ?? values.map((value) => this.#textOf(value));
+    this.#params.set(values, texts);
+    return texts;
+  }
+
+  #textOf(value: string): ComparedText {
+    return { text: escapeValue(value), plain: this.#folded(value).trim() };
+  }
+
+  #folded(value: string): string {
+    return value.toLowerCase().replace(NOT_PRINTABLE_ASCII, (run) => {
+      let plain = this.#foldedRuns.get(run);
+      if (plain === undefined) {
+        plain = caseless(run);
+        this.#foldedRuns.set(run, plain);
+      }
+      return plain;
+    });
+  }
+}
