@@ -16,6 +16,7 @@ import type { LimitedRequest } from '../request/limited-request.ts';
 import { hasControlCharacter } from '../request/normalize-path.ts';
 import type { DescribedRequest } from '../request/normalized-request.ts';
 import { normalizeDescribed } from '../request/normalized-request.ts';
+import { dotSegmentProblem, parseTarget } from '../request/request-target.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
@@ -76,6 +77,8 @@ export class RequestLimiter<R extends object> {
   readonly #limits: readonly string[];
   /** Whether an enforced limit reads the host, the path or the query. */
   readonly #readsTarget: boolean;
+  /** Whether an enforced limit reads the path. */
+  readonly #readsPath: boolean;
   /** Whether a limit can deny requests, because it is not in shadow mode. */
   readonly #isEnforced: boolean;
   readonly #shadowLimits: readonly string[];
@@ -123,6 +126,7 @@ export class RequestLimiter<R extends object> {
       ...[...match, ...except].flat().flatMap(({ part }) => part),
     ]);
     this.#readsTarget = sources.some(({ kind }) => KEY_SOURCES[kind].from === 'target');
+    this.#readsPath = sources.some(({ kind }) => kind === 'path');
     this.#isEnforced = enforced.length > 0;
     this.#shadowLimits = limits.filter(({ mode }) => mode === 'shadow').map(({ name }) => name);
   }
@@ -180,6 +184,12 @@ export class RequestLimiter<R extends object> {
     if (hasControlCharacter(normalized.spellings.match)) normalized.error ??= HTTP_ERRORS.path;
     // Limits would not apply to a request that they cannot read.
     if (this.#readsTarget && normalized.error) return stopped(normalized.error);
+
+    // Express and Fastify route `/admin/x/../..` as it is, whereas limits would read it as `/`.
+    const target = this.#readsPath ? parseTarget(exchange.method, exchange.target) : undefined;
+    const problem = target && dotSegmentProblem(target);
+    if (problem !== undefined) return stopped(badRequest('bad_request', problem));
+
     return this.#decideOrWait(normalized, limits, { keys, planName }, exchange);
   }
 

@@ -14,6 +14,9 @@ export interface Target {
 /** Captures the authority of a target in absolute-form, and what follows it. */
 const ABSOLUTE_FORM = /^https?:\/\/([^/?]*)(.*)$/is;
 
+/** The path segment `.` or `..`, also with escaped dots. */
+const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
+
 /**
  * Parses the origin-form, the absolute-form with http or https, and `*` for OPTIONS. Returns
  * undefined for any other target.
@@ -28,6 +31,18 @@ export function parseTarget(method: string, text: string): Target | undefined {
   if (rest === undefined) return undefined;
   if (rest === '') return { authority, path: method === 'OPTIONS' ? '*' : '/', query: '' };
   return splitAtQuery(authority, rest.startsWith('/') ? rest : `/${rest}`);
+}
+
+/**
+ * Returns the reason for a 400 if the path has a dot segment. It is for entry points that cannot
+ * rewrite the path: limits would read the resolved path, and the application the received one.
+ */
+export function dotSegmentProblem({ path }: Target): string | undefined {
+  if (!DOT_SEGMENT.test(path)) return undefined;
+  return (
+    'The path has the segment "." or "..", which only some servers resolve. ' +
+    'Send the resolved path.'
+  );
 }
 
 /**

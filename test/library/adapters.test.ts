@@ -401,6 +401,29 @@ describe('adapters', () => {
     assert.equal((await app.get('/login%09')).status, 400);
   });
 
+  it('reject dot segments if a limit reads the path, because routers resolve none', async () => {
+    const closed = { match: { path: '/admin/*' }, deny: true } as const;
+    for (const limit of [closed, { rate: '9/1m', key: 'path' }]) {
+      const middleware = createLimiter({ limits: { limit } }).express();
+      await using app = await App.start(express().use(middleware, hello));
+      for (const path of ['/admin/graphql/../..', '/admin/%2e%2E/x', '/a/./b?c']) {
+        assert.equal((await app.get(path)).status, 400, path);
+      }
+      for (const path of ['/.well-known/a..b/...', '/a?next=/../b']) {
+        assert.equal((await app.get(path)).status, 200, path);
+      }
+    }
+  });
+
+  it('accept dot segments if no enforced limit reads the path', async () => {
+    const limits = {
+      query: { rate: '9/1m', key: 'query:id' },
+      trial: { rate: '9/1m', key: 'path', mode: 'shadow' },
+    } as const;
+    await using app = await App.start(express().use(createLimiter({ limits }).express(), hello));
+    assert.equal((await app.get('/a/../b?id=1')).status, 200);
+  });
+
   it('report limits that they cannot apply when they are created', () => {
     const limiter = createLimiter({ rate: '1/1m', key: 'body:email' });
     assert.throws(() => limiter.express(), /^TypeError: key: .* \(set the option key/);
