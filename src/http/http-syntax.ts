@@ -61,6 +61,12 @@ const BY_SHAPE: (readonly KnownField[] | undefined)[] = new Array(1 << (2 * SHAP
   undefined,
 );
 
+/**
+ * Fields that replace the path for an application, so that no rule on the path would apply.
+ * gunicorn, for example, serves `/x/admin` as `/admin` if a request has `SCRIPT_NAME: /x`.
+ */
+export const PATH_VARIABLES: readonly string[] = ['SCRIPT_NAME', 'PATH_INFO'];
+
 function register(kind: number, ...names: readonly string[]): void {
   for (const name of names) {
     const shape = shapeOf(name);
@@ -95,6 +101,7 @@ register(
 // CGI passes a field called Proxy to the application as HTTP_PROXY, the proxy for its own requests
 // (httpoxy.org).
 register(HOP_BY_HOP, 'Proxy-Authentication-Info', 'Proxy');
+register(HOP_BY_HOP, ...PATH_VARIABLES);
 // The address of the client, for frameworks, middleware and CDNs.
 register(
   CLIENT_INFO,

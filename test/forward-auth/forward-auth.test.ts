@@ -52,6 +52,21 @@ describe('deciding for another proxy', () => {
     assert.equal(request.header('gone'), undefined);
   });
 
+  test('refuses the headers that replace the path, because it cannot remove them', async () => {
+    const router = new Router([route({ limits: limitSet(() => UNLIMITED) })], []);
+    const responseTo = async (name: string) =>
+      (await decideForProxy(router, original({ headers: { [name]: '/x' } }))).response;
+
+    for (const name of ['SCRIPT_NAME', 'script_name', 'Path_Info']) {
+      const response = await responseTo(name);
+      assert.equal(response?.status, 400, name);
+      assert.match(response.detail, new RegExp(`The header ${name.toUpperCase()} `));
+    }
+    for (const name of ['X-Script-Name', 'script_names', 'api_key']) {
+      assert.equal(await responseTo(name), undefined, name);
+    }
+  });
+
   test('applies conditions, in which a field of the body is missing', async () => {
     const { set } = bench([
       limit({
