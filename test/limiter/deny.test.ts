@@ -115,14 +115,15 @@ describe('deny', () => {
     assert.equal(await status({ headers }), 200);
   });
 
-  it('passes a preflight only if except reads a credential or the body', async () => {
+  it('refuses a preflight that except does not match, since anybody can forge it', async () => {
     const statusWith = (except: object) => site({ a: { except, deny: true } }).status(PREFLIGHT);
 
-    assert.equal(await statusWith({ 'header:x-admin-token': 'secret' }), 200);
-    assert.equal(await statusWith({ 'cookie:beta': 'yes' }), 200);
-    assert.equal(await statusWith({ 'body:model': 'small' }), 200);
+    assert.equal(await statusWith({ 'header:x-admin-token': 'secret' }), 403);
+    assert.equal(await statusWith({ 'cookie:beta': 'yes' }), 403);
+    assert.equal(await statusWith({ 'body:model': 'small' }), 403);
     assert.equal(await statusWith({ 'header:sec-fetch-site': '*' }), 403);
     assert.equal(await statusWith({ ip: '192.168.0.0/16' }), 403);
+    assert.equal(await statusWith({ ip: '192.0.2.0/24' }), 200);
   });
 
   it('only reports in shadow mode', async () => {
