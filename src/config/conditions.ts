@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import type { ParseResult } from './addresses.ts';
 import type { KeySource } from './key-sources.ts';
-import { readSource } from './key-sources.ts';
+import { readSource, SOURCE_NOTATIONS } from './key-sources.ts';
 
-const FIELD_HINT =
-  'use ip, asn, country, path, method, host, certificate, header:<name>, cookie:<name>, ' +
-  'query:<name>, param:<name>, body:<field>, jwt:<claim> or customer:team, ' +
-  'followed by a colon and a space';
+/** A condition cannot read `route`, and `global` is the same for all requests. */
+const FIELD_NOTATIONS = SOURCE_NOTATIONS.filter((text) => text !== 'route' && text !== 'global');
+const FIELD_HINT = `use one of ${FIELD_NOTATIONS.join(', ')}, followed by a colon and a space`;
 
 /** One field in a map of `match` or `except`. It holds if its value matches one pattern. */
 export interface ConditionEntry {
