@@ -403,7 +403,7 @@ describe('adapters', () => {
 
   it('reject dot segments if a limit reads the path, because routers resolve none', async () => {
     const closed = { match: { path: '/admin/*' }, deny: true } as const;
-    for (const limit of [closed, { rate: '9/1m', key: 'path' }]) {
+    for (const limit of [closed, { rate: '9/1m', key: 'path' }] as const) {
       const middleware = createLimiter({ limits: { limit } }).express();
       await using app = await App.start(express().use(middleware, hello));
       for (const path of ['/admin/graphql/../..', '/admin/%2e%2E/x', '/a/./b?c']) {
