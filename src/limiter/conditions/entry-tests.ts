@@ -4,7 +4,8 @@
  *
  * Both settings err towards limiting, and reject no request. `match` holds if any value that an
  * upstream could read matches, or if a value has not been read. `except` holds only if the request
- * has the field once, and the value matches as it was sent.
+ * has the field once, and the value matches as it was sent. Any value of a claim that is a list
+ * satisfies both settings, because the issuer has signed each value.
  */
 import assert from 'node:assert/strict';
 import type { ConditionEntry } from '../../config/conditions.ts';
@@ -18,7 +19,7 @@ import { folded, MAX_TEXT } from '../../request/body/json-fields.ts';
 import { isAuthorization, isCredential, withoutBearer } from '../../request/credential-sources.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { hasHash } from '../../request/keys/key-hash.ts';
-import { readerOf } from '../../request/keys/key-sources.ts';
+import { claimValuesOf, readerOf } from '../../request/keys/key-sources.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import type { Identity, LimitedRequest, SentField } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
@@ -66,6 +67,13 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
   const matchesKey = keyMatcher(patterns, reader);
   const matchesHash = keyMatcher(patterns.filter(hasHash), reader);
   const matchesAsSent = anyGlob(patterns.map((each) => percentDecoded(each)));
+
+  // Keys have `OTHER` in place of an unknown method, and no value for a claim that is a list.
+  if (source.kind === 'method') return ({ method }) => matchesAsSent(method);
+  if (source.kind === 'jwt') {
+    return ({ clientIp }, identity) =>
+      claimValuesOf(source, identity).some((value) => matchesKey(escapeValue(value), clientIp));
+  }
 
   const test: EntryTest = (request, identity) => {
     // Keys have paths and fields of the body without their case.
@@ -157,10 +165,19 @@ function textsReaderOf(source: KeySource, reader: KeyReader): TextsReader {
         .map(comparedText);
   }
 
+  if (source.kind === 'jwt') {
+    return (_request, identity) =>
+      claimValuesOf(source, identity).map(escapeValue).map(comparedText);
+  }
+  if (source.kind === 'method') {
+    // Applications handle HEAD like GET (RFC 9110, 9.3.2).
+    return ({ method }) => (method === 'HEAD' ? ['HEAD', 'GET'] : [method]).map(comparedText);
+  }
+
   const read = readerOf(source, IPV6_BITS);
   return (request, identity) => {
     const value = read(request, identity);
-    return value ? [escapeValue(value), ...otherReadingsOf(source, request)].map(comparedText) : [];
+    return value ? [comparedText(escapeValue(value))] : [];
   };
 }
 
@@ -187,10 +204,4 @@ function spellingsOf(value: string, source: KeySource, reader: KeyReader): reado
   const hasScheme = isAuthorization(source) || withoutBearer(value) !== value;
   const keys = hasScheme ? possibleKeys(value).map(escapeValue) : [];
   return [text, ...keys, reader.bare(text), reader.withBearer(text)];
-}
-
-/** Returns the values that applications may see in place of the value of a source. */
-function otherReadingsOf(source: KeySource, request: LimitedRequest): readonly string[] {
-  // Applications handle HEAD like GET (RFC 9110, 9.3.2).
-  return source.kind === 'method' && request.method === 'HEAD' ? ['GET'] : [];
 }

@@ -84,6 +84,16 @@ export function claimsFor(source: ClaimSource, identity?: Identity): Claims | un
 }
 
 /**
+ * Returns the value of a claim, or all its values if it is a list, without empty ones. Keys do not
+ * read lists, because a key needs one value.
+ */
+export function claimValuesOf(source: ClaimSource, identity?: Identity): readonly string[] {
+  const claims = claimsFor(source, identity);
+  const values = claims?.list(source.name) ?? [claims?.text(source.name) ?? ''];
+  return values.filter((value) => value !== '');
+}
+
+/**
  * Reads a field of the body. Frameworks such as Rails and Laravel merge body and query, so the
  * query counts in requests without a body. Next to a body, it could be a decoy that avoids
  * `whenMissing: deny` or a later source, while the application finds another value in the body.

@@ -6,6 +6,7 @@ import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { Claims } from '../../../src/request/claims.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
@@ -137,6 +138,47 @@ describe('match', () => {
       const { set } = bench([conditional(claims, claims, { onFailure })]);
       assert.equal(set.explain(facts(), caller)[0]?.applies, onFailure !== 'allow');
     }
+  });
+});
+
+describe('a method that keys count as OTHER', () => {
+  it('fits match and except by the name that was sent', async () => {
+    const onlyBan = conditional({ method: ['BAN'] });
+    assert.ok(await applies(onlyBan, { method: 'BAN' }));
+    assert.ok(!(await applies(onlyBan, { method: 'REFRESH' })));
+
+    const allButBan = conditional({}, { method: ['BAN'] });
+    assert.ok(!(await applies(allButBan, { method: 'BAN' })));
+    assert.ok(await applies(allButBan, { method: 'REFRESH' }));
+  });
+});
+
+describe('a claim that is a list', () => {
+  function appliesTo(config: LimitConfig, roles: unknown, issuer?: string): boolean | undefined {
+    const caller = { ...ANONYMOUS, claims: new Claims({ realm: { roles } }, issuer) };
+    return bench([config]).set.explain(facts(), caller)[0]?.applies;
+  }
+
+  it('fits match with any of its values', () => {
+    const config = conditional({ 'jwt:realm.roles': ['on hold', '7'] });
+    for (const roles of [['user', 'On Hold'], [7], 'on hold']) {
+      assert.equal(appliesTo(config, roles), true, String(roles));
+    }
+    for (const roles of [[], ['on', 'hold'], [{ name: 'on hold' }]]) {
+      assert.equal(appliesTo(config, roles), false, String(roles));
+    }
+
+    const manyRoles = Array.from({ length: 300 }, (_, i) => `role-${i}`);
+    assert.equal(appliesTo(config, manyRoles), false);
+    assert.equal(appliesTo(conditional({ 'jwt:realm.roles': ['*'] }), ['']), false);
+  });
+
+  it('fits except with any of its values, in its case and from its issuer', () => {
+    const config = conditional({}, { 'jwt:realm.roles': ['site admin'] });
+    assert.equal(appliesTo(config, ['user', 'site admin']), false);
+    assert.equal(appliesTo(config, 'site admin'), false);
+    assert.equal(appliesTo(config, ['user', 'Site Admin']), true);
+    assert.equal(appliesTo(config, ['site admin'], 'partner'), true);
   });
 });
 
