@@ -25,9 +25,9 @@ import {
 } from '../request/credential-sources.ts';
 import { KeyReader } from '../request/keys/key.ts';
 import { hashText } from '../request/keys/key-hash.ts';
-import { readerOf } from '../request/keys/key-sources.ts';
+import { claimValuesOf, readerOf } from '../request/keys/key-sources.ts';
 import { escapeValue, normalizeEscapes } from '../request/keys/key-text.ts';
-import type { Identity, LimitedRequest } from '../request/limited-request.ts';
+import type { Identity, LimitedRequest, SentField } from '../request/limited-request.ts';
 import { remembered } from '../request/remembered.ts';
 import type { ClientRecordId } from './records/record.ts';
 
@@ -37,6 +37,7 @@ const BYTE_VALUES = 256;
 
 const NO_IDS: readonly string[] = [];
 
+const USER_AGENT: SentField = { kind: 'header', name: 'user-agent' };
 const USER_AGENT_PREFIX = 'header:user-agent=';
 
 /** Reads a client as it is written in `block`, or as an ID. */
@@ -124,18 +125,39 @@ export type ClientReader = (request: LimitedRequest, identity?: Identity) => rea
 /** Creates a reader for the IDs of a client in one source. */
 export function clientReader(source: KeySource): ClientReader {
   const read = readerOf(source, IPV6_BITS);
+  const idsOf = idFinder(source);
+  return (request, identity) => {
+    const value = read(request, identity);
+    return value ? idsOf(value) : NO_IDS;
+  };
+}
+
+/** Creates a function that returns the IDs for one value of a source. */
+function idFinder(source: KeySource): (value: string) => readonly string[] {
   const key = new KeyReader([[source]], IPV6_BITS);
   const prefix = idPrefixOf(source);
-  const idsOf = remembered((value) => {
+  return remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
     const bare = isCredential(source) ? withoutBearer(text) : text;
     // The keys of a limit by `header:authorization` include `Bearer`.
     return [...new Set([bare, text])].map((spelling) => prefix + key.idOf(spelling));
   });
-  return (request, identity) => {
-    const value = read(request, identity);
-    return value ? idsOf(value) : NO_IDS;
-  };
+}
+
+/** Creates a reader for blocks and exemptions, which any value of a claim that is a list fits. */
+function listedClientReader(source: KeySource): ClientReader {
+  if (source.kind !== 'jwt') return clientReader(source);
+
+  const idsOf = idFinder(source);
+  return (_request, identity) => claimValuesOf(source, identity).flatMap((value) => idsOf(value));
+}
+
+/**
+ * Creates a reader for blocks that tries each `User-Agent` of a request. Some honest clients send
+ * two, and a second one must not hide the first.
+ */
+function userAgentReader(idsOf: (userAgent: string) => readonly string[]): ClientReader {
+  return (request) => request.sentValues(USER_AGENT).flatMap((each) => (each ? idsOf(each) : []));
 }
 
 /** Reads the IDs of all readers. */
@@ -215,21 +237,19 @@ export function readerLike({ kind: list, client: id }: ClientRecordId): ClientRe
 
   const kind = kindOfClient(id);
   if (kind === 'credential' && list === 'block') return blockedKeyReader();
+  if (kind === 'header:user-agent' && list === 'block')
+    return userAgentReader(idFinder(USER_AGENT));
 
   const part = readKeyPart(kind);
   const named = 'value' in part ? part.value : [];
   const sources = kind === 'credential' ? CREDENTIALS : named;
-  return combined(sources.map((source) => clientReader(source)));
+  return combined(sources.map(listedClientReader));
 }
 
 /** Creates a reader that returns the IDs of those patterns that a request's user agent fits. */
 export function patternReader(ids: readonly string[]): ClientReader {
   const patterns = new Map(ids.map((id) => [id, id.slice(USER_AGENT_PREFIX.length)]));
-  const search = compileUserAgentPatterns(patterns);
-  return (request) => {
-    const userAgent = request.header('user-agent');
-    return userAgent ? search(userAgent) : NO_IDS;
-  };
+  return userAgentReader(compileUserAgentPatterns(patterns));
 }
 
 /** The address block of this length that contains the address. */

@@ -16,7 +16,7 @@ interface AwaitedClaim {
   readonly issuer: string;
   /** Any one of these claims is enough. */
   readonly sources: readonly ClaimSource[];
-  /** An array can select a plan, but it does not identify a client. */
+  /** An array can select a plan, a block or an exemption, but not a key or a customer. */
   readonly acceptsList: boolean;
   requests: number;
   timer: Timer | undefined;
@@ -40,7 +40,7 @@ export class MissingClaimLog {
 
     const limits = [...config.limits.values()];
     const listed = [...config.block, ...config.exempt].map(({ source }) => [source]);
-    const identifying = [...limits.flatMap(({ key }) => key), config.customers ?? [], ...listed];
+    const identifying = [...limits.flatMap(({ key }) => key), config.customers ?? []];
     const issuers = issuersOf(config.jwt);
     for (const { issuer, nameInIds } of issuers) {
       const add = (part: readonly KeySource[], acceptsList: boolean): void => {
@@ -54,6 +54,7 @@ export class MissingClaimLog {
         }
       };
       for (const part of identifying) add(part, false);
+      for (const part of listed) add(part, true);
       for (const { plan = [] } of limits) add(plan, true);
     }
   }

@@ -14,6 +14,8 @@ import { Claims } from '../../src/request/claims.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { AmbiguousField } from '../../src/request/limited-request.ts';
+import { normalizeDescribed } from '../../src/request/normalized-request.ts';
+import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 import type { FactParts } from '../limiter/setup.ts';
 import { API_KEY, facts } from '../limiter/setup.ts';
 
@@ -181,6 +183,22 @@ describe('blocked clients', () => {
     assert.equal((await find({ ...facts(probe), isPeerTrusted: false })).isExempt, false);
   });
 
+  it('are found by each of several user agents, without a 400', async () => {
+    for (const blocked of ['Scraper/*', 'Scraper/1']) {
+      const { find } = setup({ block: [`header:user-agent=${blocked}`] });
+      const statusWith = async (...agents: string[]) => {
+        const fields = agents.flatMap((agent) => ['user-agent', agent]);
+        const described = { method: 'GET', target: '/', fields, peer: '192.0.2.1' };
+        const noProxies = new TrustedProxies([], 'x-forwarded-for');
+        return statusOf(await find(normalizeDescribed(described, noProxies)));
+      };
+
+      assert.equal(await statusWith('App/2', 'okhttp/4'), undefined, blocked);
+      assert.equal(await statusWith('Scraper/1', 'okhttp/4'), 403, blocked);
+      assert.equal(await statusWith('x'.repeat(2_000), 'Scraper/1'), 403, blocked);
+    }
+  });
+
   it('cannot hide a credential by sending two', async () => {
     const { find } = setup({ block: ['header:x-api-key=stolen'] });
     const header = (): never => {
@@ -225,6 +243,25 @@ describe('tokens', () => {
     assert.equal((await find({ headers: { 'x-api-key': 'other' } })).customer, undefined);
     await records.put([{ kind: 'block', client: 'jwt:sub=42', value: {} }]);
     assert.equal(await status(by('Bearer good')), 403);
+  });
+
+  it('are blocked or exempt by any value of a list, which identifies no customer', async () => {
+    const named = ['suspended', 'staff', 'other'].map((group) => [
+      group,
+      { claims: new Claims({ groups: ['users', group] }) },
+    ]);
+    const { records, find, status } = setup({
+      tokens: Object.fromEntries(named),
+      block: ['jwt:groups=suspended'],
+      exempt: ['jwt:groups=staff'],
+      customers: [{ kind: 'jwt', name: 'groups' }],
+    });
+    await records.put([{ kind: 'customer', client: 'jwt:groups=users', value: { plan: 'pro' } }]);
+
+    assert.equal(await status(by('suspended')), 403);
+    assert.equal((await find(by('staff'))).isExempt, true);
+    const { refusal, isExempt, customer } = await find(by('other'));
+    assert.deepEqual([refusal, isExempt, customer], [undefined, false, undefined]);
   });
 
   it('with an unpaired surrogate do not identify the client of another token', async () => {
