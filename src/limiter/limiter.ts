@@ -25,6 +25,7 @@ import { KeyLimits } from './key-limits.ts';
 import type { Limit } from './limit.ts';
 import { compileLimit, withCost } from './limit.ts';
 import type { Otherwise } from './otherwise.ts';
+import { findEqual } from './otherwise.ts';
 import type { LimitSet } from './request-decision.ts';
 import type { RouteLimitsDeps } from './route-limits.ts';
 import { RouteLimits } from './route-limits.ts';
@@ -196,7 +197,10 @@ function compiledLimitsOf(limits: LazyLimits, deps: RouteLimitsDeps): CompiledLi
     set(used, usage = [], requiresCustomer = false, priority = undefined) {
       const otherwise = new Map<string, Otherwise>();
       for (const { name, otherwise: route } of used) {
-        if (route !== undefined) otherwise.set(name, { route, limits: choose(route.limits) });
+        if (route === undefined) continue;
+
+        const firstEqual = findEqual(route, otherwise)?.route ?? route;
+        otherwise.set(name, { route, limits: choose(route.limits), firstEqual });
       }
 
       const options = { usageLimits: usage.map(limitNamed), requiresCustomer, priority, otherwise };
