@@ -14,8 +14,9 @@ export interface ComparedText {
   readonly plain: string;
 }
 
-/** Matches the runs of characters that need more than a change of case to be folded. */
-const NOT_PRINTABLE_ASCII = /[^ -~]+/g;
+const PIECE_LENGTH = 512;
+/** A piece ends before a dot or slash, so that it divides no character and no escape. */
+const PIECE = new RegExp(`.{1,${PIECE_LENGTH}}[^./]*`, 'gs');
 
 /** Decodes the text of a key before it removes the case, because `É` and `é` have other escapes. */
 export function foldedText(text: string): string {
@@ -43,8 +44,9 @@ export class PathTexts {
   #readings: readonly ComparedText[] | undefined;
   #asSent: string | undefined;
   readonly #params = new Map<readonly string[], readonly ComparedText[]>();
-  /** Readings differ in few characters, so each run of characters is folded only once. */
-  readonly #foldedRuns = new Map<string, string>();
+  readonly #foldedReading = piecewise((piece) => caseless(percentDecoded(piece)));
+  readonly #foldedValue = piecewise(caseless);
+  readonly #escapedValue = piecewise(escapeValue);
 
   /** Returns the texts of the path of a request. */
   static of({ spellings, path: key }: LimitedRequest): PathTexts {
@@ -65,7 +67,7 @@ export class PathTexts {
     this.#readings ??= [
       this.#textOf(this.#key),
       ...allReadingsOf(this.#path).flatMap((text) => {
-        const plain = this.#folded(percentDecoded(text));
+        const plain = this.#foldedReading(text);
         return [
           { text, plain: plain.trim() },
           { text: `${text}/`, plain: `${plain}/` },
@@ -89,17 +91,21 @@ export class PathTexts {
   }
 
   #textOf(value: string): ComparedText {
-    return { text: escapeValue(value), plain: this.#folded(value).trim() };
+    return { text: this.#escapedValue(value), plain: this.#foldedValue(value).trim() };
   }
+}
 
-  #folded(value: string): string {
-    return value.toLowerCase().replace(NOT_PRINTABLE_ASCII, (run) => {
-      let plain = this.#foldedRuns.get(run);
-      if (plain === undefined) {
-        plain = caseless(run);
-        this.#foldedRuns.set(run, plain);
-      }
-      return plain;
-    });
-  }
+/**
+ * Returns a function that converts a long text in pieces, and each distinct piece only once. The
+ * readings of a long path differ in few characters, so they share most of their pieces.
+ */
+function piecewise(convert: (piece: string) => string): (text: string) => string {
+  let converted: Map<string, string> | undefined;
+  const convertOnce = (piece: string): string => {
+    converted ??= new Map();
+    const result = converted.get(piece) ?? convert(piece);
+    converted.set(piece, result);
+    return result;
+  };
+  return (text) => (text.length <= PIECE_LENGTH ? convert(text) : text.replace(PIECE, convertOnce));
 }
