@@ -45,7 +45,7 @@ export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
   const tests = part.map((source): EntryTest => {
     const reader = new KeyReader([[source]], IPV6_BITS);
     const textsOf = textsReaderOf(source, reader);
-    const matchesKey = keyMatcher(patterns, reader);
+    const matchesKey = keyMatcher(keyPatternsOf(source, patterns, reader), reader);
     const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
     const matchesFolded = anyGlob(foldedPatterns);
     const matchesTyped = anyTypedPattern(foldedPatterns);
@@ -126,6 +126,19 @@ function exactFieldOf(request: LimitedRequest, name: string): string | undefined
 
 function isSentField(source: KeySource): source is KeySource & SentField {
   return SENT_KINDS.has(source.kind);
+}
+
+/**
+ * Returns the patterns that `match` must also compare with values that are not folded. A path has
+ * dozens of readings, and a pattern without an escape or a hash fits their folded texts anyway.
+ */
+function keyPatternsOf(
+  source: KeySource,
+  patterns: readonly string[],
+  reader: KeyReader,
+): readonly string[] {
+  if (source.kind !== 'path' && source.kind !== 'param') return patterns;
+  return patterns.filter((each) => hasHash(each) || reader.normalize(each).includes('%'));
 }
 
 function keyMatcher(patterns: readonly string[], reader: KeyReader): OverrideLookup<boolean> {
