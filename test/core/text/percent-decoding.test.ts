@@ -1,0 +1,34 @@
+/** The decoders without exceptions have the results of those in Node.js. */
+import assert from 'node:assert/strict';
+import { unescape as lenientlyDecoded } from 'node:querystring';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { decodedIfValid, percentDecoded } from '../../../src/core/text/percent-decoding.ts';
+import '../../support/random-runs.ts';
+
+const VALID = ['a', '4', '+', '%25', '%2f', '%00', '%C3%A9', '%EF%BB%BF', '%F0%9F%98%80'];
+const INVALID = ['%', '%4', '%g1', '%C3', '%A9', '%FF', '%C0%80', '%ED%A0%80', '%F4%90%80%80'];
+
+function textsOf(...pieces: readonly string[]): fc.Arbitrary<string> {
+  return fc.string({ unit: fc.constantFrom(...pieces), maxLength: 5 });
+}
+
+test('decodedIfValid returns undefined exactly where decodeURIComponent throws', () => {
+  fc.assert(
+    fc.property(textsOf(...VALID, ...INVALID, 'é', '\ud800'), (text) => {
+      const decoded = decodedIfValid(text);
+      if (decoded === undefined) assert.throws(() => decodeURIComponent(text), URIError);
+      else assert.equal(decoded, decodeURIComponent(text));
+    }),
+  );
+});
+
+test('percentDecoded decodes like querystring.unescape', () => {
+  // After an incomplete escape, Node.js skips the next character even if that starts an escape.
+  const pieces = [...VALID, ...INVALID.map((each) => (each.length < 3 ? `${each}--` : each))];
+  fc.assert(
+    fc.property(textsOf(...pieces), (text) => {
+      assert.equal(percentDecoded(text), lenientlyDecoded(text));
+    }),
+  );
+});

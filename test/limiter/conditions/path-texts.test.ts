@@ -1,0 +1,55 @@
+/** The work for a path depends neither on its invalid escapes nor on the number of rules. */
+import assert from 'node:assert/strict';
+import { Session } from 'node:inspector';
+import { test } from 'node:test';
+import { LIGATURE, LONG_PATHS, rulesOn, startWithRules } from './long-paths.ts';
+
+/** Counts all exceptions during a task, including those that Node.js catches internally. */
+async function exceptionsDuring(task: () => Promise<unknown>): Promise<number> {
+  const session = new Session();
+  let count = 0;
+  session.connect();
+  session.on('Debugger.paused', () => count++);
+  session.post('Debugger.enable');
+  session.post('Debugger.setPauseOnExceptions', { state: 'all' });
+  await task().finally(() => session.disconnect());
+  return count;
+}
+
+test('invalid escapes in a path cause no exceptions', async () => {
+  await using gateway = await startWithRules([...rulesOn('path', 1), ...rulesOn('param:id', 1)]);
+  const exceptionsFor = (padding: string) =>
+    exceptionsDuring(async () => {
+      for (const pathWith of LONG_PATHS) await gateway.statusOf(pathWith(padding));
+    });
+
+  await exceptionsFor('a');
+  assert.equal(await exceptionsFor('%FFa%C3'), await exceptionsFor('a'));
+});
+
+for (const source of ['path', 'param:id'] as const) {
+  test(`ten rules on ${source} fold no more text than one rule`, async (t) => {
+    await using one = await startWithRules(rulesOn(source, 1));
+    await using ten = await startWithRules(rulesOn(source, 10));
+    const { mock } = t.mock.method(String.prototype, 'normalize');
+    const path = `/x${LIGATURE.repeat(1_000)}${'.a'.repeat(40)}`;
+
+    assert.equal(await one.statusOf(path), 200);
+    const steps = mock.callCount();
+    assert.equal(await ten.statusOf(path), 200);
+    assert.equal(mock.callCount(), 2 * steps);
+    // One pass over the path takes 32 steps of 32 characters, and the path has 32 readings.
+    assert.ok(steps > 0 && steps <= 4 * 32, `${steps} steps`);
+  });
+}
+
+test('a long path keeps its readings', async () => {
+  await using gateway = await startWithRules([{ path: '*/café' }, { 'param:id': '*école' }]);
+
+  for (const piece of ['a', '\xffa', `${LIGATURE}.`]) {
+    const padding = piece.repeat(3_000);
+    assert.equal(await gateway.statusOf(`/x${padding}/CAF%C3%89.json`), 403);
+    assert.equal(await gateway.statusOf(`/x${padding}%C3%89cole.json`), 403);
+    assert.equal(await gateway.statusOf(`/x${padding}/CAF%C3%89S.json`), 200);
+  }
+});
