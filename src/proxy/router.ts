@@ -17,21 +17,20 @@ import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/request-decision.ts';
-import type { NormalPath } from '../request/normalize-path.ts';
+import type { DotReadings, NormalPath } from '../request/normalize-path.ts';
 import { normalizePath, normalizeReading } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 import {
   addShorterReadings,
   firstReadingsOf,
+  loadsAsset,
+  loadsPlainAsset,
   withNamelessSegments,
 } from '../request/path-readings.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 
 /** An escaped `..` segment. In a path with another prefix, it could lead out of that prefix. */
 const HIDDEN_PARENT = /(?:\/|%2F|%5C)\.\.(?:$|;|\/|%2F|%5C)/;
-
-/** The paths of files that pages load, such as styles, scripts, images and fonts. */
-const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
 /** A route with its limits. */
 export type Route = Omit<RouteConfig, 'limits'> & { readonly limits: LimitSet };
@@ -94,7 +93,7 @@ export class Router {
    * with the limits of both.
    */
   match(method: string, host: string, path: NormalPath): Route | undefined | 'ambiguous' {
-    const { match, decoded, loose } = path;
+    const { match, decoded, loose, dots } = path;
     if (loose === undefined) return this.#first(method, host, match, match);
     const route = this.#first(method, host, match, loose.match);
 
@@ -112,9 +111,20 @@ export class Router {
 
     // An upstream that reads `%2F` or `%5C` as a slash would serve the path of another route.
     const second = decoded === match ? route : this.#first(method, host, decoded, loose.decoded);
+
+    // So would an upstream that resolves other dot segments than `decoded` does.
+    const others = dots && this.#routesOfDots(method, host, dots);
+    if (others?.some((other) => other !== route && other !== second)) return 'ambiguous';
+
     if (second === route) return route;
     if (!route || !second || !canCombine(route, second)) return 'ambiguous';
     return { ...route, limits: route.limits.and(second.limits, false) };
+  }
+
+  #routesOfDots(method: string, host: string, dots: DotReadings): (Route | undefined)[] {
+    const { unresolved, resolved } = dots;
+    const readings = unresolved === undefined ? resolved : [unresolved, ...resolved];
+    return readings.map(({ exact, loose }) => this.#first(method, host, exact, loose));
   }
 
   /**
@@ -125,7 +135,6 @@ export class Router {
    */
   #withLimitsOfReadings(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
     const { method, host, spellings } = request;
-    const received = (spellings.loose ?? spellings).match;
     const readings = firstReadingsOf(spellings);
     const covering = [route];
     for (const path of readings) {
@@ -144,9 +153,14 @@ export class Router {
 
     if (covering.length === 1) return route;
     // Pages load assets without the headers that a limit may require.
-    const isAsset = (method === 'GET' || method === 'HEAD') && ASSET.test(received);
+    const isAsset = loadsAsset(method, spellings);
+    const isPlainAsset = loadsPlainAsset(method, spellings);
     let { limits } = route;
-    for (const other of covering.slice(1)) limits = limits.and(other.limits, isAsset);
+    for (const other of covering.slice(1)) {
+      // A `deny` on `/vendor/*` closes a directory, and `/vendor.js` is not in it.
+      const isOutside = isPlainAsset && isDirectoryAtEnd(spellings, other);
+      limits = limits.and(isOutside ? other.limits.withoutDeny() : other.limits, isAsset);
+    }
     return { ...route, limits };
   }
 
@@ -237,6 +251,12 @@ function isNamed(path: string, { match }: Route): boolean {
   if (pattern.includes('{')) return false;
   const [text, end] = splitPattern(loosePattern(pattern));
   return end === '' || text === path.toLowerCase();
+}
+
+/** Whether the pattern of the route is a directory at the depth of the last segment of the path. */
+function isDirectoryAtEnd({ match, loose }: NormalPath, route: Route): boolean {
+  const [directory, end] = splitPattern(route.match.path ?? '/*');
+  return end === '/*' && directory.split('/').length === (loose?.match ?? match).split('/').length;
 }
 
 /** Normalizes a pattern in the same way as the paths that it is compared with. */

@@ -26,7 +26,20 @@ export interface NormalPath {
   readonly decoded: string;
   /** The spellings for loose mode. They are omitted if that mode makes no difference. */
   readonly loose: LoosePath | undefined;
+  /** It is set only if the path has dot segments that some upstreams resolve and others do not. */
+  readonly dots?: DotReadings;
 }
+
+/** The paths that upstreams serve if they treat dot segments differently than `decoded` does. */
+export interface DotReadings {
+  /** Django decodes `%2F` and resolves no dots, so `/admin%2F..%2Fx` is below `/admin/`. */
+  readonly unresolved: DotReading | undefined;
+  /** Servlet containers resolve `..;` and `.;`, so `/x/..;/admin` is `/admin`. */
+  readonly resolved: readonly DotReading[];
+}
+
+/** A path as routes compare it in each mode. */
+type DotReading = Readonly<Record<PathMode, string>>;
 
 /** A path as upstreams in loose mode receive and interpret it. */
 export interface LoosePath {
@@ -56,6 +69,9 @@ const DELETE = 0x7f;
 const MAX_BYTE = 0xff;
 const ESCAPE_LENGTH = '%2F'.length;
 const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
+const DOTS_WITH_PARAMETERS = /\/\.\.?;/;
+/** A dot segment that has parameters, or that an escaped slash delimits. */
+const HIDDEN_DOT_SEGMENT = /(?:\/|%2F|%5C)\.\.?(?:$|;|\/|%2F|%5C)/;
 
 /** Marks the characters in {@link SPELLING} that loose mode changes: upper case and `;`. */
 const CHANGED_IF_LOOSE = 2;
@@ -100,7 +116,29 @@ function spellingsOf(
 ): NormalPath | undefined {
   const match = mergeSlashes(canonicalForward);
   const decoded = hasHiddenSlash(match) ? decodeHiddenSlashes(canonicalForward) : match;
-  return decoded === undefined ? undefined : withLoose(forward, match, decoded, toLoose);
+  if (decoded === undefined) return undefined;
+
+  const path = withLoose(forward, match, decoded, toLoose);
+  return HIDDEN_DOT_SEGMENT.test(match) ? { ...path, dots: dotReadingsOf(path, toLoose) } : path;
+}
+
+function dotReadingsOf(
+  { forward, match, decoded }: NormalPath,
+  toLoose: (path: string) => string,
+): DotReadings {
+  const inBothModes = (path: string): DotReading => ({ exact: path, loose: toLoose(path) });
+  const unresolved = mergeSlashes(match.replace(HIDDEN_SLASH, '/'));
+  // Tomcat finds parameters before it decodes a path, but a proxy in front of it may decode first.
+  const withParameters = [forward, decoded].filter((path) => DOTS_WITH_PARAMETERS.test(path));
+  return {
+    unresolved: unresolved === decoded ? undefined : inBothModes(unresolved),
+    resolved: [...new Set(withParameters.map(servletPathOf))].map(inBothModes),
+  };
+}
+
+/** Removes parameters, merges slashes and resolves dot segments, in the order of Tomcat. */
+function servletPathOf(path: string): string {
+  return canonicalEscapes(removeDotSegments(mergeSlashes(path.replace(/;[^/]*/g, ''))));
 }
 
 /** The spellings for an upstream in this mode. */
@@ -146,7 +184,7 @@ function withLoose(
  * as `/login`.
  */
 function hasAmbiguousParameters(path: string): boolean {
-  return path.includes(';') && (hasHiddenSlash(path) || /\/\.{1,2};/.test(path));
+  return path.includes(';') && (hasHiddenSlash(path) || DOTS_WITH_PARAMETERS.test(path));
 }
 
 /**

@@ -19,8 +19,11 @@ const IGNORED_PARTS = [
   withoutFormat,
   withoutDottedFormat,
 ];
-/** Enough for each combination of the parts, in two spellings of the path. */
-const MAX_READINGS = 2 * 2 ** IGNORED_PARTS.length;
+/** Enough for each combination of the parts, in one spelling of the path. */
+const READINGS_PER_SPELLING = 2 ** IGNORED_PARTS.length;
+
+/** The paths of files that pages load, such as styles, scripts, images and fonts. */
+const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
 /** Returns the loose spelling of a path in which a segment such as `;a` remains a segment. */
 export function withNamelessSegments(path: string): string {
@@ -34,21 +37,44 @@ export function firstReadingsOf({ match, loose }: NormalPath): string[] {
   return spellings.map(readingOf);
 }
 
-/** Adds the paths that result from removing one of the {@link IGNORED_PARTS}. */
-export function addShorterReadings(readings: string[], path: string): void {
+/**
+ * Adds the paths that result from removing one of the {@link IGNORED_PARTS}.
+ *
+ * @param spellings the most spellings from which `readings` has started, which bounds its length
+ */
+export function addShorterReadings(readings: string[], path: string, spellings = 2): void {
   for (const withoutPart of IGNORED_PARTS) {
-    if (readings.length >= MAX_READINGS) return;
+    if (readings.length >= spellings * READINGS_PER_SPELLING) return;
     const shorter = withoutPart(path);
     if (!readings.includes(shorter)) readings.push(shorter);
   }
 }
 
 /** Returns every path that some upstream may take this path for, including its own spellings. */
-export function allReadingsOf({ match, decoded, loose }: NormalPath): readonly string[] {
+export function allReadingsOf({ match, decoded, loose, dots }: NormalPath): readonly string[] {
   const shortened = [...new Set([loose?.match ?? match, loose?.decoded ?? decoded])].map(readingOf);
   // The loop also visits the readings that it adds.
   for (const path of shortened) addShorterReadings(shortened, path);
-  return [...new Set([match, decoded, ...shortened])];
+
+  // This spelling has its own bound, so that padding cannot use it to displace other readings.
+  const unresolved = dots?.unresolved === undefined ? [] : [readingOf(dots.unresolved.loose)];
+  for (const path of unresolved) addShorterReadings(unresolved, path, 1);
+
+  const resolved = dots?.resolved.map((path) => readingOf(path.loose)) ?? [];
+  return [...new Set([match, decoded, ...shortened, ...unresolved, ...resolved])];
+}
+
+/** Whether a request looks like one with which a page loads a script, a style or an image. */
+export function loadsAsset(method: string, { match, loose }: NormalPath): boolean {
+  return (method === 'GET' || method === 'HEAD') && ASSET.test(loose?.match ?? match);
+}
+
+/**
+ * Whether a request loads an asset whose readings lack nothing but its suffix. `/vendor.js` is such
+ * a file, which lies next to `/vendor/`. `/vendor.php/x.js` is not, because it runs a script.
+ */
+export function loadsPlainAsset(method: string, path: NormalPath): boolean {
+  return loadsAsset(method, path) && hasPlainSegments(path) && !/\.php/i.test(path.match);
 }
 
 function readingOf(looseSpelling: string): string {

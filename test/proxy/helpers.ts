@@ -62,6 +62,9 @@ export function limitSet(
     without() {
       return this;
     },
+    withoutDeny() {
+      return this;
+    },
     explain: () => [],
     identify: () => ANONYMOUS,
     deniesWithoutBody: async () => undefined,

@@ -112,6 +112,7 @@ describe('a limit on /login', () => {
     const { origin } = await startUpstream(t, echo);
     const { port } = await startGateway(t, { routes: routes([], 'exact'), servers: [origin] });
     assert.equal((await send(t, port, '/%6cogin')).status, 429);
+    assert.equal((await send(t, port, '/x/..;/login')).status, 400);
     const others = [
       '/login/',
       '/LOGIN',
@@ -119,7 +120,7 @@ describe('a limit on /login', () => {
       '/login.json',
       '/index.php/login',
       '//x/login',
-      '/x/..;/login',
+      '/x/..;/other',
       '/x\\y',
     ];
     for (const target of others) {

@@ -57,8 +57,9 @@ export class Condition {
     return limit.match.length + limit.except.length === 0 ? undefined : new Condition(limit);
   }
 
-  private constructor({ match, except, onFailure }: LimitConfig) {
-    this.#match = match.map((entries) => compileEntries(entries, matchTest));
+  private constructor({ match, except, onFailure, deny }: LimitConfig) {
+    const compileMatch = (entry: ConditionEntry) => matchTest(entry, deny);
+    this.#match = match.map((entries) => compileEntries(entries, compileMatch));
     this.#except = except.map((entries) => compileEntries(entries, exceptTest));
     this.#matchesUnverified = onFailure !== 'allow';
     this.sources = [...match, ...except].flat().flatMap(({ part }) => part);

@@ -23,6 +23,7 @@ import { claimValuesOf, readerOf } from '../../request/keys/key-sources.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import type { Identity, LimitedRequest, SentField } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
+import { loadsPlainAsset } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
 import type { ComparedText } from './path-texts.ts';
@@ -40,11 +41,16 @@ type TextsReader = (
 
 const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
-/** Compiles an entry of `match`, which ignores case. A claim has a source for each issuer. */
-export function matchTest({ part, patterns }: ConditionEntry): EntryTest {
+/**
+ * Compiles an entry of `match`, which ignores case. A claim has a source for each issuer.
+ *
+ * @param isDeny whether the limit has `deny`, with which `/vendor/*` does not cover `/vendor.js`
+ */
+export function matchTest({ part, patterns }: ConditionEntry, isDeny: boolean): EntryTest {
   const tests = part.map((source): EntryTest => {
     const reader = new KeyReader([[source]], IPV6_BITS);
-    const textsOf = textsReaderOf(source, reader);
+    const closesPaths = isDeny && source.kind === 'path';
+    const textsOf = closesPaths ? deniedPathsOf : textsReaderOf(source, reader);
     const matchesKey = keyMatcher(keyPatternsOf(source, patterns, reader), reader);
     const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
     const matchesFolded = anyGlob(foldedPatterns);
@@ -160,6 +166,13 @@ function anyTypedPattern(patterns: readonly string[]): (plain: string) => boolea
 
 function comparedText(text: string): ComparedText {
   return { text, plain: foldedText(text) };
+}
+
+/** Returns the readings of the path that a `deny` refuses. */
+function deniedPathsOf(request: LimitedRequest): readonly ComparedText[] {
+  const texts = PathTexts.of(request);
+  const isAsset = loadsPlainAsset(request.method, request.spellings);
+  return isAsset ? texts.readingsOfAsset : texts.readings;
 }
 
 /** Creates the reader of all values that applications may see for a source. */

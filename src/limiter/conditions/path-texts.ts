@@ -42,6 +42,7 @@ export class PathTexts {
   readonly #path: NormalPath;
   readonly #key: string;
   #readings: readonly ComparedText[] | undefined;
+  #readingsOfAsset: readonly ComparedText[] | undefined;
   #asSent: string | undefined;
   readonly #params = new Map<readonly string[], readonly ComparedText[]>();
   readonly #foldedReading = piecewise((piece) => caseless(percentDecoded(piece)));
@@ -75,6 +76,18 @@ export class PathTexts {
       }),
     ];
     return this.#readings;
+  }
+
+  /**
+   * The {@link readings} of an asset, without the directories that they would name if its suffix
+   * were removed: `/vendor.js` is read as `/vendor`, but not as `/vendor/`.
+   */
+  get readingsOfAsset(): readonly ComparedText[] {
+    const withSlash = `${(this.#path.loose ?? this.#path).match}/`;
+    this.#readingsOfAsset ??= this.readings.filter(
+      ({ text }) => !text.endsWith('/') || text.toLowerCase() === withSlash,
+    );
+    return this.#readingsOfAsset;
   }
 
   /** The decoded path with its case, or `undefined` if upstreams find different segments in it. */
