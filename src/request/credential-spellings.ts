@@ -6,9 +6,11 @@
  */
 
 import { isUtf8 } from 'node:buffer';
+import { decodedIfValid } from '../core/text/percent-decoding.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { isReadAs } from '../http/http-syntax.ts';
 import { nameAt, valueAt } from './flat-fields.ts';
+import { rememberedLast } from './remembered.ts';
 
 const INVISIBLE = /[\s\p{Cc}\p{Cf}]/u;
 const SPACE = 0x20;
@@ -28,29 +30,52 @@ export function headerValue(lowerName: string, value: string): string {
   return `${scheme} ${text.slice(space).trimStart()}`;
 }
 
-/** Returns the normalized value of the first cookie with this name in a Cookie field. */
-export function findCookie(field: string, name: string): string | undefined {
-  const pieces = splitCookies(field);
-  for (let i = 0; i < pieces.length; i += 2) {
-    const cookie = nameAt(pieces, i);
-    const equals = cookie.indexOf('=');
-    if (equals !== -1 && cookie.slice(0, equals).trim() === name) return cookieValueAt(pieces, i);
+/** A cookie that some server finds in a Cookie field. Its parts are decoded at most once. */
+export class Cookie {
+  /** The name as it was sent, without white space around it. */
+  readonly name: string;
+  /** Whether `=` follows the name. */
+  readonly hasValue: boolean;
+  readonly #pieces: readonly string[];
+  readonly #index: number;
+  #value: string | undefined = undefined;
+  #decodedName: string | undefined = undefined;
+  #bareName: string | undefined = undefined;
+
+  /** Creates the cookie at `index` in the result of {@link splitCookies}. */
+  constructor(pieces: readonly string[], index: number) {
+    const text = nameAt(pieces, index);
+    const equals = text.indexOf('=');
+    this.hasValue = equals !== -1;
+    this.name = (this.hasValue ? text.slice(0, equals) : text).trim();
+    this.#pieces = pieces;
+    this.#index = index;
   }
-  return undefined;
+
+  /** The normalized value. */
+  get value(): string {
+    this.#value ??= this.hasValue ? cookieValueAt(this.#pieces, this.#index) : '';
+    return this.#value;
+  }
+
+  /** Returns whether a server could read this cookie as `name`. */
+  isReadAs(name: string): boolean {
+    this.#decodedName ??= percentDecoded(this.name);
+    this.#bareName ??= bareName(this.name);
+    return isReadAs(this.#decodedName, name) || isReadAs(this.#bareName, name);
+  }
 }
 
-/** Returns the values of all cookies in a Cookie field that a server could read as `name`. */
-export function cookiesReadAs(field: string, name: string): readonly string[] {
-  const pieces = splitCookies(field);
-  const values: string[] = [];
-  for (let i = 0; i < pieces.length; i += 2) {
-    const cookie = nameAt(pieces, i);
-    const [given = ''] = cookie.split('=', 1);
-    if (!isCookieReadAs(given.trim(), name)) continue;
-    values.push(given === cookie ? '' : cookieValueAt(pieces, i));
+/** Returns the cookies of all Cookie fields in a flat list. All limits share the result. */
+export const cookiesIn = rememberedLast((fields: readonly string[]): readonly Cookie[] => {
+  const cookies: Cookie[] = [];
+  for (let field = 0; field < fields.length; field += 2) {
+    if (!isCookieField(nameAt(fields, field))) continue;
+    const pieces = splitCookies(valueAt(fields, field));
+    for (let i = 0; i < pieces.length; i += 2) cookies.push(new Cookie(pieces, i));
   }
-  return values;
-}
+  return cookies;
+});
 
 /** Returns the normalized value of the cookie at `index` in the result of {@link splitCookies}. */
 function cookieValueAt(pieces: readonly string[], index: number): string {
@@ -62,10 +87,6 @@ function cookieValueAt(pieces: readonly string[], index: number): string {
   const [separator = ';', nextCookie = ''] = pieces.slice(index + 1, index + 3);
   const isSplit = !/[!-~]/.test(value) && !/[;,]/.test(separator);
   return cookieValue(isSplit ? value + separator + nextCookie : value);
-}
-
-function isCookieReadAs(given: string, name: string): boolean {
-  return isReadAs(percentDecoded(given), name) || isReadAs(bareName(given), name);
 }
 
 /** A value in quotes, or up to a space: Python's http.cookies ignores what follows. */
@@ -126,16 +147,12 @@ function isInvisible(code: number): boolean {
  */
 function percentDecoded(encoded: string): string {
   if (!encoded.includes('%')) return encoded;
-  const text = encoded.replace(/%u([0-9a-f]{4})/gi, (_all, hex: string) =>
-    String.fromCharCode(Number.parseInt(hex, 16)),
-  );
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text.replace(/%([0-9a-f]{2})/gi, (_all, hex: string) =>
-      String.fromCharCode(Number.parseInt(hex, 16)),
-    );
-  }
+  const text = encoded.replace(/%u([0-9a-f]{4})/gi, characterOf);
+  return decodedIfValid(text) ?? text.replace(/%([0-9a-f]{2})/gi, characterOf);
+}
+
+function characterOf(_escape: string, hex: string): string {
+  return String.fromCharCode(Number.parseInt(hex, 16));
 }
 
 /**
@@ -178,7 +195,7 @@ export function withoutOtherSpellings(
 }
 
 /** Whether a field is `Cookie`. Comparing the length first spares most names the conversion. */
-export function isCookieField(name: string): boolean {
+function isCookieField(name: string): boolean {
   return name.length === 'cookie'.length && name.toLowerCase() === 'cookie';
 }
 
@@ -208,14 +225,13 @@ function firstCookies(value: string, names: readonly string[], seen: Set<string>
   const pieces = splitCookies(value);
   let kept = '';
   for (let i = 0; i < pieces.length; i += 2) {
-    const cookie = nameAt(pieces, i);
-    const equals = cookie.indexOf('=');
-    const given = (equals === -1 ? cookie : cookie.slice(0, equals)).trim();
-    if (names.some((name) => isCookieReadAs(given, name))) {
-      if (equals === -1 || !names.includes(given) || seen.has(given)) continue;
-      seen.add(given);
+    const cookie = new Cookie(pieces, i);
+    if (names.some((name) => cookie.isReadAs(name))) {
+      if (!cookie.hasValue || !names.includes(cookie.name) || seen.has(cookie.name)) continue;
+      seen.add(cookie.name);
     }
-    kept += kept === '' ? cookie : `${pieces[i - 1]}${cookie}`;
+    const text = nameAt(pieces, i);
+    kept += kept === '' ? text : `${pieces[i - 1]}${text}`;
   }
   return kept;
 }

@@ -5,17 +5,10 @@ import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
 import type { BodyFraming, HttpVersion } from '../http/http-message.ts';
 import { RequestHead } from '../http/http-message.ts';
-import { isReadAs } from '../http/http-syntax.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { CLIENT_ERROR, HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { foldedName } from './body/json-fields.ts';
-import {
-  findCookie,
-  headerValue,
-  isCookieField,
-  parameterText,
-  trimmed,
-} from './credential-spellings.ts';
+import { cookiesIn, headerValue } from './credential-spellings.ts';
 import { nameAt, valueAt } from './flat-fields.ts';
 import { readHost } from './host.ts';
 import type { LimitedRequest, RequestFields, SentField } from './limited-request.ts';
@@ -24,8 +17,10 @@ import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, pathFor } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
 import { paramValuesOf, sentParamOf } from './path-params.ts';
+import type { QueryParameter } from './query-parameters.ts';
+import { parametersOf, parametersReadAs, parametersReadAsField } from './query-parameters.ts';
 import { parseTarget } from './request-target.ts';
-import { cookieValuesIn, headerValuesIn, isReadAsField, parameterValuesIn } from './sent-values.ts';
+import { cookieValuesIn, headerValuesIn } from './sent-values.ts';
 import type { TrustedProxies } from './trusted-proxies.ts';
 
 /** Bounds the work for one request, because each value is hashed in several spellings. */
@@ -229,14 +224,8 @@ export class NormalizedRequest implements LimitedRequest {
 
   /** Returns the normalized value of the first cookie with this name. */
   cookie(name: string): string | undefined {
-    const { raw } = this.head;
-    for (let i = 0; i < raw.length; i += 2) {
-      const field = nameAt(raw, i);
-      if (!isCookieField(field)) continue;
-      const value = findCookie(valueAt(raw, i), name);
-      if (value !== undefined) return detached(value);
-    }
-    return undefined;
+    const cookie = cookiesIn(this.head.raw).find((each) => each.hasValue && each.name === name);
+    return cookie && detached(cookie.value);
   }
 
   /**
@@ -245,7 +234,8 @@ export class NormalizedRequest implements LimitedRequest {
    * @throws AmbiguousField if servers could disagree about the value
    */
   query(name: string): string | undefined {
-    return this.#parameter(name, isReadAs);
+    if (this.search === '') return undefined;
+    return onlyValueOf(parametersReadAs(this.search, name), name);
   }
 
   /**
@@ -254,7 +244,8 @@ export class NormalizedRequest implements LimitedRequest {
    * @throws AmbiguousField if servers could disagree about the value
    */
   queryField(path: string): string | undefined {
-    return this.#parameter(path, isReadAsField);
+    if (this.search === '') return undefined;
+    return onlyValueOf(parametersReadAsField(this.search, path), path);
   }
 
   /**
@@ -267,12 +258,10 @@ export class NormalizedRequest implements LimitedRequest {
 
     const wanted = names.map(foldedName);
     const values = new Set<string>();
-    for (const parameter of this.search.slice(1).split(/[&;]/)) {
-      const equals = parameter.indexOf('=');
-      if (equals === -1) continue;
-      const [name = ''] = parameterText(parameter.slice(0, equals)).split('[', 1);
-      if (!wanted.includes(foldedName(name))) continue;
-      values.add(detached(trimmed(parameterText(parameter.slice(equals + 1)))));
+    for (const parameter of parametersOf(this.search)) {
+      if (!parameter.hasValue || parameter.bounds === 'across-semicolon') continue;
+      const [name = ''] = parameter.name.split('[', 1);
+      if (wanted.includes(foldedName(name))) values.add(detached(parameter.value));
     }
 
     if (values.size <= MAX_QUERY_VALUES) return [...values];
@@ -284,36 +273,27 @@ export class NormalizedRequest implements LimitedRequest {
   sentValues({ kind, name }: SentField): readonly string[] {
     if (kind === 'header') return headerValuesIn(this.head.raw, name);
     if (kind === 'cookie') return cookieValuesIn(this.head.raw, name);
-    return parameterValuesIn(this.search, name, kind === 'body' ? isReadAsField : isReadAs);
-  }
 
-  /** Finds the only parameter for which `isSpelling` says that a server could read it as `name`. */
-  #parameter(
-    name: string,
-    isSpelling: (given: string, name: string) => boolean,
-  ): string | undefined {
-    const text = this.search;
-    let found: string | undefined;
-    let end = 0;
-    for (let start = 1; start < text.length; start = end + 1) {
-      end = start;
-      while (end < text.length && !isSeparator(text.charCodeAt(end))) end++;
-      const equals = text.indexOf('=', start);
-      const nameEnd = equals === -1 || equals > end ? end : equals;
-      const given = parameterText(text.slice(start, nameEnd));
-      if (!isSpelling(trimmed(given), name)) continue;
-      // Some servers also separate parameters at `;`, others treat it as a part of the value.
-      const separated = text.charAt(start - 1) !== ';' && text.charAt(end) !== ';';
-      if (found !== undefined || given !== name || !separated) {
-        throw new AmbiguousField(
-          `The query must have the parameter ${name} only once, in this spelling, ` +
-            'and separated by "&": a rate limit depends on it.',
-        );
-      }
-      found = trimmed(parameterText(text.slice(nameEnd + 1, end)));
-    }
-    return found === undefined ? undefined : detached(found);
+    const find = kind === 'body' ? parametersReadAsField : parametersReadAs;
+    return find(this.search, name).map(({ value }) => value);
   }
+}
+
+/**
+ * Returns the value of the only parameter among those that a server could read as `name`.
+ *
+ * @throws AmbiguousField if servers could disagree about the value
+ */
+function onlyValueOf(parameters: readonly QueryParameter[], name: string): string | undefined {
+  const [first, second] = parameters.filter(({ bounds }) => bounds !== 'across-semicolon');
+  if (first === undefined) return undefined;
+  if (second === undefined && first.name === name && first.bounds === 'clear') {
+    return detached(first.value);
+  }
+  throw new AmbiguousField(
+    `The query must have the parameter ${name} only once, in this spelling, ` +
+      'and separated by "&": a rate limit depends on it.',
+  );
 }
 
 /** A request that the gateway did not receive itself. Another proxy or an operator describes it. */
@@ -360,11 +340,3 @@ export function fieldsOf(
 }
 
 const NO_PATH: NormalPath = { forward: '', match: '', decoded: '', loose: undefined };
-
-const AMPERSAND = '&'.charCodeAt(0);
-const SEMICOLON = ';'.charCodeAt(0);
-
-/** Whether some server ends a parameter of the query at this character. */
-function isSeparator(code: number): boolean {
-  return code === AMPERSAND || code === SEMICOLON;
-}

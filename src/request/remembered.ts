@@ -26,3 +26,18 @@ export function remembered<T extends object | string>(
     return result;
   };
 }
+
+/**
+ * Returns `compute` with a cache of its latest result, so that the limits of one request share it.
+ * The result for a hostile request takes megabytes, so it must not stay with requests in flight.
+ */
+export function rememberedLast<Input, Result>(
+  compute: (input: Input) => Result,
+): (input: Input) => Result {
+  let last: { readonly input: Input; readonly result: Result } | undefined;
+
+  return (input) => {
+    if (last === undefined || last.input !== input) last = { input, result: compute(input) };
+    return last.result;
+  };
+}
