@@ -19,6 +19,9 @@ const MAX_NAME_DEPTH = 32;
 /** What a form has under one name. Each occurrence has one value, so the two counts are equal. */
 type FormField = Pick<JsonField, 'names' | 'values' | 'value'>;
 
+/** The result of {@link readingsOf}. */
+type Readings = readonly [whole: string, ...parents: string[]];
+
 /** Collects the fields of a form that limits read, under every name that servers accept. */
 export class FormFields {
   /** By folded name. Folding makes `user[name]` and `user.name` equal. */
@@ -62,9 +65,22 @@ export class FormFields {
    *
    * @param decode is only called for a wanted field. It returns undefined if the value is too long,
    * or if servers read it differently
+   * @param otherName what some servers read in place of `name`. It gets no usable value
    */
-  add(name: string, decode: () => string | undefined): void {
-    const [whole, ...parents] = readingsOf(name);
+  add(name: string, decode: () => string | undefined, otherName = name): void {
+    const readings = readingsOf(name);
+    this.#addReadings(name, readings, decode);
+    if (otherName === name) return;
+
+    const others = readingsOf(otherName);
+    if (others[0] !== readings[0]) this.#addReadings(otherName, others, () => undefined);
+  }
+
+  #addReadings(
+    name: string,
+    [whole, ...parents]: Readings,
+    decode: () => string | undefined,
+  ): void {
     // `user[name]=ada` makes `user` an object, which occurs in the form but has no usable value.
     for (const parent of parents) this.#countOccurrence(parent, () => undefined);
     this.#countOccurrence(whole, decode);
@@ -89,7 +105,9 @@ export class FormFields {
  * The folded name of a parameter, followed by the objects that servers find in it: `user[name][x]`
  * is also `user` and `user.name`. Express ignores text after a bracket, as in `user[name]x`.
  */
-export function readingsOf(name: string): readonly [whole: string, ...parents: string[]] {
+export function readingsOf(name: string): Readings {
+  if (!/[[\]]/.test(name)) return [foldedName(name)];
+
   const [beforeZero = ''] = name.split('\0', 1);
   const parents: string[] = [];
   let whole = '';

@@ -357,9 +357,12 @@ export function folded(text: string): string {
 /** Like {@link folded}, for a piece of a text. Spaces at its ends stay. */
 export function foldedPiece(text: string): string {
   if (/^[!-~]*$/.test(text)) return text.toLowerCase();
-  const isAscii = !/[^\0-\x7f]/.test(text);
-  const decomposed = isAscii ? text : text.replace(NORMALIZED_PIECE, (it) => it.normalize('NFKD'));
-  const plain = decomposed.replace(/[\u0300-\u036f\p{C}]/gu, '');
+  // Finding invisible characters is slow, so it comes before decomposition lengthens the text.
+  const visible = text.replace(/\p{C}/gu, '');
+  if (!/[^\0-\x7f]/.test(visible)) return visible.toLowerCase();
+
+  const decomposed = visible.replace(NORMALIZED_PIECE, (it) => it.normalize('NFKD'));
+  const plain = decomposed.replace(/[\u0300-\u036f]/g, '');
   // `ı` and `i` differ in lower case only.
   return plain.toUpperCase().toLowerCase();
 }

@@ -6,7 +6,7 @@ import { parameterText } from '../credential-spellings.ts';
 import { MAX_CONDITION_TEXT } from './field-values.ts';
 import type { FormFields } from './form-fields.ts';
 import { MAX_ENCODED_BYTES } from './form-fields.ts';
-import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
+import { MAX_NAMES, MAX_TEXT } from './json-fields.ts';
 
 const CRLF = '\r\n';
 const HEADER_END = CRLF + CRLF;
@@ -104,10 +104,8 @@ function readPart(part: Buffer, fields: FormFields): boolean {
   // Some servers decode `=?utf-8?b?…?=` (RFC 2047).
   if (name === undefined || name.length > MAX_TEXT || name.includes('=?')) return false;
 
-  fields.add(name, () => textOf(value, lines));
   // Only some servers decode percent-encoding in names.
-  const decodedName = parameterText(name);
-  if (foldedName(decodedName) !== foldedName(name)) fields.add(decodedName, () => undefined);
+  fields.add(name, () => textOf(value, lines), parameterText(name));
   return true;
 }
 

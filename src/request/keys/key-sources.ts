@@ -8,6 +8,10 @@ import type { Claims } from '../claims.ts';
 import { checkCredential, isAuthorization, isCredential } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
+import { rememberedLast } from '../remembered.ts';
+
+/** A field in the query can have many kilobytes, so the limits that count by it fold it once. */
+const foldedValue = rememberedLast(folded);
 
 /**
  * Returns the value of a source. A missing value is `undefined` or empty.
@@ -122,6 +126,6 @@ function optionalBodyReader(path: string): SourceReader {
         `The field ${path} must be either in the body or in the query: a rate limit depends on it.`,
       );
     }
-    return folded(value);
+    return foldedValue(value);
   };
 }

@@ -3,6 +3,8 @@
 /** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
 const UNSAFE = /[^!-~]|[,=%]/u;
 const UNSAFE_ALL = /[^!-~]|[,=%]/gu;
+/** Matches runs of the same characters as {@link UNSAFE}. `encodeURIComponent` escapes them all. */
+const UNSAFE_RUNS = /[^!-$&-+\--<>-~]+/g;
 
 /** Matches characters that are invalid in the text of a key, and `%` without an escape. */
 const NOT_IN_KEYS = /[^!-~]|%(?![0-9A-Fa-f]{2}|u[Dd][89A-Fa-f][0-9A-Fa-f]{2})/gu;
@@ -12,7 +14,10 @@ const MAX_ASCII = 0x7f;
 
 /** Encodes a value for the text of a key. Different values have different encodings. */
 export function escapeValue(value: string): string {
-  return UNSAFE.test(value) ? value.replace(UNSAFE_ALL, escapeCharacter) : value;
+  if (!UNSAFE.test(value)) return value;
+  return value.replace(UNSAFE_RUNS, (run) =>
+    run.isWellFormed() ? encodeURIComponent(run) : run.replace(UNSAFE_ALL, escapeCharacter),
+  );
 }
 
 /**
