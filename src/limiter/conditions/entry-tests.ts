@@ -27,17 +27,13 @@ import { loadsPlainAsset } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
 import { overrideLookup } from '../overrides.ts';
 import type { ComparedText } from './path-texts.ts';
-import { foldedText, PathTexts } from './path-texts.ts';
+import { foldedText, PathTexts, withOneSigma } from './path-texts.ts';
+import type { TextsReader } from './shared-texts.ts';
+import { sharedReader } from './shared-texts.ts';
 import { isTypedPattern, typedPatternsOf } from './typed-patterns.ts';
 
 /** Returns whether an entry holds for a request. */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
-
-/** Returns the values of a source, or `undefined` if a value has not been read. */
-type TextsReader = (
-  request: LimitedRequest,
-  identity: Identity,
-) => readonly ComparedText[] | undefined;
 
 const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
@@ -50,7 +46,9 @@ export function matchTest({ part, patterns }: ConditionEntry, isDeny: boolean): 
   const tests = part.map((source): EntryTest => {
     const reader = new KeyReader([[source]], IPV6_BITS);
     const closesPaths = isDeny && source.kind === 'path';
-    const textsOf = closesPaths ? deniedPathsOf : textsReaderOf(source, reader);
+    const read = closesPaths ? deniedPathsOf : textsReaderOf(source, reader);
+    const textsOf =
+      isSentField(source) || source.kind === 'jwt' ? sharedReader(source, read) : read;
     const matchesKey = keyMatcher(keyPatternsOf(source, patterns, reader), reader);
     const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
     const matchesFolded = anyGlob(foldedPatterns);
@@ -184,6 +182,9 @@ function textsReaderOf(source: KeySource, reader: KeyReader): TextsReader {
       return values[0] ? PathTexts.of(request).ofParam(values) : [];
     };
   }
+  if (source.kind === 'body') {
+    return (request) => valuesOf(source, request)?.map(comparedBodyText);
+  }
   if (isSentField(source)) {
     return (request) =>
       valuesOf(source, request)
@@ -219,15 +220,19 @@ function valuesOf(field: SentField, request: LimitedRequest): readonly string[] 
     .filter((value) => value !== '');
 }
 
+/** Folds a value of the body only once, because it can grow to 18 times its length. */
+function comparedBodyText(value: string): ComparedText {
+  const key = folded(value);
+  // A hash in a pattern is that of a key, which is folded and short.
+  return { text: escapeValue(key.length > MAX_TEXT ? value : key), plain: withOneSigma(key) };
+}
+
 /** Returns the text that a key has for a value, and the API keys that applications find in it. */
 function spellingsOf(value: string, source: KeySource, reader: KeyReader): readonly string[] {
-  // A hash in a pattern is that of a key, which is folded and short.
-  if (source.kind === 'body') return [escapeValue(value.length > MAX_TEXT ? value : folded(value))];
-
   const text = reader.textOf([value]);
   if (!isCredential(source)) return [text];
 
   const hasScheme = isAuthorization(source) || withoutBearer(value) !== value;
   const keys = hasScheme ? possibleKeys(value).map(escapeValue) : [];
-  return [text, ...keys, reader.bare(text), reader.withBearer(text)];
+  return [...new Set([text, ...keys, reader.bare(text), reader.withBearer(text)])];
 }

@@ -23,12 +23,16 @@ export function foldedText(text: string): string {
   return caseless(percentDecoded(text)).trim();
 }
 
-/**
- * Folds a piece of a text. In lower case, `Σ` is `ς` at the end of a word and `σ` elsewhere. With
- * only one of these letters, the result does not depend on where a text is divided.
- */
 function caseless(piece: string): string {
-  return foldedPiece(piece).replaceAll('ς', 'σ');
+  return withOneSigma(foldedPiece(piece));
+}
+
+/**
+ * In lower case, `Σ` is `ς` at the end of a word and `σ` elsewhere. With only one of these letters,
+ * a folded text does not depend on where it was divided.
+ */
+export function withOneSigma(text: string): string {
+  return text.replaceAll('ς', 'σ');
 }
 
 /** Computes each text of one path when the first rule needs it. */

@@ -35,13 +35,14 @@ export async function startWithRules(conditions: readonly object[]) {
   const { port } = resources.use(await startApp(config));
 
   return {
-    statusOf: async (path: string) => (await request({ port, path })).status,
+    statusOf: async (path: string, headers: Record<string, string> = {}) =>
+      (await request({ port, path, headers })).status,
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   };
 }
 
-/** Returns conditions on a source that no path of this file fits. */
-export function rulesOn(source: 'path' | 'param:id', count: number): object[] {
+/** Returns conditions on a source that no padded request fits. */
+export function rulesOn(source: string, count: number): object[] {
   const prefix = source === 'path' ? '/' : '';
   return Array.from({ length: count }, (_, i) => ({ [source]: `${prefix}closed-${i}*` }));
 }

@@ -1,20 +1,8 @@
 /** The work for a path depends neither on its invalid escapes nor on the number of rules. */
 import assert from 'node:assert/strict';
-import { Session } from 'node:inspector';
 import { test } from 'node:test';
+import { exceptionsDuring } from './exceptions.ts';
 import { LIGATURE, LONG_PATHS, rulesOn, startWithRules } from './long-paths.ts';
-
-/** Counts all exceptions during a task, including those that Node.js catches internally. */
-async function exceptionsDuring(task: () => Promise<unknown>): Promise<number> {
-  const session = new Session();
-  let count = 0;
-  session.connect();
-  session.on('Debugger.paused', () => count++);
-  session.post('Debugger.enable');
-  session.post('Debugger.setPauseOnExceptions', { state: 'all' });
-  await task().finally(() => session.disconnect());
-  return count;
-}
 
 test('invalid escapes in a path cause no exceptions', async () => {
   await using gateway = await startWithRules([...rulesOn('path', 1), ...rulesOn('param:id', 1)]);
