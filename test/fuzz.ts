@@ -24,6 +24,7 @@ const TARGETS = {
     'test/http/http2/hpack.test.ts',
   ],
   bodies: ['test/integration/limits/fuzz.test.ts', 'test/request/body/json-fields.test.ts'],
+  requests: ['test/performance/expensive-request-search.ts'],
   responses: ['test/proxy/upstreams/response-fuzz.test.ts'],
 };
 type Target = keyof typeof TARGETS;

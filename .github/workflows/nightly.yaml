@@ -53,7 +53,7 @@ jobs:
         with:
           persist-credentials: false
       - run: npm ci --no-audit --no-fund
-      - name: Fuzz each target for ten minutes
+      - name: Fuzz each target, and search for expensive requests, for ten minutes each
         env:
           SEED: ${{ inputs.seed }}
         run: npm run fuzz -- --seconds 600 ${SEED:+--seed "$SEED"}
