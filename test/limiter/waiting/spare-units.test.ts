@@ -41,7 +41,8 @@ function start(settings: object, priorities: readonly (string | undefined)[] = [
   const compiled = createLimiter({
     clock,
     telemetry,
-    logger: silentLogger,
+    // The waiting room logs a failed assertion instead of throwing it.
+    logger: { ...silentLogger, error: (fields: object) => assert.fail(JSON.stringify(fields)) },
     strategies: new Map([['local', strategy]]),
     headers: 'draft',
   }).compile([...config.limits.values()]);

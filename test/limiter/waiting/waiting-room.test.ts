@@ -74,7 +74,8 @@ function processWith(limits: readonly LimitConfig[], store = new Store()) {
   const limiter = createLimiter({
     clock,
     telemetry,
-    logger: silentLogger,
+    // The waiting room logs a failed assertion instead of throwing it.
+    logger: { ...silentLogger, error: (fields: object) => assert.fail(JSON.stringify(fields)) },
     strategies: new Map([['local', store.strategy]]),
     headers: 'draft',
   });
