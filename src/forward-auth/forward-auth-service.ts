@@ -5,12 +5,13 @@
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
-import { OutageLog } from '../core/logger.ts';
+import { ErrorLog, OutageLog } from '../core/logger.ts';
 import { fieldValue } from '../core/network/http.ts';
 import type { AccessRules } from '../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../http/access-rules.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
+import { INTERNAL_ERROR } from '../limiter/responses/problem.ts';
 import type { Service } from '../proxy/service.ts';
 import type { RequestDecider } from './forward-auth.ts';
 import { statusFor } from './forward-auth.ts';
@@ -27,6 +28,7 @@ export function forwardAuthService(
   access: () => AccessRules,
   deps: { readonly clock: Clock; readonly logger: Logger },
 ): Service {
+  const errors = new ErrorLog(deps.clock, deps.logger);
   // Proxies such as nginx do not show the response to anyone.
   const log = new OutageLog({
     ...deps,
@@ -53,6 +55,17 @@ export function forwardAuthService(
       else send(statusFor(denial, is403), headers, denial.contentType, denial.body);
     };
 
+    // A bug gets `deniedStatus`, because proxies may be configured to allow a request after a 500.
+    const onBug = (error: unknown): void => {
+      errors.report('forward auth', error);
+      try {
+        decided(INTERNAL_ERROR);
+      } catch (nextError) {
+        errors.report('forward auth', nextError);
+        client.socket.destroy();
+      }
+    };
+
     try {
       const rules = access();
       const given = rules.isOpen ? undefined : fieldValue(head.raw, TOKEN_HEADER);
@@ -61,10 +74,14 @@ export function forwardAuthService(
 
       const decision = decide(originalRequest(head, client.peer));
       log.works();
-      if (decision instanceof Promise) void decision.then(decided);
+      if (decision instanceof Promise) decision.then(decided).catch(onBug);
       else decided(decision);
     } catch (error) {
-      if (!(error instanceof ProblemError)) throw error;
+      if (!(error instanceof ProblemError)) {
+        onBug(error);
+        return;
+      }
+
       const { detail, hint } = error.problem;
       log.failed(hint === undefined ? detail : `${detail} (${hint})`);
       send(statusFor(error.problem, is403), [], PROBLEM_TYPE, problemBody(error.problem));

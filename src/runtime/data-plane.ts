@@ -12,7 +12,6 @@ import type { Clock } from '../core/clock.ts';
 import { mapInSteps } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
-import { ErrorLog } from '../core/logger.ts';
 import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
 import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
@@ -21,11 +20,7 @@ import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import type { TrafficSummary } from '../diagnosis/traffic/traffic-summary.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';
 import type { RequestDecider } from '../forward-auth/forward-auth.ts';
-import {
-  decideForProxy,
-  denyingAfterErrors,
-  MAX_AUTH_HEADER_BYTES,
-} from '../forward-auth/forward-auth.ts';
+import { decideForProxy, MAX_AUTH_HEADER_BYTES } from '../forward-auth/forward-auth.ts';
 import { forwardAuthRules } from '../forward-auth/forward-auth-rules.ts';
 import { forwardAuthService } from '../forward-auth/forward-auth-service.ts';
 import type { AccessRules } from '../http/access-rules.ts';
@@ -223,8 +218,7 @@ export class DataPlane {
     const deps = { clock: this.#clock, logger: this.#logger };
     const decide: RequestDecider = (original) =>
       decideForProxy(gateway.router, original, limiter.limits, crowd);
-    const safeDecide = denyingAfterErrors(decide, new ErrorLog(this.#clock, this.#logger));
-    const service = forwardAuthService(safeDecide, () => this.#forwardAuthRules, deps);
+    const service = forwardAuthService(decide, () => this.#forwardAuthRules, deps);
 
     const options = { headerBytes: MAX_AUTH_HEADER_BYTES };
     await gateway.serveAt(address, service, 'forwardAuth.listen', options);
