@@ -7,9 +7,11 @@
 import type { KeySource } from '../config/config.ts';
 import { countsMoney } from '../config/config.ts';
 import { KEY_SOURCES } from '../config/key-sources.ts';
+import { systemClock } from '../core/clock.ts';
+import { ErrorLog } from '../core/logger.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
-import type { GivenSender, RequestDecision } from '../limiter/request-decision.ts';
+import type { Charges, GivenSender, RequestDecision } from '../limiter/request-decision.ts';
 import { stopped, UNLIMITED } from '../limiter/request-decision.ts';
 import { badRequest } from '../limiter/responses/problem.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
@@ -74,6 +76,7 @@ const NO_KEYS: KeyTexts = new Map();
 export class RequestLimiter<R extends object> {
   readonly #context: AdapterContext;
   readonly #options: AdapterOptions<R>;
+  readonly #errors: ErrorLog;
   readonly #limits: readonly string[];
   /** Whether an enforced limit reads the host, the path or the query. */
   readonly #readsTarget: boolean;
@@ -91,6 +94,7 @@ export class RequestLimiter<R extends object> {
     const { config, names } = context.settings;
     this.#context = context;
     this.#options = options;
+    this.#errors = new ErrorLog(systemClock, context.settings.logger);
     this.#limits = options.limits ?? names;
     if (this.#limits.length === 0) {
       throw new TypeError(`limits: missing (such as ${[...config.limits.keys()].join(', ')})`);
@@ -140,10 +144,12 @@ export class RequestLimiter<R extends object> {
     if (decision === undefined) return CLIENT_LEFT;
 
     const { response, headers, denied, charges } = decision;
-    void exchange.ended.then((status) => {
-      if (status !== undefined) charges?.meter?.begin(status, []);
-      charges?.settle(true);
-    });
+    if (charges !== undefined) {
+      // The framework is done with the request by then, so a bug would end the application.
+      exchange.ended
+        .then((status) => settle(charges, status))
+        .catch((error: unknown) => this.#errors.report('middleware', error));
+    }
 
     setHeaders(exchange, headers);
     if (response === undefined) return undefined;
@@ -274,6 +280,15 @@ export class RequestLimiter<R extends object> {
 
     // The limiter prepares each array once, so the usual case returns the same array.
     return unchecked.length === this.#limits.length ? this.#limits : unchecked;
+  }
+}
+
+/** Settles a request that has ended. It has no status if its client left before the response. */
+function settle(charges: Charges, status: number | undefined): void {
+  try {
+    if (status !== undefined) charges.meter?.begin(status, []);
+  } finally {
+    charges.settle(true);
   }
 }
 

@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Denial } from '../../src/library/types/index.d.ts';
+import { Evaluation } from '../../src/limiter/evaluation.ts';
+import { eventually } from '../support/eventually.ts';
 import { FRAMEWORKS } from './frameworks.ts';
 
 const WITH_PLANS = { name: 'api', rate: '1/1m', plans: { pro: { rate: '3/1m' } } } as const;
@@ -45,6 +47,18 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
         for (let i = 0; i < 4; i++) await fetch(app.url);
         assert.equal(app.handled, quota, plan);
       }
+    });
+  });
+
+  describe(`a bug in the adapter for ${name}`, () => {
+    it('is logged if it comes after the response', async (t) => {
+      const error = t.mock.fn();
+      const limiter = createLimiter({ rate: '9/1m', logger: { ...quiet, error } });
+      await using app = await serve(limiter);
+      t.mock.method(Evaluation.prototype, 'settle', () => assert.fail('a planted bug'));
+
+      assert.equal((await fetch(app.url)).status, 200);
+      await eventually('the bug is logged', () => error.mock.callCount() === 1);
     });
   });
 }

@@ -31,19 +31,19 @@ export function fetchAdapter(context: AdapterContext): Adapters['fetch'] {
     return async (request, ...rest) => {
       const ended = Promise.withResolvers<number>();
       const limitHeaders = new Map<string, string>();
-      const denial = await limiter.run(request, {
-        method: request.method,
-        target: request.url,
-        fields: [...request.headers].flat(),
-        peer: NO_ADDRESS,
-        ended: ended.promise,
-        departure: () => request.signal,
-        setHeader(name, value) {
-          limitHeaders.set(name, value);
-        },
-      });
-
       try {
+        const denial = await limiter.run(request, {
+          method: request.method,
+          target: request.url,
+          fields: [...request.headers].flat(),
+          peer: NO_ADDRESS,
+          ended: ended.promise,
+          departure: () => request.signal,
+          setHeader(name, value) {
+            limitHeaders.set(name, value);
+          },
+        });
+
         const response = denial
           ? await respondTo(request, denial)
           : await handler(request, ...rest);
