@@ -27,8 +27,10 @@ export class ActiveList<T extends Linked<T>> {
     this.#size++;
   }
 
-  /** Removes an exchange that is in the list. */
+  /** Removes an exchange, unless it has already been removed. */
   remove(exchange: T): void {
+    if (exchange.previous === undefined && exchange !== this.#first) return;
+
     if (exchange.previous === undefined) this.#first = exchange.next;
     else exchange.previous.next = exchange.next;
     if (exchange.next !== undefined) exchange.next.previous = exchange.previous;

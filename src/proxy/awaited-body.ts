@@ -20,6 +20,7 @@ import { failedFields, readFields } from '../request/body/request-fields.ts';
 import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
+import type { Resumer } from './resumer.ts';
 import type { Route } from './router.ts';
 import type { StepQueue } from './step-queue.ts';
 
@@ -43,7 +44,7 @@ export interface BodyParsing {
 }
 
 /** Learns how the wait for a body has ended. */
-export interface AwaitedBodyHandler {
+export interface AwaitedBodyHandler extends Resumer {
   /** The fields are in `request.body`, unless an `error` says why they could not be read. */
   bodyRead(route: Route, error: HttpError | undefined): void;
   /** A limit that does not need the body has denied the request. */
@@ -133,23 +134,25 @@ export class AwaitedBody implements BodyReader {
   }
 
   /** Ends the wait of a client that is known to be denied. Other clients may send their body. */
-  async #checkWithoutBody(): Promise<void> {
+  #checkWithoutBody(): Promise<void> {
     const { request, response, caller } = this.#downstream;
-    const denial = await this.#route.limits.deniesWithoutBody(request, caller);
-    if (!this.#isAwaited()) return;
+    const checked = this.#route.limits.deniesWithoutBody(request, caller);
+    return this.#handler.resumeAfter(checked, (denial) => {
+      if (!this.#isAwaited()) return;
 
-    if (denial !== undefined) this.#handler.deniedWithoutBody(this.#route, denial);
-    else if (response.awaitsContinue) response.writeContinue();
+      if (denial !== undefined) this.#handler.deniedWithoutBody(this.#route, denial);
+      else if (response.awaitsContinue) response.writeContinue();
+    });
   }
 
   /** Reads the fields of the complete body, and asks for the decision. */
   *#readFields(content: Buffer, parsing: BodyParsing): Steps<void> {
     const { request } = this.#downstream;
     const isEmpty = content.length === 0;
-    // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-    const hasPrompt = parsing.needed.keyAndConditionPaths.length > 0 && isKnownLlmCall(request);
-    const needed = hasPrompt ? { ...parsing.needed, keyAndConditionPaths: [] } : parsing.needed;
     try {
+      // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
+      const hasPrompt = parsing.needed.keyAndConditionPaths.length > 0 && isKnownLlmCall(request);
+      const needed = hasPrompt ? { ...parsing.needed, keyAndConditionPaths: [] } : parsing.needed;
       request.body = isEmpty ? undefined : yield* readFields(parsing.format, content, needed);
     } catch (error) {
       request.body = failedFields(error);
@@ -163,7 +166,7 @@ export class AwaitedBody implements BodyReader {
       if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
     };
     // Two checks at the same time would count a denial twice.
-    if (this.#earlyCheck === undefined) decide();
-    else void this.#earlyCheck.then(decide);
+    if (this.#earlyCheck === undefined) this.#handler.resume(decide);
+    else void this.#handler.resumeAfter(this.#earlyCheck, decide);
   }
 }

@@ -15,6 +15,7 @@ import type { LimitSet, Waiting } from '../limiter/request-decision.ts';
 import { MAX_READ_BYTES } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader } from './forwarding/request-body.ts';
+import type { Resumer } from './resumer.ts';
 import type { Route } from './router.ts';
 import type { WaitStart } from './upstreams/responsiveness.ts';
 import type { Upstream } from './upstreams/upstream.ts';
@@ -33,8 +34,8 @@ export interface QueueWaitContext {
   readonly server: ServerConfig;
 }
 
-/** Finds the route of a waiting request after a reload. */
-export interface Rerouter {
+/** Continues a waiting request, and finds its route after a reload. */
+export interface QueueWaitHandler extends Resumer {
   /** Returns undefined if the request has left its queue to start again. */
   followReload(previous: Route): Route | undefined;
 }
@@ -42,7 +43,7 @@ export interface Rerouter {
 /** Follows one request from its first check until it is decided, or no longer wants a decision. */
 export class QueueWait implements Waiting, BodyReader {
   readonly #downstream: Downstream;
-  readonly #rerouter: Rerouter;
+  readonly #handler: QueueWaitHandler;
   readonly #context: QueueWaitContext;
   readonly #upstream: Upstream | undefined;
   readonly #controller = new AbortController();
@@ -57,13 +58,13 @@ export class QueueWait implements Waiting, BodyReader {
 
   constructor(
     downstream: Downstream,
-    rerouter: Rerouter,
+    handler: QueueWaitHandler,
     context: QueueWaitContext,
     route: Route,
     upstream: Upstream | undefined,
   ) {
     this.#downstream = downstream;
-    this.#rerouter = rerouter;
+    this.#handler = handler;
     this.#context = context;
     this.route = route;
     this.#upstream = upstream;
@@ -87,17 +88,18 @@ export class QueueWait implements Waiting, BodyReader {
     this.queuedAt = clock.monotonic();
     this.waitStart = this.#upstream?.responsiveness.startAt(this.queuedAt);
     // Both steps can end the request, which the queue does not expect while it adds the request.
-    clock.endOfTurn(() => {
+    const beginWait = (): void => {
       memory.added(WAIT_BYTES);
       if (!this.#isOver) this.#keepReading();
-    });
+    };
+    clock.endOfTurn(() => this.#handler.resume(beginWait));
   };
 
   /** Returns the limits of the request after a reload, unless the request has to start again. */
   readonly current = (): LimitSet | undefined => {
     if (this.#isOver) return undefined;
 
-    const route = this.#rerouter.followReload(this.route);
+    const route = this.#handler.followReload(this.route);
     if (route !== undefined) this.route = route;
     return route?.limits;
   };

@@ -31,7 +31,7 @@ const BUDGETS = {
   'without a limit': { calls: 359, bytes: 15_400 },
   'with a limit in Redis': { calls: 758, bytes: 36_900 },
   'from a browser, with a limit in Redis': { calls: 969, bytes: 47_000 },
-  'that is denied': { calls: 356, bytes: 16_000 },
+  'that is denied': { calls: 358, bytes: 16_000 },
 } satisfies Record<string, Cost>;
 
 interface Scenario {

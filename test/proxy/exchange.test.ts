@@ -1,6 +1,7 @@
 /** Tests how the proxy asks the limiter, applies its decision, and reports the request. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { silentLogger } from '../../src/core/logger.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
@@ -167,6 +168,41 @@ describe('decisions', { concurrency: true }, () => {
     decide?.({ ...UNLIMITED, charges: { settle: () => void released++ } });
     await until(() => released === 1, 'the release');
     assert.equal(requests, 0);
+  });
+
+  test('a request that has left its wait releases the permits of a late decision', async (t) => {
+    const decision = Promise.withResolvers<RequestDecision>();
+    const decide = t.mock.fn(() => decision.promise);
+    const limits = { ...limitSet(decide), mayWait: true };
+    const { port, event } = await startGateway(t, { limits });
+    const raw = await RawClient.open(t, port);
+    raw.send(GET);
+    await until(() => decide.mock.callCount() === 1, 'a check');
+    raw.socket.destroy();
+    await event(0);
+
+    const settle = t.mock.fn();
+    decision.resolve({ ...UNLIMITED, charges: { settle } });
+    await until(() => settle.mock.callCount() === 1, 'the release');
+  });
+
+  test('a bug in settling or reporting a request does not delay a shutdown', async (t) => {
+    const bug = (): never => assert.fail('a planted bug');
+    const pendingBilling = Promise.resolve();
+    for (const charges of [{ settle: bug }, { settle() {} }, { settle() {}, pendingBilling }]) {
+      const upstream = await startUpstream(t, echo);
+      const error = t.mock.fn();
+      const { port, gateway } = await startGateway(t, {
+        servers: [upstream.origin],
+        limits: limitSet(async () => ({ ...UNLIMITED, charges })),
+        telemetry: { requestFinished: bug },
+        logger: { ...silentLogger, error },
+      });
+
+      assert.equal((await exchange(t, port, GET)).status, 200);
+      await until(() => gateway.inFlight === 0, 'the end of the request');
+      assert.equal(error.mock.callCount(), 1);
+    }
   });
 
   test('a denial by a limit in shadow mode is reported, and the request forwarded', async (t) => {

@@ -1,0 +1,12 @@
+/** How the phases of an exchange continue after a wait, when no caller can catch their errors. */
+
+/**
+ * Runs the next step of a request. If the step has a bug, the stack is logged, the request gets a
+ * 500, and its charges are settled. The process and all other requests go on.
+ */
+export interface Resumer {
+  /** Runs a step now, from a timer or another callback. Never throws. */
+  resume(step: () => void): void;
+  /** Runs a step when `waited` has resolved. A rejection is a bug, too. Never rejects. */
+  resumeAfter<Result>(waited: Promise<Result>, step: (result: Result) => void): Promise<void>;
+}
