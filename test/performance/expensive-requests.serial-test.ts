@@ -35,6 +35,7 @@ const FINDS: Record<string, Shape> = {
     piece: LIGATURE,
     end: MANY_READINGS,
   },
+  'a path that ten keys escape': { ...LARGE, place: 'path', rules: 'key', piece: ']' },
   'a named segment in many readings': {
     ...USUAL,
     place: 'named segment',
@@ -52,6 +53,12 @@ const FINDS: Record<string, Shape> = {
     place: 'multipart names',
     parts: 98,
     piece: `${LIGATURE}a`,
+  },
+  'names of a form with many brackets': {
+    ...USUAL,
+    place: 'form names',
+    parts: 1_000,
+    piece: '/[\xc3\x89',
   },
   'credentials with many spellings': {
     ...LARGE,

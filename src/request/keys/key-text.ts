@@ -1,4 +1,5 @@
 /** Percent-encodes values, so that the text of a key is printable ASCII and has one meaning. */
+import { rememberedLast } from '../remembered.ts';
 
 /** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
 const UNSAFE = /[^!-~]|[,=%]/u;
@@ -14,11 +15,15 @@ const MAX_ASCII = 0x7f;
 
 /** Encodes a value for the text of a key. Different values have different encodings. */
 export function escapeValue(value: string): string {
-  if (!UNSAFE.test(value)) return value;
-  return value.replace(UNSAFE_RUNS, (run) =>
-    run.isWellFormed() ? encodeURIComponent(run) : run.replace(UNSAFE_ALL, escapeCharacter),
-  );
+  return UNSAFE.test(value) ? escapeUnsafe(value) : value;
 }
+
+/** A path or header can have many kilobytes, so the limits that count by it escape it once. */
+const escapeUnsafe = rememberedLast((value: string): string =>
+  value.replace(UNSAFE_RUNS, (run) =>
+    run.isWellFormed() ? encodeURIComponent(run) : run.replace(UNSAFE_ALL, escapeCharacter),
+  ),
+);
 
 /**
  * Encodes the characters of an operator's text that keys cannot contain, and writes the digits of
