@@ -4,7 +4,10 @@ import { rememberedLast } from '../remembered.ts';
 /** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
 const UNSAFE = /[^!-~]|[,=%]/u;
 const UNSAFE_ALL = /[^!-~]|[,=%]/gu;
-/** Matches runs of the same characters as {@link UNSAFE}. `encodeURIComponent` escapes them all. */
+/**
+ * Matches runs of the same characters as {@link UNSAFE}: the ranges are printable ASCII without
+ * `%`, `,` and `=`. One class is faster than alternatives. `encodeURIComponent` escapes them all.
+ */
 const UNSAFE_RUNS = /[^!-$&-+\--<>-~]+/g;
 
 /** Matches characters that are invalid in the text of a key, and `%` without an escape. */
