@@ -256,8 +256,7 @@ export class JsonFields {
 
   /** Adds a string or a literal to the values of its field. `null` counts as missing. */
   #addValue(token: string, values: FieldValues): void {
-    const value = this.#parse(token, MAX_CONDITION_TOKEN);
-    if (value !== null) values.add(value?.toString());
+    if (token !== 'null') values.add(this.#parse(token, MAX_CONDITION_TOKEN)?.toString());
   }
 
   /** Notes that a value of a place ends with the current token. */

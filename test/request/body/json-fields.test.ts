@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
 import { folded, JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
@@ -171,4 +172,20 @@ test('normalizes a text in pieces, because sorting a run of marks takes quadrati
   const normalize = t.mock.method(String.prototype, 'normalize');
   assert.equal(folded(`É${'\u0345'.repeat(3_800)}${'\u0334'.repeat(3_800)}`), 'e');
   assert.ok(normalize.mock.calls.every((call) => String(call.this).length <= 64));
+});
+
+test('stops parsing the values of a field that repeats one value very often', (t) => {
+  const collect = (value: string, count: number) => {
+    const fields = new JsonFields(new JsonPaths(['role']));
+    const values = fields.collect('role');
+    fields.write(Buffer.from(`{"role":[${Array(count).fill(value).join()}]}`));
+    assert.equal(fields.state, 'complete');
+    return values.all();
+  };
+  assert.deepEqual(collect('"user"', MAX_CONDITION_REPEATS), ['user'], 'a very long conversation');
+
+  const parse = t.mock.method(JSON, 'parse');
+  assert.equal(collect('1', 3 * MAX_CONDITION_REPEATS), undefined);
+  assert.deepEqual(collect('null', 3 * MAX_CONDITION_REPEATS), []);
+  assert.ok(parse.mock.callCount() < 2 * MAX_CONDITION_REPEATS);
 });
