@@ -9,6 +9,7 @@ import { fieldValue } from '../../src/core/network/http.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { startAdmin } from '../admin/harness.ts';
+import { readRecipe } from '../docs/markdown.ts';
 import { end, hasEnded, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';
@@ -100,10 +101,10 @@ async function startNginx(locations: string) {
 }
 
 /** The subrequest, with everything that a check needs. */
-const asking = (sluice: number, query: string, extra = '') => `
+const asking = (sluice: number) => `
   location = /_sluice {
     internal;
-    proxy_pass http://127.0.0.1:${sluice}/v1/check${query};
+    proxy_pass http://127.0.0.1:${sluice}/v1/check;
     proxy_pass_request_body off;
     proxy_set_header Content-Length "";
     proxy_set_header X-Forwarded-Method $request_method;
@@ -111,36 +112,27 @@ const asking = (sluice: number, query: string, extra = '') => `
     proxy_set_header X-Forwarded-Host $host;
     proxy_set_header X-Forwarded-Uri $request_uri;
     proxy_set_header X-Forwarded-For $remote_addr;
-    ${extra}
   }`;
 
-/** The recommended configuration: a denial is a 403 for nginx, and a 429 for the client. */
-const RECOMMENDED = (sluice: number, extra = '') => `
-  location / {
-    auth_request /_sluice;
-    auth_request_set $ratelimit $upstream_http_ratelimit;
-    auth_request_set $ratelimit_policy $upstream_http_ratelimit_policy;
-    auth_request_set $retry_after $upstream_http_retry_after;
-    add_header RateLimit $ratelimit always;
-    add_header RateLimit-Policy $ratelimit_policy always;
-    error_page 403 = @denied;
-    proxy_pass SITE;
-  }
-  ${asking(sluice, '?deniedStatus=403', extra)}
-  location @denied {
-    add_header RateLimit $ratelimit always;
-    add_header RateLimit-Policy $ratelimit_policy always;
-    add_header Retry-After $retry_after always;
-    default_type application/problem+json;
-    return 429
-      '{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","status":429}';
-  }`;
+/**
+ * The content of the guide's `server` block: a denial is a 403 for nginx, and a 429 for the client.
+ *
+ * @param extra directives for the subrequest
+ */
+function recommended(sluice: number, extra = ''): string {
+  const recipe = readRecipe('nginx', 'docs/guides/keep-your-proxy.md', 'nginx');
+  return recipe
+    .slice(recipe.indexOf('auth_request'), recipe.lastIndexOf('}'))
+    .replace('http://sluice', `http://127.0.0.1:${sluice}`)
+    .replace('http://127.0.0.1:3000;', 'SITE;')
+    .replace('internal;', `internal; ${extra}`);
+}
 
 describe('nginx auth_request', () => {
   it('forwards allowed requests, and gives the rest a 429 with rate limit fields', async () => {
     const { checked, running } = await serviceWithRoomFor(2);
     await using _ = running;
-    await using nginx = await startNginx(RECOMMENDED(running.port));
+    await using nginx = await startNginx(recommended(running.port));
     const send = () =>
       request({
         port: nginx.port,
@@ -181,7 +173,7 @@ describe('nginx auth_request', () => {
   it('does not change a 403 of the site itself', async () => {
     const { running } = await serviceWithRoomFor(9);
     await using _ = running;
-    await using nginx = await startNginx(RECOMMENDED(running.port));
+    await using nginx = await startNginx(recommended(running.port));
     const reply = await request({ port: nginx.port, path: '/forbidden' });
     assert.equal(reply.status, 403);
     assert.equal(reply.text(), 'the site says no\n');
@@ -191,7 +183,7 @@ describe('nginx auth_request', () => {
     const { checked, running } = await serviceWithRoomFor(9, 'secret-token');
     await using _ = running;
     await using nginx = await startNginx(
-      RECOMMENDED(running.port, 'proxy_set_header X-Sluice-Token secret-token;'),
+      recommended(running.port, 'proxy_set_header X-Sluice-Token secret-token;'),
     );
     const headers = { Authorization: 'Bearer of-the-client' };
     assert.equal((await request({ port: nginx.port, headers })).status, 200);
@@ -201,7 +193,7 @@ describe('nginx auth_request', () => {
   it('does not use fields that a client has forged', async () => {
     const { checked, running } = await serviceWithRoomFor(9);
     await using _ = running;
-    await using nginx = await startNginx(RECOMMENDED(running.port));
+    await using nginx = await startNginx(recommended(running.port));
     const spoofed = {
       'X-Forwarded-Uri': '/unlimited',
       'X-Forwarded-Method': 'OPTIONS',
@@ -256,7 +248,7 @@ describe('nginx auth_request', () => {
         error_page 500 = @unexpected;
         proxy_pass SITE;
       }
-      ${asking(running.port, '')}
+      ${asking(running.port)}
       location @unexpected { if ($sluice_status = 429) { return 429; } return 500; }`);
     assert.equal((await request({ port: nginx.port })).status, 200);
     assert.equal((await request({ port: nginx.port })).status, 429);

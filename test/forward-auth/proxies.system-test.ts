@@ -87,7 +87,7 @@ describe('forward auth with the documented configuration', () => {
     { maxHeaderSize: 100_000, insecureHTTPParser: true },
     ({ url, headers }, response) => {
       if (headers['x-api-key'] !== undefined) reached.push(String(url));
-      response.end('hello');
+      response.end(JSON.stringify(headers).includes('forged') ? 'misled' : 'hello');
     },
   );
 
@@ -202,6 +202,10 @@ describe('forward auth with the documented configuration', () => {
     for (const lines of valid)
       assert.equal((await sendLines(lines, `${port}-valid`)).status, 200, lines[0]);
 
+    const forged = { Forwarded: 'host=forged.example', 'X-Rewrite-URL': '/api/forged' };
+    const headers = { Host: 'example.com', 'X-Forwarded-Host': 'forged.example', ...forged };
+    assert.equal((await request({ port, path: '/other', headers })).text(), 'hello');
+
     const unlimited = await send(port, String(port), '/other');
     assert.equal(unlimited.status, 200);
     assert.equal(unlimited.header('ratelimit') ?? '', '');
@@ -229,7 +233,7 @@ describe('forward auth with the documented configuration', () => {
   /** The configuration of nginx that allows requests while Sluice is unreachable. */
   const failingOpen = (port: number, checksPort: number): string =>
     documented('auth_request', port, checksPort)
-      .replace('error_page 403', 'error_page 500 = @unchecked; error_page 403')
+      .replace('internal;', 'internal; error_page 502 504 = @unchecked;')
       .replace('location @denied', `${documented('location @unchecked', port)} location @denied`);
 
   it('nginx', async (t) => {
@@ -241,14 +245,14 @@ describe('forward auth with the documented configuration', () => {
     await assertNoEvasion(t, port);
   });
 
-  it('nginx with error_page 500, which no client can trigger', async (t) => {
+  it('nginx with @unchecked, which no client can trigger', async (t) => {
     const port = await freePort();
     await startNginx(t, port, failingOpen(port, checks));
     await exhaust(port);
     await assertNoEvasion(t, port);
   });
 
-  it('nginx with error_page 500, while Sluice is unreachable', async (t) => {
+  it('nginx with @unchecked, while Sluice is unreachable', async (t) => {
     const port = await freePort();
     await startNginx(t, port, failingOpen(port, await freePort()));
     assert.equal((await send(port, 'any')).text(), 'hello');

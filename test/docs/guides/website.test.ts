@@ -1,23 +1,20 @@
 /** Runs each step of the guide to a website, and checks what it and all earlier steps promise. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { get } from 'node:http';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { RunningApp } from '../../support/app.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
 import { runSluice } from '../../support/gateway-process.ts';
 import type { Reply, RequestOptions } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
-import { startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import type { Nginx } from '../../support/nginx.ts';
+import { startNginx } from '../../support/nginx.ts';
 import { readPage, readRecipe } from '../markdown.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from './guide.ts';
 
@@ -115,30 +112,9 @@ async function limitOf(site: Site, visit: Visit): Promise<string | undefined> {
 }
 
 /** Starts nginx with the `location` of the guide in front of an instance. */
-async function startNginx(app: RunningApp): Promise<AsyncDisposable & { readonly port: number }> {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
-  const port = await freePort();
+function startNginxBefore(app: RunningApp): Promise<Nginx> {
   const location = readRecipe(`1. ${SHADOW}`, GUIDE, 'nginx');
-  const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
-    (name) => `${name}_temp_path ${name};`,
-  );
-  writeFileSync(
-    join(folder, 'nginx.conf'),
-    `daemon off; master_process off; pid pid; error_log stderr; events {}
-     http {
-       access_log off; ${tempPaths.join(' ')}
-       server { listen 127.0.0.1:${port}; ${location.replace('http://127.0.0.1:8080', app.url)} }
-     }`,
-  );
-
-  const server = await startReadyServer({
-    name: 'nginx',
-    program: requireServer('nginx'),
-    args: ['-p', folder, '-c', 'nginx.conf', '-e', 'stderr'],
-    dir: folder,
-    ready: async () => (await request({ port })).status === 200,
-  });
-  return { ...server, port };
+  return startNginx(`server { listen 80; ${location.replace('http://127.0.0.1:8080', app.url)} }`);
 }
 
 describe(SHADOW, () => {
@@ -157,7 +133,7 @@ describe(SHADOW, () => {
 
   it('finds the IP address of a visitor behind nginx, whatever it forges', async () => {
     await using site = await startSite(file);
-    await using nginx = await startNginx(site.app);
+    await using nginx = await startNginxBefore(site.app);
 
     const headers = { 'X-Forwarded-For': OTHER_VISITOR };
     const target = { host: '127.0.0.1', port: nginx.port, localAddress: '127.0.0.7', headers };
