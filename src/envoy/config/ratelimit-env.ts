@@ -3,12 +3,14 @@
  * reads them, so that its deployments only need another image.
  */
 
+import { networkInterfaces } from 'node:os';
 import { resolve } from 'node:path';
 import type { ConfigError } from '../../config/config-errors.ts';
 import { validateConfig } from '../../config/load-config.ts';
 import type { QuickResult } from '../../config/quick-config.ts';
 import type { Env } from '../../config/reading/env-references.ts';
 import { DOMAINS_EXTENSION } from './domains-extension.ts';
+import { ignoredVariables } from './ignored-variables.ts';
 
 /** These variables are errors, because ignoring them would change limits or access. */
 const UNSUPPORTED = [
@@ -41,24 +43,40 @@ const LEVELS: Readonly<Record<string, string>> = {
   fatal: 'error',
   panic: 'error',
 };
+/** Matches the host at the start of an address if it stands for all interfaces. */
+const WILDCARD_HOST = /^(?:|0\.0\.0\.0|\[::\])(?=:\d*$|$)/;
 
-/** Creates the configuration from the variables. Errors and warnings have one line each. */
-export function configFromEnv(given: Env): QuickResult {
+/**
+ * Creates the configuration from the variables. Errors and warnings have one line each.
+ *
+ * @param hasIpv6 whether listeners on all interfaces accept IPv6 in addition to IPv4
+ */
+export function configFromEnv(given: Env, hasIpv6 = hasIpv6Address()): QuickResult {
   const errors = UNSUPPORTED.filter((name) => !DEFAULTS.test(given[name] ?? '')).map(
     (name) => `${name}: not supported (see docs/guides/replace-envoys-rate-limit-service.md)`,
   );
   if (errors.length > 0) return { errors };
 
-  const variables = new Variables(given);
+  const variables = new Variables(given, hasIpv6);
   const file = settingsOf(variables);
   const env = variables.referenced;
   const extensions = [DOMAINS_EXTENSION];
   const result = validateConfig(file, 'environment', { env, extensions });
   if ('errors' in result) return { errors: result.errors.map(lineOf) };
+
+  const ignored = ignoredVariables(given).map(
+    (name) => `${name}: no effect (remove it; see docs/reference/envoy.md#differences)`,
+  );
   return {
     config: result.config,
-    warnings: [...telemetryWarnings(given), ...result.warnings.map(lineOf)],
+    warnings: [...telemetryWarnings(given), ...ignored, ...result.warnings.map(lineOf)],
   };
+}
+
+/** Whether the machine has IPv6. Without it, a listener at `::` may fail to start. */
+function hasIpv6Address(): boolean {
+  const addresses = Object.values(networkInterfaces()).flat();
+  return addresses.some((address) => address?.family === 'IPv6');
 }
 
 function lineOf({ message, hint }: ConfigError): string {
@@ -70,10 +88,12 @@ class Variables {
   readonly given: Env;
   /** The values that the references stand for, converted to the notation of Sluice. */
   readonly referenced: Record<string, string | undefined>;
+  readonly #allInterfaces: string;
 
-  constructor(given: Env) {
+  constructor(given: Env, hasIpv6: boolean) {
     this.given = given;
     this.referenced = { ...given };
+    this.#allInterfaces = hasIpv6 ? '[::]' : '0.0.0.0';
   }
 
   /** Returns a reference that stands for `value`, or undefined if the value is empty. */
@@ -91,11 +111,19 @@ class Variables {
     return this.isOn(name) ? value : undefined;
   }
 
+  /**
+   * Returns a host, with or without a port, as Go listens on it. There, an empty host, `0.0.0.0`
+   * and `[::]` all cover each IP version that the machine has.
+   */
+  listener(address: string): string {
+    return address.replace(WILDCARD_HOST, this.#allInterfaces);
+  }
+
   /** Joins the variables that end in `HOST` and `PORT`. */
   address(prefix: string, defaultPort: string): string {
-    const host = this.given[`${prefix}HOST`] || '0.0.0.0';
+    const host = this.given[`${prefix}HOST`] ?? '';
     const port = this.given[`${prefix}PORT`] || defaultPort;
-    const bracketed = host.includes(':') ? `[${host}]` : host;
+    const bracketed = this.listener(host.includes(':') ? `[${host}]` : host);
     return `${this.refer(`${prefix}HOST`, bracketed)}:${this.refer(`${prefix}PORT`, port)}`;
   }
 
@@ -118,7 +146,10 @@ function settingsOf(variables: Variables): object {
 
   return {
     admin: {
-      listen: variables.refer('PROMETHEUS_ADDR', metricsAddress?.replace(/^:/, '0.0.0.0:')),
+      listen: variables.refer(
+        'PROMETHEUS_ADDR',
+        metricsAddress && variables.listener(metricsAddress),
+      ),
       token: variables.refer('SLUICE_ADMIN_TOKEN'),
     },
     log: { level: variables.refer('LOG_LEVEL', LEVELS[level] ?? level) },

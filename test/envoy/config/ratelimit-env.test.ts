@@ -13,8 +13,8 @@ const BASE = {
   SLUICE_ADMIN_TOKEN: 'generated-at-the-start',
 };
 
-function load(env: Record<string, string>): Config {
-  const result = configFromEnv({ ...BASE, ...env });
+function load(env: Record<string, string>, machine = { hasIpv6: true }): Config {
+  const result = configFromEnv({ ...BASE, ...env }, machine.hasIpv6);
   if ('errors' in result) throw new Error(result.errors.join('\n'));
   return result.config;
 }
@@ -26,10 +26,10 @@ function errorsOf(env: Record<string, string>): readonly string[] {
 
 test('the defaults are those of envoyproxy/ratelimit', () => {
   const { rateLimitService: service, redis, log, routes, admin } = load({});
-  assert.deepEqual(service?.listen, { host: '0.0.0.0', port: 8081 });
+  assert.deepEqual(service?.listen, { host: '::', port: 8081 });
   assert.deepEqual(service?.http, [
-    { host: '0.0.0.0', port: 8080 },
-    { host: '0.0.0.0', port: 6070 },
+    { host: '::', port: 8080 },
+    { host: '::', port: 6070 },
   ]);
   assert.deepEqual(service?.xds, {
     server: { host: 'localhost', port: 18_000 },
@@ -47,13 +47,28 @@ test('the defaults are those of envoyproxy/ratelimit', () => {
 
 test('an empty variable counts as unset, and an IPv6 address needs no brackets', () => {
   const { rateLimitService: service } = load({
-    GRPC_HOST: '::',
+    GRPC_HOST: '::1',
     GRPC_PORT: '',
     HOST: '',
     LOG_LEVEL: '',
   });
-  assert.deepEqual(service?.listen, { host: '::', port: 8081 });
-  assert.deepEqual(service?.http[0], { host: '0.0.0.0', port: 8080 });
+  assert.deepEqual(service?.listen, { host: '::1', port: 8081 });
+  assert.deepEqual(service?.http[0], { host: '::', port: 8080 });
+});
+
+test('each wildcard address covers the IP versions that the machine has', () => {
+  const hostsOf = (host: string, hasIpv6: boolean): Set<string | undefined> => {
+    const metrics = host.includes(':') ? `[${host}]:9090` : `${host}:9090`;
+    const env = { HOST: host, GRPC_HOST: host, DEBUG_HOST: host, PROMETHEUS_ADDR: metrics };
+    const { rateLimitService: service, admin } = load(env, { hasIpv6 });
+    const addresses = [service?.listen, ...(service?.http ?? []), admin.listen];
+    return new Set(addresses.map((address) => address?.host));
+  };
+  for (const wildcard of ['', '0.0.0.0', '::']) {
+    assert.deepEqual(hostsOf(wildcard, true), new Set(['::']), wildcard);
+    assert.deepEqual(hostsOf(wildcard, false), new Set(['0.0.0.0']), wildcard);
+  }
+  assert.deepEqual(hostsOf('127.0.0.1', true), new Set(['127.0.0.1']));
 });
 
 test('Redis may be one server, a cluster or behind sentinels, with credentials and TLS', () => {
@@ -157,6 +172,25 @@ test('telemetry that is not supported causes a warning', () => {
   const result = configFromEnv({ ...BASE, USE_STATSD: 'true' });
   assert.deepEqual('warnings' in result && result.warnings, [
     'USE_STATSD: no effect (for metrics, set USE_PROMETHEUS=true)',
+  ]);
+});
+
+test('each variable that is set and ignored causes a warning, without its value', () => {
+  const result = configFromEnv({
+    ...BASE,
+    USE_STATSD: 'false',
+    GRPC_MAX_CONNECTION_AGE: '5m',
+    REDIS_PERSECOND_AUTH: 'secret',
+    // Sluice already does what these variables ask for.
+    REDIS_PERSECOND: 'false',
+    REDIS_POOL_SIZE: '',
+    RUNTIME_IGNOREDOTFILES: 'true',
+    // Kubernetes sets this variable for a Service with the name `redis`.
+    REDIS_SERVICE_HOST: '10.0.0.1',
+  });
+  assert.deepEqual('warnings' in result && result.warnings, [
+    'GRPC_MAX_CONNECTION_AGE: no effect (remove it; see docs/reference/envoy.md#differences)',
+    'REDIS_PERSECOND_AUTH: no effect (remove it; see docs/reference/envoy.md#differences)',
   ]);
 });
 
