@@ -50,6 +50,19 @@ it('passes the 429 on without our quota, and does not send the request again', a
   assert.equal(gateway.forwarded(), 1);
 });
 
+it('adds no quota to the 429 without follow either, and keeps that of the upstream', async () => {
+  await using gateway = await startGateway({ follow: false });
+  const quotaOf = (reply: Reply) => [
+    reply.header('ratelimit'),
+    reply.header('x-ratelimit-remaining'),
+  ];
+  const own = { RateLimit: '"login";a=0;w=900', 'X-RateLimit-Remaining': '0' };
+
+  assert.deepEqual(quotaOf(await gateway.call('a', own)), ['"login";a=0;w=900', '0']);
+  assert.deepEqual(quotaOf(await gateway.call('a', {})), [undefined, undefined]);
+  assert.equal((await gateway.call('a')).header('x-ratelimit-remaining'), '97');
+});
+
 it('pauses only the key, for the time that the upstream names, and at most 60 s', async () => {
   await using gateway = await startGateway();
   const sent = 'Sun, 06 Nov 1994 08:49:00 GMT';
