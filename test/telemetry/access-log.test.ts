@@ -154,9 +154,21 @@ describe('the access log', () => {
       'body_too_large',
     ];
     for (const error of errors) log?.record(requestEvent({ outcome: 'error', status: 503, error }));
-    log?.record(requestEvent({ outcome: 'denied', status: 503, violated: ['per-client'] }));
+    log?.record(requestEvent({ outcome: 'denied', status: 503, unavailable: 'counter' }));
     assert.equal(out.lines.length, errors.length + 1);
     for (const { cause, hint } of out.lines) assert.ok(cause !== undefined && hint !== undefined);
+  });
+
+  it('names the settings that end a timeout or the refusal of a path', () => {
+    const hintOf = (error: string): string => {
+      const out = recorder();
+      createAccessLog(out.options(1))?.record(requestEvent({ outcome: 'error', error }));
+      return String(out.lines[0]?.['hint']);
+    };
+    for (const setting of ['headersTimeout', 'requestTimeout', 'minBodyRate']) {
+      assert.ok(hintOf('request_timeout').includes(`server.${setting}`), setting);
+    }
+    assert.match(hintOf('ambiguous_path'), /only for a store such as S3.*paths: exact.*evade/);
   });
 
   it('has every request at 1, no allowed one at 0, and nothing when off', () => {

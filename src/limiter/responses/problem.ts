@@ -126,13 +126,9 @@ export function costTooHigh(policies: readonly string[]): ProblemResponse {
  */
 export function reducedCapacity(limits: readonly string[]): ProblemResponse {
   const detail = 'Rate limiting is temporarily unavailable. Retry later.';
-  return problem(
-    503,
-    PROBLEMS.reducedCapacity,
-    detail,
-    { 'violated-policies': limits },
-    'Service unavailable',
-  );
+  const members = { 'violated-policies': limits };
+  const response = problem(503, PROBLEMS.reducedCapacity, detail, members, 'Service unavailable');
+  return { ...response, unavailable: 'counter' };
 }
 
 /** Creates the 429 for a request without the key of a limit with `whenMissing: deny`. */
@@ -195,7 +191,7 @@ export function customersUnavailable(): Stopped {
   const type = { type: 'about:blank', title: 'Service Unavailable' };
   const detail = 'Customers cannot be identified yet. Retry in 1 second.';
   const response = problem(503, type, detail, { code: 'customers_unavailable' });
-  return stopped(response, ['Retry-After', '1']);
+  return stopped({ ...response, unavailable: 'customers' }, ['Retry-After', '1']);
 }
 
 /** Creates the 429 for a request whose token cannot even wait for its signature check. */
