@@ -22,6 +22,8 @@ export class DnsServer {
   readonly records = new Map<string, readonly string[]>();
   /** Set to answer all queries with SERVFAIL. */
   fails = false;
+  /** Names whose queries get no response. */
+  readonly silent = new Set<string>();
   /** Number of queries so far. */
   queries = 0;
   readonly #socket: Socket;
@@ -30,7 +32,8 @@ export class DnsServer {
     this.#socket = socket;
     socket.on('message', (query, { address, port }) => {
       this.queries++;
-      socket.send(this.#answer(query), port, address);
+      const answer = this.#answer(query);
+      if (answer !== undefined) socket.send(answer, port, address);
     });
   }
 
@@ -47,7 +50,7 @@ export class DnsServer {
     await once(this.#socket, 'close');
   }
 
-  #answer(query: Buffer): Buffer {
+  #answer(query: Buffer): Buffer | undefined {
     const labels: string[] = [];
     let at = HEADER_BYTES;
     for (let length = query[at] ?? 0; length > 0; length = query[at] ?? 0) {
@@ -55,7 +58,9 @@ export class DnsServer {
       at += 1 + length;
     }
     const type = query.readUInt16BE(at + 1);
-    const addresses = this.records.get(labels.join('.').toLowerCase());
+    const name = labels.join('.').toLowerCase();
+    if (this.silent.has(name)) return undefined;
+    const addresses = this.records.get(name);
     const answers = this.fails
       ? []
       : (addresses ?? []).filter((address) => type === typeOf(address));

@@ -4,6 +4,8 @@ import { lookup as resolve } from 'node:dns/promises';
 import type { LookupFunction } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
+import { queueLookup } from '../../core/network/dns-names.ts';
+import { LookupHistory } from '../../core/network/lookup-history.ts';
 import type { ServerAddress } from '../../http/upstream-client.ts';
 
 /**
@@ -26,6 +28,7 @@ export function srvAddresses(records: readonly SrvRecord[], clock: Clock): Serve
 
 /**
  * Looks up a name for each new connection. Without a timely answer of DNS, the last addresses stay.
+ * They are forgotten when the name is gone.
  *
  * @param known the addresses to use until a lookup succeeds
  */
@@ -34,12 +37,14 @@ export function lookUpAgain(
   clock: Clock,
   known: readonly LookupAddress[],
 ): LookupFunction {
+  const history = new LookupHistory(clock);
   let last = known;
   let pending: Promise<void> | undefined;
   const lookUp = async (): Promise<void> => {
     try {
-      last = await resolve(name, { all: true });
+      last = await history.record(() => resolve(name, { all: true }));
     } catch (error) {
+      if (history.isGone) last = [];
       if (last.length === 0) throw error;
     } finally {
       pending = undefined;
@@ -47,7 +52,7 @@ export function lookUpAgain(
   };
   return (_host, options, callback) => {
     // Connections share a lookup, because each occupies a thread.
-    pending ??= lookUp();
+    pending ??= history.isSilent ? queueLookup('silent', lookUp) : lookUp();
     const timeout = sleep(clock, MAX_LOOKUP_MS);
     const readyToAnswer = last.length === 0 ? pending : Promise.race([pending, timeout]);
     readyToAnswer.then(

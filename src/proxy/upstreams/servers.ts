@@ -9,6 +9,7 @@ import type { UpstreamConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
+import type { DnsNameOptions } from '../../core/network/dns-names.ts';
 import { followName } from '../../core/network/dns-names.ts';
 import type { ServerState } from '../../core/telemetry.ts';
 import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
@@ -52,22 +53,34 @@ export class ServerEntry {
   readonly #clock: Clock;
   /** The result of the last lookup. */
   #found: readonly ServerAddress[] = [];
+  /** The error of the last lookup while the name is gone. New connections fail with it. */
+  #goneError: Error | undefined;
   #turn: number;
 
   constructor(origin: string, options: UpstreamConfig, deps: UpstreamDeps) {
     this.origin = origin;
     this.#clock = deps.clock;
     this.#create = (address) => new UpstreamServer(this, address, options, deps);
-    this.servers = [this.#create(undefined)];
     this.#turn = deps.random.below(FIRST_TURNS);
 
     const { hostname } = new URL(origin);
-    if (hostname === '' || hostname.startsWith('[') || isIP(hostname) !== 0) return;
+    if (hostname === '' || hostname.startsWith('[') || isIP(hostname) !== 0) {
+      this.servers = [this.#create(undefined)];
+      return;
+    }
+
+    const lookup = lookUpAgain(hostname, deps.clock, []);
+    this.servers = [this.#create({ name: hostname, port: undefined, lookup })];
     const lookUp = hostname.startsWith('_')
       ? async () => srvAddresses(await resolveSrv(hostname), deps.clock)
       : async () => this.#ipAddresses(hostname, await resolve(hostname, { all: true }));
     const name = { name: hostname, user: `upstream ${options.name}`, ...deps };
-    this.#name = followName<ServerAddress>(name, lookUp, (found) => this.#update(found));
+    this.#name = followName<ServerAddress>(
+      name,
+      lookUp,
+      (found) => this.#update(found),
+      (error) => this.#forget(error, name),
+    );
   }
 
   /** The server whose turn it is, among those for which `isUsable` is true. */
@@ -129,8 +142,10 @@ export class ServerEntry {
         name: record.address,
         port: undefined,
         lookup: (host, options, callback) => {
-          // A restarted container can have another address by now.
-          if (this.servers.length === 1) again(host, options, callback);
+          // A restarted container can have another address by now. A lookup of a silent name would
+          // only delay the connection, and occupy a thread.
+          if (this.servers.length === 1 && !this.#name?.history.isSilent)
+            again(host, options, callback);
           else answerLookup(known, options, callback);
         },
       };
@@ -144,13 +159,40 @@ export class ServerEntry {
   #update(found: readonly ServerAddress[]): void {
     const addresses = new Map([...this.#found, ...found].map((address) => [address.name, address]));
     this.#found = found;
+    this.#goneError = undefined;
     const known = new Map(this.servers.map((server) => [server.address, server]));
     // Sorted, because name servers change the order.
-    this.servers = [...addresses.keys()]
-      .sort()
-      .map((name) => known.get(name) ?? this.#create(addresses.get(name)));
+    this.servers = [...addresses]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([name, address]) => known.get(name) ?? this.#create(this.#unlessGone(address)));
     for (const [name, server] of known)
       if (name === undefined || !addresses.has(name)) server.close();
+  }
+
+  /**
+   * Stops new connections to the addresses of a name that is gone, because another application may
+   * get these addresses. Open connections still lead to the right servers, and stay in use.
+   */
+  #forget(error: Error, { name, user, logger }: DnsNameOptions): void {
+    if (this.#found.length > 0) {
+      logger.warn(
+        { reason: error.message, hint: 'start the servers, or restore their DNS records' },
+        `${user}: ${name} no longer exists in DNS, opening no new connections to its addresses`,
+      );
+    }
+    this.#found = [];
+    this.#goneError = error;
+  }
+
+  /** Returns the address with a lookup that fails at once while the name is gone. */
+  #unlessGone(address: ServerAddress): ServerAddress {
+    return {
+      ...address,
+      lookup: (host, options, callback) => {
+        if (this.#goneError === undefined) address.lookup(host, options, callback);
+        else callback(this.#goneError, '');
+      },
+    };
   }
 }
 
@@ -159,7 +201,7 @@ export class UpstreamServer {
   readonly entry: ServerEntry;
   /** `host:port` as in a Host field. */
   readonly authority: string;
-  /** The address that DNS has returned. It is undefined if the host of the origin is used. */
+  /** The address from DNS, or the name until it resolves. Only entries with a name have one. */
   readonly address: string | undefined;
   readonly client: UpstreamClient;
   readonly health: ServerHealth;

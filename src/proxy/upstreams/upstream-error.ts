@@ -10,7 +10,7 @@ const MAX_CAUSE_LENGTH = 300;
 const HINTS: Readonly<Record<string, string>> = {
   ...hintFor('start the server, or correct upstreams.*.servers', 'ECONNREFUSED', 'ENOENT'),
   ...hintFor('allow the user of this process to write to the socket', 'EACCES'),
-  ...hintFor('correct the host name in upstreams.*.servers', 'ENOTFOUND'),
+  ...hintFor('correct the host name in upstreams.*.servers', 'ENOTFOUND', 'ENODATA'),
   ...hintFor('the name server does not respond: check DNS', 'EAI_AGAIN'),
   ...hintFor(
     'check the address in upstreams.*.servers, and firewalls',
