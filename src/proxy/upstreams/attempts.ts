@@ -8,7 +8,7 @@ import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { FailureKind, UpstreamFailure } from '../../http/upstream-client.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import { countsAgainstServer, isRace } from './failure-causes.ts';
+import { countsAgainstServer, isRace, isUnreachable } from './failure-causes.ts';
 import type { UpstreamServer } from './servers.ts';
 import type { Upstream } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
@@ -179,7 +179,8 @@ export class Attempts {
     if (isRace(failure)) return hasRetriesLeft || !this.#hasRaced;
 
     const hasOtherServer = this.#upstream.entries.length > 1 || otherAddresses > 0;
-    return hasRetriesLeft && hasOtherServer;
+    // A single address, such as that of a Kubernetes Service, may lead to several servers.
+    return hasRetriesLeft && (hasOtherServer || isUnreachable(failure));
   }
 }
 

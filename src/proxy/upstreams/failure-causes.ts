@@ -6,6 +6,23 @@
  */
 import type { UpstreamFailure } from '../../http/upstream-client.ts';
 
+/** The codes of connections that were refused, found no route, or timed out. */
+const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
+  'ECONNREFUSED',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'ETIMEDOUT',
+  'connect_timeout',
+]);
+
+/**
+ * Whether no server has accepted the connection. Unlike an invalid certificate or an unknown name,
+ * this may affect only one of the servers behind an address.
+ */
+export function isUnreachable(failure: UpstreamFailure): boolean {
+  return failure.kind === 'connect' && UNREACHABLE_CODES.has(failure.code);
+}
+
 /** Whether the server ended the connection, as it may, while the request was being sent. */
 export function isRace(failure: UpstreamFailure): boolean {
   return failure.kind === 'rejected' || (failure.kind === 'lost' && failure.reused);

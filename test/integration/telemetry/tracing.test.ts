@@ -65,7 +65,7 @@ describe('tracing', { concurrency: 4 }, () => {
       },
       upstreams: {
         app: { servers: [upstream.url] },
-        gone: { servers: [dead] },
+        gone: { servers: [dead], retries: 0 },
         half: { servers: [dead, upstream.url], ejectAfter: 1_000_000 },
       },
       routes: [

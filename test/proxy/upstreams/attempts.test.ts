@@ -136,6 +136,31 @@ describe('upstream failures', () => {
     assert.equal(retries, 2);
   });
 
+  test('a refused connection is tried again at the only address, with any method', async (t) => {
+    const { origin, server } = await startUpstream(t, (_req, res) => res.end('alive'));
+    await new Promise((resolve) => server.close(resolve));
+    // As with a Kubernetes Service, the second connection reaches a server and the first does not.
+    const upstreamRetry = (): void => void server.listen(Number(new URL(origin).port), '127.0.0.1');
+    const { port } = await startGateway(t, { servers: [origin], telemetry: { upstreamRetry } });
+    assert.equal((await exchange(t, port, POST)).body, 'alive');
+  });
+
+  test('the only address is tried as often as `retries` allows, unless TLS fails', async (t) => {
+    const plain = await startUpstream(t, (_req, res) => res.end());
+    for (const [server, upstream, expected] of [
+      [DEAD, { retries: 0 }, 0],
+      [DEAD, { retries: 3 }, 3],
+      [DEAD, { retries: 3, http2: true }, 3],
+      [plain.origin.replace('http:', 'https:'), { retries: 3 }, 0],
+    ] as const) {
+      let retries = 0;
+      const telemetry = { upstreamRetry: () => void retries++ };
+      const { port } = await startGateway(t, { servers: [server], upstream, telemetry });
+      assert.equal((await exchange(t, port, POST)).status, 502);
+      assert.equal(retries, expected);
+    }
+  });
+
   test('a streamed body that has not been read yet goes to another server, too', async (t) => {
     const upstream = await startUpstream(t, (req, res) => {
       let size = 0;
