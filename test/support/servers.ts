@@ -64,6 +64,7 @@ const SERVERS = {
   go: { debianPackages: ['golang-go'] },
   python3: { debianPackages: ['python3'] },
   gunicorn: { debianPackages: ['gunicorn'] },
+  uwsgi_python3: { debianPackages: ['uwsgi-core', 'uwsgi-plugin-python3'] },
   'python3-grpcio': {
     debianPackages: ['python3', 'python3-grpcio'],
     file: '/usr/lib/python3/dist-packages/grpc/__init__.py',
@@ -133,6 +134,7 @@ const SYSTEM_SERVERS: readonly ServerName[] = [
   'python3',
   'python3-grpcio',
   'uvicorn',
+  'uwsgi_python3',
   'curl',
   'git',
   'ab',

@@ -78,6 +78,8 @@ export class Http1ClientConnection implements CallCarrier {
   retiresAt = 0;
   /** For the pool: the number of checks after which the idle connection is closed. */
   idleSweeps = 0;
+  /** For the pool: when the first response left the connection idle, in monotonic milliseconds. */
+  firstIdleAt: number | undefined = undefined;
   /** For the pool: if set, the only client connection whose requests this connection may carry. */
   session: object | undefined = undefined;
   /** For the pool: the call that occupies it, also after an upgrade; undefined when idle. */
@@ -91,8 +93,10 @@ export class Http1ClientConnection implements CallCarrier {
    */
   #buffer: Buffer | undefined = SHARED_READ_BUFFER;
   #connected = false;
-  /** Completed requests on this connection. */
-  #served = 0;
+  /** Whether the connection was idle before its current request. */
+  #isReused = false;
+  #responses = 0;
+  #hasServerEnded = false;
   #error: SocketError | undefined = undefined;
   #paused = false;
 
@@ -135,11 +139,21 @@ export class Http1ClientConnection implements CallCarrier {
     return this.#socket.writableLength;
   }
 
+  /** The number of complete responses on this connection. */
+  get responses(): number {
+    return this.#responses;
+  }
+
+  /** Whether the server has closed or reset the connection before Sluice closed it. */
+  get isClosedByServer(): boolean {
+    return this.#hasServerEnded || this.#error !== undefined;
+  }
+
   /** Sends a request on this idle connection. */
   carry(call: PooledCall): void {
     this.#call = call;
     call.carrier = this;
-    this.#served++;
+    this.#isReused = true;
     this.#send(call);
   }
 
@@ -420,6 +434,7 @@ export class Http1ClientConnection implements CallCarrier {
     if (call.over || head === undefined) return;
     call.over = true;
     this.#call = undefined;
+    this.#responses++;
     this.resume();
 
     const isReusable = head.keepAlive && this.#requestSent && !announcesBody(head);
@@ -452,6 +467,7 @@ export class Http1ClientConnection implements CallCarrier {
 
   /** The server has closed the connection for writing. */
   #ended(): void {
+    this.#hasServerEnded = true;
     // After a failed write, the end may be a reset.
     const isComplete = this.#left === UNTIL_CLOSE && this.#error === undefined;
     if (this.#call !== undefined && this.#head !== undefined && isComplete) {
@@ -481,8 +497,7 @@ export class Http1ClientConnection implements CallCarrier {
       call.fail('protocol', false, message, 'protocol');
     } else {
       const message = `connection closed before the response${detail}`;
-      const wasReused = this.#served > 0;
-      call.fail('lost', wasReused, message, code || 'closed');
+      call.fail('lost', this.#isReused, message, code || 'closed');
     }
   }
 }

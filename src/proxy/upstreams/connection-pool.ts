@@ -1,6 +1,7 @@
 /** Opens, reuses and expires the HTTP/1.1 connections to one server of an upstream. */
 import type { Clock, Timer } from '../../core/clock.ts';
 import { HeldWrites } from '../../http/held-writes.ts';
+import { IDEMPOTENT } from '../../http/http-syntax.ts';
 import type { Http1ConnectionOwner, LastHead } from '../../http/http1/http1-client-connection.ts';
 import { Http1ClientConnection } from '../../http/http1/http1-client-connection.ts';
 import type { PooledCall } from '../../http/pooled-call.ts';
@@ -15,6 +16,7 @@ import type { Origin } from '../../http/upstream-socket.ts';
 import { originOf } from '../../http/upstream-socket.ts';
 import type { PoolDeps } from './fair-shares.ts';
 import { FairShares } from './fair-shares.ts';
+import { SilentCloses } from './silent-closes.ts';
 
 /**
  * Idle timeout if the server does not specify one. Below the shortest common default, the 2 s of
@@ -39,6 +41,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly #options: UpstreamClientOptions;
   readonly #idle: Http1ClientConnection[] = [];
   readonly #shares: FairShares;
+  readonly #silentCloses: SilentCloses;
   /** Whether the server authenticates connections (NTLM), which then belong to one client. */
   #hasSessions = false;
   #sweep: Timer | undefined;
@@ -50,6 +53,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     this.heldWrites = new HeldWrites(deps.clock);
     this.#origin = originOf(options);
     this.#options = options;
+    this.#silentCloses = new SilentCloses(deps.clock, deps.onSilentCloses);
     const slot = { unit: 'connection', perConnection: 1 } as const;
     this.#shares = shares ?? new FairShares(slot, options, deps, (call) => this.start(call));
   }
@@ -73,6 +77,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
    */
   released(connection: Http1ClientConnection, keepAliveSeconds: number | undefined): void {
     this.#release(connection);
+    this.#silentCloses.onReleased(connection);
     // Expire one second before the server does, so that it does not close the connection while a
     // request is being sent.
     const defaultMs = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
@@ -93,6 +98,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   /** Forgets a connection that has closed. */
   removed(connection: Http1ClientConnection): void {
     this.#release(connection);
+    this.#silentCloses.onClosed(connection);
     const at = this.#idle.indexOf(connection);
     if (at !== -1) this.#idle.splice(at, 1);
     this.#shares.serve();
@@ -100,17 +106,17 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
 
   /** Sends a request that has a slot on an idle connection or a new one. */
   start(call: PooledCall): void {
-    const { request } = call;
-    // An upgraded connection never returns to the pool, so open a new one.
-    const fresh = request.fresh || request.upgrade !== undefined;
-    const own = this.#hasSessions && !fresh ? this.#takeIdle(request.session) : undefined;
-    const idle = own ?? (fresh ? undefined : this.#takeIdle(undefined));
+    const idle = this.#takeIdleFor(call.request);
     if (idle !== undefined) {
       idle.holder = call;
       idle.carry(call);
       return;
     }
-    if (this.#idle.length > this.#shares.freeConnections) this.#idle.shift()?.close();
+    if (this.#idle.length > this.#shares.freeConnections) {
+      // The oldest idle connection can show that the server keeps connections open after all.
+      const surplus = this.#silentCloses.areExpected ? this.#idle.pop() : this.#idle.shift();
+      surplus?.close();
+    }
     const connection = new Http1ClientConnection(this, this.#origin, call);
     connection.holder = call;
     connection.retiresAt = this.clock.monotonic() + this.#options.maxAgeMs();
@@ -121,6 +127,18 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     if (call === undefined) return;
     connection.holder = undefined;
     this.#shares.release(call);
+  }
+
+  /** Takes an idle connection for a request. Returns `undefined` if it needs a new connection. */
+  #takeIdleFor(request: UpstreamRequest): Http1ClientConnection | undefined {
+    // An upgraded connection never returns to the pool, so open a new one.
+    if (request.fresh || request.upgrade !== undefined) return undefined;
+
+    const authenticated = this.#hasSessions ? this.#takeIdle(request.session) : undefined;
+    if (authenticated !== undefined) return authenticated;
+
+    if (this.#silentCloses.areExpected && !isRepeatable(request)) return undefined;
+    return this.#takeIdle(undefined);
   }
 
   #takeIdle(session: object | undefined): Http1ClientConnection | undefined {
@@ -134,6 +152,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   }
 
   #closeExpired(): void {
+    this.#silentCloses.onSweep(this.#idle);
     for (let i = this.#idle.length - 1; i >= 0; i--) {
       const idle = this.#idle[i];
       if (idle === undefined) continue;
@@ -147,4 +166,9 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     this.#sweep?.cancel();
     this.#sweep = undefined;
   }
+}
+
+/** Whether a request can be sent again if its connection turns out to be closed. */
+function isRepeatable({ method, streaming }: UpstreamRequest): boolean {
+  return IDEMPOTENT.has(method) && !streaming;
 }

@@ -24,6 +24,8 @@ export interface PoolDeps {
   readonly streams: StreamLimits;
   /** Called for each request that has to wait because of a `maxConnections` that is set. */
   readonly onFull: () => void;
+  /** Called once if the server turns out to close its connections without notice. */
+  readonly onSilentCloses: () => void;
 }
 
 /** What requests need one of: a connection, or a stream. */

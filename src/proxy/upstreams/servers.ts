@@ -227,9 +227,11 @@ export class UpstreamServer {
     const onFull = (): void => {
       if (warnings.tryAcquire(origin)) this.#warnOfLimit(options, logger);
     };
+    const onSilentCloses = (): void => this.#logSilentCloses(options, logger);
+    const poolDeps = { clock, streams, onFull, onSilentCloses };
     this.client = options.http2
-      ? new Http2Pool(clientOptions, { clock, streams, onFull })
-      : new ConnectionPool(clientOptions, { clock, streams, onFull });
+      ? new Http2Pool(clientOptions, poolDeps)
+      : new ConnectionPool(clientOptions, poolDeps);
     this.health = new ServerHealth(ejectAfter, ejectForMs);
     this.#check = healthCheck && new HealthCheck(this, { ...options, ...healthCheck }, deps);
   }
@@ -244,6 +246,14 @@ export class UpstreamServer {
   close(): void {
     this.#check?.stop();
     this.client.close();
+  }
+
+  #logSilentCloses({ name }: UpstreamConfig, logger: Logger): void {
+    const hint = 'make the server keep connections open, or send the header Connection: close';
+    logger.info(
+      { upstream: name, server: this.label, hint },
+      'upstream server closes connections without notice: each POST gets a new connection',
+    );
   }
 
   #warnOfLimit({ name, maxConnections }: UpstreamConfig, logger: Logger): void {

@@ -468,7 +468,7 @@ function poolOf(
   const options = { ...UPSTREAM, maxConnections: 1, connectTimeoutMs: 5_000, origin };
   return new ConnectionPool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes },
-    { clock, streams: new StreamLimits(SERVER), onFull: () => {} },
+    { clock, streams: new StreamLimits(SERVER), onFull: () => {}, onSilentCloses: () => {} },
   );
 }
 
