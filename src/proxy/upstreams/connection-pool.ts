@@ -113,7 +113,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
       return;
     }
     if (this.#idle.length > this.#shares.freeConnections) {
-      // The oldest idle connection can show that the server keeps connections open after all.
+      // Closing the newest spares the oldest, which can show that the server keeps them open.
       const surplus = this.#silentCloses.areExpected ? this.#idle.pop() : this.#idle.shift();
       surplus?.close();
     }
