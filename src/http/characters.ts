@@ -34,6 +34,16 @@ export function isBlank(code: number): boolean {
   return code === SPACE || code === TAB;
 }
 
+/** Returns a part of a text without the blanks around it. `trim` would also remove 0xA0. */
+export function withoutBlanks(text: string, from = 0, to = text.length): string {
+  let start = from;
+  while (start < to && isBlank(text.charCodeAt(start))) start++;
+
+  let end = to;
+  while (end > start && isBlank(text.charCodeAt(end - 1))) end--;
+  return text.slice(start, end);
+}
+
 /** Whether a field value may contain the character: no control character other than a tab. */
 export function isFieldChar(code: number): boolean {
   return code >= SPACE ? code !== DELETE : code === TAB;

@@ -13,10 +13,10 @@ import {
   DIGIT_0,
   DIGIT_1,
   DOT,
-  isBlank,
   isFieldChar,
   LF,
   SPACE,
+  withoutBlanks,
 } from '../characters.ts';
 import type { BodyFraming, HttpVersion, RequestHead } from '../http-message.ts';
 import { fieldValueEnd, isTarget, TOKEN } from '../http-syntax.ts';
@@ -165,14 +165,4 @@ export function parseFields(text: string, at: number, end: number, out: string[]
     start = lineEnd + CRLF.length;
   }
   return true;
-}
-
-/** Returns a part of a text without the blanks around it. `trim` would also remove 0xA0. */
-function withoutBlanks(text: string, from: number, to: number): string {
-  let start = from;
-  while (start < to && isBlank(text.charCodeAt(start))) start++;
-
-  let end = to;
-  while (end > start && isBlank(text.charCodeAt(end - 1))) end--;
-  return text.slice(start, end);
 }

@@ -2,8 +2,12 @@
  * Validates the decoded fields of HTTP/2 messages, and converts them to the form of HTTP/1.1. The
  * rest of the proxy knows only that form. HTTP/2 has no request line or status line: it sends the
  * method, the path and the status as pseudo-fields, such as `:method`.
+ *
+ * Spaces and tabs around a value are removed, as in HTTP/1.1. RFC 9113 forbids them (8.2.1), but
+ * gRPC libraries send them, for example in the error message `unknown user: `. A `HeaderField`
+ * keeps its original value, because the HPACK table must count the same size as the peer does.
  */
-import { isBlank, isUpperCase } from '../characters.ts';
+import { isUpperCase, withoutBlanks } from '../characters.ts';
 import { RequestHead } from '../http-message.ts';
 import { fieldValueEnd, isTarget, isToken, parseDecimal, TOKEN } from '../http-syntax.ts';
 import type { HeaderField } from './hpack.ts';
@@ -61,7 +65,8 @@ export function readRequestHeader(received: readonly HeaderField[]): RequestHead
   const fields = ['host', ''];
 
   for (const field of received) {
-    const { name, value } = field;
+    const { name } = field;
+    const value = withoutBlanks(field.value);
     const kind = cachedKindOf(field);
     if (kind === ORDINARY) fields.push(name, value);
     else if (kind === COOKIE) cookieAt = addCookie(fields, cookieAt, value);
@@ -142,7 +147,8 @@ export function readResponseHeader(received: readonly HeaderField[]): ResponseHe
   let contentLength: number | undefined;
   const fields: string[] = [];
   for (const field of received) {
-    const { name, value } = field;
+    const { name } = field;
+    const value = withoutBlanks(field.value);
     const kind = cachedKindOf(field);
     if (kind === STATUS && status === 0 && fields.length === 0) status = Number(value);
     else if (kind !== ORDINARY && kind !== COOKIE) return undefined;
@@ -163,7 +169,7 @@ export function readTrailers(received: readonly HeaderField[]): readonly string[
   for (const field of received) {
     const kind = cachedKindOf(field);
     if (kind !== ORDINARY && kind !== HOST && kind !== COOKIE) return undefined;
-    fields.push(field.name, field.value);
+    fields.push(field.name, withoutBlanks(field.value));
   }
   return fields;
 }
@@ -182,8 +188,8 @@ function kindOf(name: string, value: string): number {
     const code = name.charCodeAt(i);
     if (TOKEN[code] !== 1 || isUpperCase(code)) return MALFORMED;
   }
-  if (name === 'te' && value !== 'trailers') return MALFORMED;
-  if (name === 'content-length' && parseDecimal(value) < 0) return MALFORMED;
+  if (name === 'te' && withoutBlanks(value) !== 'trailers') return MALFORMED;
+  if (name === 'content-length' && parseDecimal(withoutBlanks(value)) < 0) return MALFORMED;
 
   if (name === 'host') return HOST;
   return name === 'cookie' ? COOKIE : ORDINARY;
@@ -194,14 +200,13 @@ function isPseudoValue(kind: number, value: string): boolean {
   // There is no 101, because HTTP/2 has no upgrades.
   if (kind === STATUS) return /^[1-9]\d\d$/.test(value) && value !== '101';
   if (kind === SCHEME) return value === 'http' || value === 'https';
-  if (kind === AUTHORITY) return value !== '' && isFieldValue(value);
+  if (kind === AUTHORITY)
+    return value !== '' && isFieldValue(value) && withoutBlanks(value) === value;
   // An absolute URL would be a second authority.
   return (value === '*' || value.startsWith('/')) && isTarget(value);
 }
 
-/** No control characters, and no whitespace around the value (RFC 9113, 8.2.1). */
+/** Whether the value has no control characters other than tabs (RFC 9113, 8.2.1). */
 function isFieldValue(value: string): boolean {
-  if (fieldValueEnd(value, 0) < value.length) return false;
-  if (value === '') return true;
-  return !isBlank(value.charCodeAt(0)) && !isBlank(value.charCodeAt(value.length - 1));
+  return fieldValueEnd(value, 0) === value.length;
 }

@@ -6,7 +6,11 @@ import { RequestHead } from '../../../src/http/http-message.ts';
 import { parseRequest, requestFraming } from '../../../src/http/http1/http1-parser.ts';
 import { HeaderField } from '../../../src/http/http2/hpack.ts';
 import type { RequestHeader } from '../../../src/http/http2/http2-request.ts';
-import { readRequestHeader, readTrailers } from '../../../src/http/http2/http2-request.ts';
+import {
+  readRequestHeader,
+  readResponseHeader,
+  readTrailers,
+} from '../../../src/http/http2/http2-request.ts';
 import { NormalizedRequest } from '../../../src/request/normalized-request.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 import { GET } from './raw-client.ts';
@@ -87,11 +91,15 @@ describe('readRequestHeader', () => {
         scheme,
         ...GET.slice(4),
       ]),
-      ...['', 'h\r\nx: y', 'h\0', ' h'].map((authority) => [...line, ':authority', authority]),
+      ...['', 'h\r\nx: y', 'h\0', ' h', 'h '].map((authority) => [
+        ...line,
+        ':authority',
+        authority,
+      ]),
       // Names
       ...['', 'X', 'x y', 'x:', 'x\r\ny', 'x\0', '\u00e9', ' x'].map((name) => [...GET, name, 'v']),
       // Values that would add lines
-      ...['a\r\nb: c', 'a\nb', 'a\rb', 'a\0', '\u000b', ' a', 'a\t', '\u007f'].map((value) => [
+      ...['a\r\nb: c', 'a\nb', 'a\rb', 'a\0', '\u000b', 'a\r ', ' \na', '\u007f'].map((value) => [
         ...GET,
         'x',
         value,
@@ -104,7 +112,7 @@ describe('readRequestHeader', () => {
       [...GET, 'proxy-connection', 'close'],
       [...GET, 'upgrade', 'websocket'],
       [...GET, 'te', 'chunked'],
-      ...['', '+1', '1, 1', '0x1', '-1', '1 '].map((length) => [...GET, 'content-length', length]),
+      ...['', '+1', '1, 1', '0x1', '-1', ' '].map((length) => [...GET, 'content-length', length]),
     ]) {
       assert.equal(readRequestHeader(fieldsOf(flat)), undefined, JSON.stringify(flat));
     }
@@ -113,6 +121,30 @@ describe('readRequestHeader', () => {
   test('keeps a repeated content length, which is then invalid', () => {
     const repeated = read(...GET, 'content-length', '1', 'content-length', '1');
     assert.equal(repeated?.head.contentLength, -1);
+  });
+});
+
+describe('spaces and tabs around a value', () => {
+  test('are removed from requests before the value is checked', () => {
+    const sent = ['host', 'h ', 'te', ' trailers', 'content-length', '1\t', 'x', ' \u00a0a b\t '];
+    const trimmed = ['host', 'h', 'te', 'trailers', 'content-length', '1', 'x', '\u00a0a b'];
+    assert.deepEqual(read(...GET, ...sent)?.head.raw, trimmed);
+
+    const cookies = read(...GET, 'cookie', 'a=1 ', 'cookie', ' b=2');
+    assert.deepEqual(cookies?.head.raw, ['host', 'h', 'cookie', 'a=1; b=2']);
+  });
+
+  test('are removed from responses and trailers', () => {
+    const response = readResponseHeader(fieldsOf([':status', '200', 'content-length', ' 1 ']));
+    assert.deepEqual(response, { status: 200, fields: ['content-length', '1'], contentLength: 1 });
+    assert.deepEqual(readTrailers(fieldsOf(['x', 'y ', 'z', ' '])), ['x', 'y', 'z', '']);
+  });
+
+  test('still count toward the size of an entry in the HPACK table', () => {
+    const field = new HeaderField('x', ' y ');
+    const { size } = field;
+    readTrailers([field]);
+    assert.equal(field.size, size);
   });
 });
 
@@ -219,9 +251,9 @@ test('requests are read as in HTTP/1.1, with the same keys', () => {
   });
   const property = fc.property(request, ({ cookie, ...rest }) => {
     const fields = cookie === null ? rest.fields : [...rest.fields, 'cookie', cookie];
-    const values = [rest.host, ...fields];
-    // HTTP/1.1 ignores whitespace around values, and requires a Host.
-    if (values.some((value) => value.trim() !== value) || rest.host === '') return;
+    // HTTP/1.1 ignores whitespace around the host, and requires one. It ends a line at CRLF.
+    if (rest.host.trim() !== rest.host || rest.host === '') return;
+    if (fields.some((value) => value.trim() !== value && value.includes('\r\n'))) return;
     assert.deepEqual(readHttp2({ ...rest, fields }), readHttp1({ ...rest, fields }));
   });
   fc.assert(property, { numRuns: randomRuns(3_000) });
