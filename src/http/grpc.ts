@@ -7,6 +7,7 @@ import type { ProblemResponse } from './problems/problem-response.ts';
 import { integerField, messageField, textField } from './protobuf.ts';
 
 // The status codes of gRPC (grpc/doc/statuscodes.md).
+const CANCELLED = 1;
 const UNKNOWN = 2;
 const DEADLINE_EXCEEDED = 4;
 const PERMISSION_DENIED = 7;
@@ -29,6 +30,7 @@ const STATUS_CODES: Readonly<Record<number, number>> = {
   413: RESOURCE_EXHAUSTED,
   429: RESOURCE_EXHAUSTED,
   431: RESOURCE_EXHAUSTED,
+  499: CANCELLED,
   500: INTERNAL,
   501: UNIMPLEMENTED,
   502: UNAVAILABLE,
@@ -53,6 +55,20 @@ function grpcType(raw: readonly string[]): string | undefined {
 /** Whether the header fields belong to a gRPC or gRPC-Web call. */
 export function isGrpc(raw: readonly string[]): boolean {
   return grpcType(raw) !== undefined;
+}
+
+/** Whether the header fields belong to a gRPC call that is not gRPC-Web. */
+export function isNativeGrpc(raw: readonly string[]): boolean {
+  const type = grpcType(raw);
+  return type !== undefined && !/^application\/grpc-/i.test(type);
+}
+
+/**
+ * Whether the header fields belong to a streaming call of the Connect protocol. Its clients read
+ * the status of HTTP, so they get the same errors as clients that do not use gRPC.
+ */
+export function isConnectStream(raw: readonly string[]): boolean {
+  return /^application\/connect\+/i.test(fieldValue(raw, 'content-type') ?? '');
 }
 
 /**
@@ -82,10 +98,7 @@ export function grpcResponse(
  * requests, including gRPC-Web, whose trailers are a part of the body.
  */
 export function grpcTrailers(error: GrpcError, raw: readonly string[]): string[] | undefined {
-  const type = grpcType(raw);
-  return type === undefined || /^application\/grpc-/i.test(type)
-    ? undefined
-    : grpcStatus(error, undefined);
+  return isNativeGrpc(raw) ? grpcStatus(error, undefined) : undefined;
 }
 
 function grpcStatus({ status, detail }: GrpcError, retryAfter: string | undefined): string[] {

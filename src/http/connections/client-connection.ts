@@ -164,7 +164,7 @@ export interface CarrierUser {
   requestFailed(error: HttpError): void;
   /** Bytes held for the request. */
   readonly buffered: number;
-  /** The request is a gRPC call, whose messages may be far apart. */
+  /** The request is a gRPC call or a stream of Connect, whose messages may be far apart. */
   readonly mayPause: boolean;
   /** The request is in the queue of a limit, so its client is not expected to send anything. */
   readonly isWaiting: boolean;

@@ -440,7 +440,10 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
       this.fail('protocol', `invalid HTTP/2 on the stream (${errorName(error)})`, 'closed');
     else if (error === ERROR.refusedStream)
       this.fail('rejected', 'the server refused the stream', '');
-    else this.fail('lost', `stream reset by the server (${errorName(error)})`, 'closed');
+    else {
+      const code = error === ERROR.cancel ? 'canceled' : 'closed';
+      this.fail('lost', `stream reset by the server (${errorName(error)})`, code);
+    }
   }
 
   drained(): void {

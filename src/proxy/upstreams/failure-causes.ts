@@ -23,6 +23,11 @@ export function isUnreachable(failure: UpstreamFailure): boolean {
   return failure.kind === 'connect' && UNREACHABLE_CODES.has(failure.code);
 }
 
+/** Whether the server has reset the stream of the request with the CANCEL of HTTP/2. */
+export function isCanceled(failure: UpstreamFailure): boolean {
+  return failure.code === 'canceled';
+}
+
 /** Whether the server ended the connection, as it may, while the request was being sent. */
 export function isRace(failure: UpstreamFailure): boolean {
   return failure.kind === 'rejected' || (failure.kind === 'lost' && failure.reused);

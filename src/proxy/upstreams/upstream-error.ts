@@ -81,6 +81,7 @@ const HINTS: Readonly<Record<string, string>> = {
     'client_stream_limit',
   ),
   ...hintFor('see the log of the server: it may hang', 'unread'),
+  ...hintFor('see the log of the server', 'canceled'),
   ...hintFor('raise upstreams.*.timeout if responses may take longer', 'response_timeout'),
   ...hintFor('see the log of the server, or correct upstreams.*.healthCheck.path', 'check_status'),
   ...hintFor('raise upstreams.*.healthCheck.timeout if checks may take longer', 'check_timeout'),

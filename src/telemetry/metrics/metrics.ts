@@ -327,9 +327,10 @@ export class Metrics implements Telemetry {
 
   requestFinished(event: RequestEvent): void {
     const { status, outcome, error, unresponsiveUpstream } = event;
+    const isCanceled = error === 'client_aborted' || error === 'call_canceled';
     if (status >= 500 || unresponsiveUpstream !== undefined) this.#results.failed.add(1);
     else if (outcome === 'denied') this.#results.throttled.add(1);
-    else if (error !== 'client_aborted') this.#results.successful.add(1);
+    else if (!isCanceled) this.#results.successful.add(1);
     this.#routes.get(event.route).finished(event);
     const upstream = unresponsiveUpstream ?? event.upstream;
     if (upstream !== undefined) this.#upstreams.get(upstream).finished(event);
