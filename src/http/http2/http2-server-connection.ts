@@ -91,11 +91,11 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   /**
-   * Frees memory by closing the connection. A trusted proxy keeps its connection and loses only its
-   * largest requests, because the remaining requests may belong to other clients.
+   * Frees memory by failing the largest requests. The connection is closed only if that is not
+   * enough, because it may carry all calls of a gRPC client, or the requests of many clients.
    */
   evict(excess: number): void {
-    let left = this.isShared ? excess : Number.POSITIVE_INFINITY;
+    let left = excess;
     for (const request of [...this.#requests].sort((a, b) => b.buffered - a.buffered)) {
       left -= request.buffered;
       request.failed(HTTP_ERRORS.memory);
@@ -353,10 +353,15 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     else this.#deliver(chunk);
   }
 
-  /** A request in a queue must not stall the uploads whose end it may be waiting for. */
+  /**
+   * Keeps content until the consumer accepts it. Two kinds of requests may hold content for long,
+   * and leave the window of the connection to other streams: a request in a queue, which may be
+   * waiting for the end of another upload, and a gRPC call, for which backpressure is normal.
+   */
   #hold(chunk: Buffer): void {
     this.#held.push(chunk);
-    if (this.#user?.isWaiting === true) this.#stream.setAside();
+    const user = this.#user;
+    if (user !== undefined && (user.isWaiting || user.mayPause)) this.#stream.setAside();
   }
 
   ended(fields: readonly HeaderField[]): void {

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../core/clock.ts';
 import type { FloodGuard } from './flood-guard.ts';
-import { RESET_COST } from './flood-guard.ts';
+import { RESET_COST, SMALL_FRAME_BYTES } from './flood-guard.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
   CONNECTION_ID,
@@ -130,19 +130,24 @@ export class Multiplexer<S extends { readonly id: number }> {
 
     // A shared window is reopened at once, because a client that does not read would otherwise
     // block the other clients. The windows of the streams limit what is held.
-    if (this.#owner.isShared) this.#accept(bytes);
+    if (this.#owner.isShared) this.#consumed += bytes;
+    this.#reopen();
     return true;
   }
 
   /** Records that bytes of a body were consumed, or are not needed. */
   consumed(bytes: number): void {
-    if (!this.#owner.isShared) this.#accept(bytes);
+    if (this.#owner.isShared) return;
+    this.#consumed += bytes;
+    this.#reopen();
   }
 
-  /** Lets the peer send as much again, once it is worth a frame. */
-  #accept(bytes: number): void {
-    this.#consumed += bytes;
-    if (this.#consumed < CONNECTION_WINDOW / 2) return;
+  /**
+   * Returns the consumed bytes to the peer once that at least doubles its window. A fixed step
+   * would never be reached while stalled streams hold most of the window.
+   */
+  #reopen(): void {
+    if (this.#consumed < Math.max(this.#receiveWindow, SMALL_FRAME_BYTES)) return;
     this.#receiveWindow += this.#consumed;
     this.writer.send(windowUpdateFrame(CONNECTION_ID, this.#consumed));
     this.#consumed = 0;
