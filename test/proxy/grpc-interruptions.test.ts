@@ -29,17 +29,22 @@ async function start(
   options: GatewayOptions = {},
 ): Promise<Setup> {
   const streams: ServerHttp2Stream[] = [];
-  const server = createServer().on('stream', (stream: ServerHttp2Stream) => {
-    streams.push(stream.on('error', () => {}));
-    listener(stream);
-  });
+  const server = createServer({ maxSendHeaderBlockLength: 1_000_000 }).on(
+    'stream',
+    (stream: ServerHttp2Stream) => {
+      streams.push(stream.on('error', () => {}));
+      listener(stream);
+    },
+  );
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => void server.close());
 
+  // The last server of an upstream is never ejected, so the server is listed under two addresses.
+  const { port } = server.address() as AddressInfo;
   const gateway = await startGateway(t, {
     ...options,
-    servers: [`http://127.0.0.1:${(server.address() as AddressInfo).port}`],
-    upstream: { http2: true },
+    servers: [`http://127.0.0.1:${port}`, `http://localhost:${port}`],
+    upstream: { http2: true, ...options.upstream },
   });
   const session = openSession(t, `http://127.0.0.1:${gateway.port}`);
   const call = (type: string): ClientHttp2Stream =>
@@ -59,7 +64,7 @@ async function resetCode(stream: ClientHttp2Stream): Promise<number> {
 }
 
 describe('a CANCEL of the server', { concurrency: true }, () => {
-  test('reaches a gRPC client, is not refunded, and is no failure of the server', async (t) => {
+  test('reaches a gRPC client, is not refunded, and does not count as a failure', async (t) => {
     const wereSent: (boolean | undefined)[] = [];
     const charges = { meter: undefined, settle: (wasSent?: boolean) => wereSent.push(wasSent) };
     const limits = limitSet(() => ({ ...UNLIMITED, charges }));
@@ -103,6 +108,23 @@ describe('a CANCEL of the server', { concurrency: true }, () => {
   });
 });
 
+test('a response header above 64 KiB fails its call, but ejects no server', async (t) => {
+  const ejected: string[] = [];
+  const echoedInput = 'x'.repeat(40_000);
+  const { gateway, call } = await start(
+    t,
+    (stream) => stream.respond({ 'grpc-message': echoedInput, more: echoedInput }),
+    {
+      upstream: { ejectAfter: 1 },
+      telemetry: { upstreamEjected: (_upstream, origin) => void ejected.push(origin) },
+    },
+  );
+  const [headers] = await once(call(GRPC).end('x'), 'response');
+  assert.equal(headers['grpc-status'], '14');
+  assert.deepEqual(ejected, []);
+  assert.match((await gateway.event(0)).upstreamError?.cause ?? '', /too large/);
+});
+
 describe('a stream of Connect', { concurrency: true }, () => {
   test('may pause for longer than an upload', async (t) => {
     const clock = new VirtualClock();
@@ -110,11 +132,11 @@ describe('a stream of Connect', { concurrency: true }, () => {
     t.after(() => clearInterval(timer));
     const options = { clock, server: { requestTimeoutMs: 1_000 } };
     const { gateway, streams, call } = await start(t, () => {}, options);
-    const stream = call(CONNECT_STREAM);
+    call(CONNECT_STREAM).write('a');
+    await until(() => streams.length === 1, 'the stream');
     const upload = call('application/proto');
-    stream.write('a');
     upload.write('a');
-    await until(() => streams.length === 2, 'both requests');
+    await until(() => streams.length === 2, 'the upload');
 
     clock.advance(20_000);
     const [headers] = await once(upload, 'response');

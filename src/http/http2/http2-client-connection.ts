@@ -436,7 +436,10 @@ class Http2ClientRequest implements CallCarrier, StreamHandler {
   }
 
   reset(error: number, isInvalid = false): void {
-    if (isInvalid)
+    // The session uses this error for a header block above `maxHeaderBytes`.
+    if (isInvalid && error === ERROR.enhanceYourCalm)
+      this.fail('protocol', 'the response header or the trailers are too large', 'header_size');
+    else if (isInvalid)
       this.fail('protocol', `invalid HTTP/2 on the stream (${errorName(error)})`, 'closed');
     else if (error === ERROR.refusedStream)
       this.fail('rejected', 'the server refused the stream', '');

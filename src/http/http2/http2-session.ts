@@ -415,7 +415,7 @@ export class Http2Session implements FrameHandler {
     const stream = this.#mux.streams.get(id);
     if (stream !== undefined) {
       if (stream.isRemoteEnded) stream.fail(ERROR.streamClosed);
-      else if (decoded.isTooLarge) stream.fail(ERROR.protocol);
+      else if (decoded.isTooLarge) stream.fail(ERROR.enhanceYourCalm);
       else if (stream.awaitsHeader) stream.received({ ...decoded, isLast });
       else if (isLast) stream.remoteEnded(decoded.fields);
       else stream.fail(ERROR.protocol);

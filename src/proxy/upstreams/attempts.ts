@@ -8,7 +8,7 @@ import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { FailureKind, UpstreamFailure } from '../../http/upstream-client.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import { countsAgainstServer, isRace, isUnreachable } from './failure-causes.ts';
+import { countsAgainstServer, isOversized, isRace, isUnreachable } from './failure-causes.ts';
 import type { UpstreamServer } from './servers.ts';
 import type { Upstream } from './upstream.ts';
 import { upstreamError } from './upstream-error.ts';
@@ -157,7 +157,7 @@ export class Attempts {
     const willRetry = isSafe && this.#hasRetryFor(failure);
 
     if (!wasRace || !willRetry) this.failed(failure.cause, failure.code);
-    if (countsAgainstServer(failure)) this.#countFailure(now);
+    if (countsAgainstServer(failure) && !isOversized(failure)) this.#countFailure(now);
     if (failure.kind === 'connect') this.server?.entry.unreachable(this.server);
     if (!willRetry) return undefined;
 

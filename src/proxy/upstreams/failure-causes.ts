@@ -28,6 +28,14 @@ export function isCanceled(failure: UpstreamFailure): boolean {
   return failure.code === 'canceled';
 }
 
+/**
+ * Whether the header or the trailers of an HTTP/2 response were too large. A client can cause this
+ * on a healthy server, because the error messages of gRPC often repeat the input.
+ */
+export function isOversized(failure: UpstreamFailure): boolean {
+  return failure.code === 'header_size';
+}
+
 /** Whether the server ended the connection, as it may, while the request was being sent. */
 export function isRace(failure: UpstreamFailure): boolean {
   return failure.kind === 'rejected' || (failure.kind === 'lost' && failure.reused);

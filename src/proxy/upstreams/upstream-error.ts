@@ -67,6 +67,7 @@ const HINTS: Readonly<Record<string, string>> = {
   ...hintFor(
     'correct this field in the application; a response header may have 64 KiB',
     'response_header',
+    'header_size',
   ),
   ...hintFor('remove upstreams.*.http2, or enable HTTP/2 in the server', 'no_http2'),
   ...hintFor('raise upstreams.*.maxConnections if the server can handle more', 'overloaded'),

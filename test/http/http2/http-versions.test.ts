@@ -193,8 +193,8 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
       const versions = await BothVersions.start(t, { servers: [upstream.origin], limits: set });
       for (const [i, { title, expected, request }] of CREDENTIAL_SPELLINGS[kind].entries()) {
         const { query, headers: fields } = request(`k3y${i}x`, `other${i}`);
-        // HTTP/2 has neither Connection fields nor whitespace around values.
-        if (fields.some((text) => text === 'Connection' || text.trim() !== text)) continue;
+        // HTTP/2 has no Connection field.
+        if (fields.includes('Connection')) continue;
         const [first, second] = [
           await versions.http1(`/${query}`, fields),
           await versions.http2(`/${query}`, fields),

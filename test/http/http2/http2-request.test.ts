@@ -253,7 +253,7 @@ test('requests are read as in HTTP/1.1, with the same keys', () => {
     const fields = cookie === null ? rest.fields : [...rest.fields, 'cookie', cookie];
     // HTTP/1.1 ignores whitespace around the host, and requires one. It ends a line at CRLF.
     if (rest.host.trim() !== rest.host || rest.host === '') return;
-    if (fields.some((value) => value.trim() !== value && value.includes('\r\n'))) return;
+    if ([rest.host, ...fields].some((value) => value.includes('\r\n'))) return;
     assert.deepEqual(readHttp2({ ...rest, fields }), readHttp1({ ...rest, fields }));
   });
   fc.assert(property, { numRuns: randomRuns(3_000) });
