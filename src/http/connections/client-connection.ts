@@ -8,6 +8,7 @@ import type { CidrSet } from '../../core/network/ip-address.ts';
 import { canonicalIp, UNIX_PEER } from '../../core/network/ip-address.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import type { ClientRequest, ClientResponse, ResponseContext } from '../http-message.ts';
+import type { FloodLog } from '../http2/flood-log.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { rawErrorResponse } from '../problems/http-errors.ts';
 import type { HandshakeQueue } from '../tls/handshake-queue.ts';
@@ -177,6 +178,7 @@ export interface ConnectionOwner extends ResponseContext {
   readonly clock: Clock;
   readonly telemetry: Telemetry;
   readonly errors: ErrorLog;
+  readonly floods: FloodLog;
   readonly limits: ReadingLimits;
   /** All listeners of a process share this queue, because they share the event loop. */
   readonly handshakes: HandshakeQueue;

@@ -11,26 +11,37 @@ const UNIT_MS = 10;
  * (CVE-2025-8671). Pages that abort 500 requests at once are allowed.
  */
 export const RESET_COST = 2;
+/**
+ * A gRPC call that its client cancels at this age or later has probably missed its deadline. A
+ * Rapid Reset attack depends on resets that follow at once.
+ */
+export const MIN_DEADLINE_MS = 50;
+/** The units for such a call. A connection may cancel 5,000 calls, and 500 more per second. */
+const MISSED_DEADLINE_COST = 0.2;
 /** Frames with fewer bytes achieve little, unless the whole message is small. */
 export const SMALL_FRAME_BYTES = 256;
 
 /**
- * Keeps two allowances for one connection, which refill with time and with useful work:
+ * Keeps three allowances for one connection, which refill with time, the first two also with
+ * useful work:
  *
  * - one for frames that cost more than they achieve, such as pings, settings and empty frames
  *   (CVE-2019-9511 to CVE-2019-9518);
- * - one for streams that were opened in vain (CVE-2023-44487, "Rapid Reset").
+ * - one for streams that were opened in vain (CVE-2023-44487, "Rapid Reset");
+ * - one for gRPC calls that have missed their deadlines. Honest clients exceed it when a method
+ *   hangs, so it never ends the connection, and only has new streams refused for a moment.
  *
  * Each allowance is stored as the monotonic time at which it is full again.
  */
 export class FloodGuard {
   readonly #clock: Clock;
-  readonly #onFlood: () => void;
+  readonly #onFlood: (reason: string) => void;
   #framesFullAt = 0;
   #resetsFullAt = 0;
+  #deadlinesFullAt = 0;
 
-  /** @param onFlood is called whenever a charge exceeds its allowance */
-  constructor(clock: Clock, onFlood: () => void) {
+  /** @param onFlood is called whenever a charge for frames or resets exceeds its allowance */
+  constructor(clock: Clock, onFlood: (reason: string) => void) {
     this.#clock = clock;
     this.#onFlood = onFlood;
   }
@@ -38,11 +49,30 @@ export class FloodGuard {
   /** Charges units for a frame that achieves little. */
   chargeFrame(units: number): void {
     this.#framesFullAt = this.#charge(this.#framesFullAt, units);
+    if (this.#isExceeded(this.#framesFullAt)) this.#onFlood('too many frames that achieve nothing');
   }
 
   /** Charges units for a stream that was opened in vain. */
   chargeReset(units: number): void {
     this.#resetsFullAt = this.#charge(this.#resetsFullAt, units);
+    if (this.#isExceeded(this.#resetsFullAt)) {
+      this.#onFlood('too many streams that were reset or refused');
+    }
+  }
+
+  /**
+   * Charges for a gRPC call that its client has canceled after {@link MIN_DEADLINE_MS}, and allows
+   * one earlier reset in return. While hanging calls occupy all streams, further calls wait in the
+   * client, and some of them get a stream just before their deadline.
+   */
+  chargeMissedDeadline(): void {
+    this.#deadlinesFullAt = this.#charge(this.#deadlinesFullAt, MISSED_DEADLINE_COST);
+    this.#resetsFullAt -= RESET_COST * UNIT_MS;
+  }
+
+  /** Whether new streams have to be refused, because missed deadlines exceed their allowance. */
+  get refusesStreams(): boolean {
+    return this.#deadlinesFullAt > 0 && this.#isExceeded(this.#deadlinesFullAt);
   }
 
   /** Lets the peer send further frames that achieve little, because data was transferred. */
@@ -57,9 +87,10 @@ export class FloodGuard {
 
   /** Returns the time at which the allowance is full again after the charge. */
   #charge(fullAt: number, units: number): number {
-    const now = this.#clock.monotonic();
-    const nextFullAt = Math.max(fullAt, now) + units * UNIT_MS;
-    if (nextFullAt > now + ALLOWANCE_MS) this.#onFlood();
-    return nextFullAt;
+    return Math.max(fullAt, this.#clock.monotonic()) + units * UNIT_MS;
+  }
+
+  #isExceeded(fullAt: number): boolean {
+    return fullAt > this.#clock.monotonic() + ALLOWANCE_MS;
   }
 }

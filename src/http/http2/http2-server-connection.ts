@@ -20,6 +20,7 @@ import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
 import { ClientRequest } from '../http-message.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
+import { MIN_DEADLINE_MS } from './flood-guard.ts';
 import { ERROR, PREFACE } from './frames.ts';
 import type { HeaderField } from './hpack.ts';
 import type { RequestHeader } from './http2-request.ts';
@@ -160,6 +161,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   opened(stream: Http2Stream, { fields, isTooLarge, isLast }: HeaderBlock): StreamHandler {
     this.#timer.arriving = false;
+    if (this.#session.refusesStreams) return this.#refuseStream(stream);
     if (isTooLarge) return this.#refuse(stream, HTTP_ERRORS.headersTooLarge, fields);
 
     if (fields !== this.#lastFields) {
@@ -182,9 +184,11 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   /** The client closes the connection itself. */
   peerEnded(): void {}
 
-  failed(error: number): void {
-    if (error === ERROR.enhanceYourCalm) this.owner.telemetry.connectionClosed('flood');
-    else this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, '');
+  failed(error: number, reason: string): void {
+    if (error === ERROR.enhanceYourCalm) {
+      this.owner.telemetry.connectionClosed('flood');
+      this.owner.floods.closed(this.client.peer, reason);
+    } else this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, '');
     this.#close(error);
   }
 
@@ -247,6 +251,13 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     return NOOP_STREAM_HANDLER;
   }
 
+  /** Resets a stream with `REFUSED_STREAM`, after which its client can safely retry. */
+  #refuseStream(stream: Http2Stream): StreamHandler {
+    stream.reset(ERROR.refusedStream);
+    this.owner.floods.refused(this.client.peer);
+    return NOOP_STREAM_HANDLER;
+  }
+
   #malformed(stream: Http2Stream, fields: readonly HeaderField[]): StreamHandler {
     stream.fail(ERROR.protocol);
     this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, startOf(fields));
@@ -277,6 +288,8 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   readonly response: Http2Response;
   #user: CarrierUser | undefined = undefined;
   readonly #timer: ArrivalTimer;
+  /** In monotonic milliseconds. `coarseNow` would make a new request look up to a second old. */
+  readonly #openedAt: number;
   /** Content that the consumer does not accept yet. */
   readonly #held = new HeldBytes();
   /** Bytes of content that have arrived. */
@@ -297,6 +310,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     this.received = new ClientRequest(this, method, target, '2', head, framing);
     this.response = new Http2Response(stream, this.received, connection.owner);
     this.#timer = new ArrivalTimer(connection.owner.limits, connection.owner.coarseNow);
+    this.#openedAt = connection.clock.monotonic();
   }
 
   get client(): ClientConnection {
@@ -305,6 +319,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   get buffered(): number {
     return this.#held.size + this.#stream.queued + (this.#user?.buffered ?? 0);
+  }
+
+  get mayHaveMissedDeadline(): boolean {
+    const ageMs = this.#connection.clock.monotonic() - this.#openedAt;
+    return ageMs >= MIN_DEADLINE_MS && this.#user?.mayPause === true;
   }
 
   beginExchange(user: CarrierUser): void {

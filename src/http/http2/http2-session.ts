@@ -146,8 +146,8 @@ export class Http2Session implements FrameHandler {
   constructor(socket: Socket, owner: SessionOwner, role: 'server' | 'client') {
     this.#socket = socket;
     this.#owner = owner;
-    this.#floods = new FloodGuard(owner.clock, () =>
-      this.invalidFrame(ERROR.enhanceYourCalm, 'too many frames that achieve nothing'),
+    this.#floods = new FloodGuard(owner.clock, (reason) =>
+      this.invalidFrame(ERROR.enhanceYourCalm, reason),
     );
     this.#writer = new FrameWriter(socket, owner.clock, () => this.#turnEnded());
     this.#mux = new Multiplexer(this.#writer, this.#floods, owner);
@@ -186,6 +186,11 @@ export class Http2Session implements FrameHandler {
   /** Whether much of the window is left for further streams. */
   get hasRoom(): boolean {
     return this.#mux.hasRoom;
+  }
+
+  /** Whether new streams have to be refused, because missed deadlines exceed their allowance. */
+  get refusesStreams(): boolean {
+    return this.#floods.refusesStreams;
   }
 
   /** Processes input from the socket. */
@@ -537,12 +542,21 @@ export class Http2Session implements FrameHandler {
       return;
     }
 
+    const stream = this.#mux.streams.get(id);
+    if (stream === undefined) {
+      // A gRPC client and its server both reset a call at its deadline, so their resets cross.
+      const hasCrossed = this.#mux.forgetReset(id);
+      if (!hasCrossed) this.#mux.wasted(1);
+      return;
+    }
+
     // Resetting an answered stream is no waste: the rest of its request need not be sent, and its
     // response may be long.
-    const stream = this.#mux.streams.get(id);
-    if (stream === undefined) this.#mux.wasted(1);
-    else if (!stream.isAnswered) this.#mux.wasted();
-    stream?.wasReset(payload.readUInt32BE());
+    if (!stream.isAnswered) {
+      if (stream.handler.mayHaveMissedDeadline === true) this.#mux.missedDeadline();
+      else this.#mux.wasted();
+    }
+    stream.wasReset(payload.readUInt32BE());
   }
 
   #onPriority(id: number, payload: Buffer): void {

@@ -14,7 +14,7 @@ import type { Multiplexer } from './multiplexer.ts';
 
 /** The bytes of a body that the peer may send on one stream before they are consumed. */
 export const STREAM_WINDOW = 262_144;
-/** To measure the connection, gRPC clients may send a WINDOW_UPDATE and a PING for each message. */
+/** To measure the connection, gRPC peers may send a WINDOW_UPDATE and a PING for each message. */
 const FRAMES_PER_MESSAGE = 2;
 const NO_DATA = Buffer.alloc(0);
 
@@ -40,6 +40,8 @@ export interface HeaderBlock {
 
 /** Receives the events of one stream. */
 export interface StreamHandler {
+  /** Whether the stream carries a gRPC call that is old enough for its deadline to expire. */
+  readonly mayHaveMissedDeadline?: boolean;
   /**
    * Receives the header of a response, on a stream that this side has opened. Returns whether it is
    * the final header, and not an interim response.
@@ -135,8 +137,8 @@ export class Http2Stream {
     const size = this.#sendableOf(chunk);
     if (size === chunk.length) {
       const isHeld = this.#sendData(chunk, isLast);
+      this.#mux.progressed(FRAMES_PER_MESSAGE);
       if (isLast) this.#end();
-      else this.#mux.progressed(FRAMES_PER_MESSAGE);
       return isHeld;
     }
 

@@ -191,6 +191,14 @@ export class Multiplexer<S extends { readonly id: number }> {
     return this.#reset.has(id);
   }
 
+  /**
+   * Forgets that this side has reset a stream, because the peer has reset it too, and sends nothing
+   * more on it. Returns whether this side had reset the stream recently.
+   */
+  forgetReset(id: number): boolean {
+    return this.#reset.delete(id);
+  }
+
   // The allowances against floods
 
   /**
@@ -210,5 +218,10 @@ export class Multiplexer<S extends { readonly id: number }> {
   /** Records that the peer has opened a stream in vain. Too many of them end the connection. */
   wasted(cost = RESET_COST): void {
     if (!this.#owner.isShared) this.#floods.chargeReset(cost);
+  }
+
+  /** Records that the peer has canceled a gRPC call, probably at its deadline. */
+  missedDeadline(): void {
+    if (!this.#owner.isShared) this.#floods.chargeMissedDeadline();
   }
 }
