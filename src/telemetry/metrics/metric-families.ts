@@ -60,8 +60,8 @@ export function createFamilies() {
     connectionsClosed: new CounterFamily(
       'sluice_connections_closed_total',
       'Total number of client connections that Sluice closed, by reason: pipelining (more ' +
-        'than 64 KiB), client_limit, total_limit, memory, flood (useless HTTP/2 frames) or ' +
-        'tls (failed handshake).',
+        'than 64 KiB), client_limit, total_limit, memory (also if only requests failed), flood ' +
+        '(useless HTTP/2 frames) or tls (failed handshake).',
       ['reason'],
     ),
     upstreamDuration: new HistogramFamily(
