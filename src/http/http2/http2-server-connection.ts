@@ -92,14 +92,18 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   /**
-   * Frees memory by failing the largest requests. The connection is closed only if that is not
-   * enough, because it may carry all calls of a gRPC client, or the requests of many clients.
+   * Frees memory by failing the largest requests. A trusted proxy keeps its connection if that is
+   * enough, because the remaining requests may belong to other clients. Another client keeps it
+   * only if failing its stalled uploads is enough, so that its healthy gRPC calls go on.
    */
   evict(excess: number): void {
     let left = excess;
     for (const request of [...this.#requests].sort((a, b) => b.buffered - a.buffered)) {
-      left -= request.buffered;
+      const { buffered, isStalled } = request;
       request.failed(HTTP_ERRORS.memory);
+      // A request keeps its memory for as long as its client does not accept the error response.
+      const isFreed = !this.#requests.has(request);
+      if (this.isShared || (isStalled && isFreed)) left -= buffered;
       if (left <= 0) return;
     }
     this.#close(ERROR.enhanceYourCalm);
@@ -324,6 +328,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   get mayHaveMissedDeadline(): boolean {
     const ageMs = this.#connection.clock.monotonic() - this.#openedAt;
     return ageMs >= MIN_DEADLINE_MS && this.#user?.mayPause === true;
+  }
+
+  /** Whether content of the request waits for its consumer. */
+  get isStalled(): boolean {
+    return this.#held.size > 0;
   }
 
   beginExchange(user: CarrierUser): void {

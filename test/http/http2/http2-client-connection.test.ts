@@ -204,14 +204,14 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port, event } = await startGateway(t, {
+    const { port } = await startGateway(t, {
       servers: [upstream.origin],
       upstream: http2,
       connectionBytes: 4_000_000,
     });
     const client = await RawHttp2Client.connect(t, port);
     client.send(Array.from({ length: 20 }, (_, i) => getHttp2(2 * i + 1)).join(''));
-    assert.equal((await event(0)).error, 'out_of_memory');
+    assert.equal(await client.goawayError(), 11);
   });
 
   test('completes HTTP/1.1 responses at their last byte, before the stream ends', async (t) => {
