@@ -62,8 +62,9 @@ export class FloodGuard {
 
   /**
    * Charges for a gRPC call that its client has canceled after {@link MIN_DEADLINE_MS}, and allows
-   * one earlier reset in return. While hanging calls occupy all streams, further calls wait in the
-   * client, and some of them get a stream just before their deadline.
+   * the reset of one younger call in return. While hanging calls occupy all streams, further calls
+   * wait in the client, and some of them get a stream just before their deadline. An attacker who
+   * mixes both kinds can therefore abandon about 1,050 calls per second on a connection.
    */
   chargeMissedDeadline(): void {
     this.#deadlinesFullAt = this.#charge(this.#deadlinesFullAt, MISSED_DEADLINE_COST);
@@ -72,6 +73,7 @@ export class FloodGuard {
 
   /** Whether new streams have to be refused, because missed deadlines exceed their allowance. */
   get refusesStreams(): boolean {
+    // A connection without missed deadlines does not read the clock for each stream.
     return this.#deadlinesFullAt > 0 && this.#isExceeded(this.#deadlinesFullAt);
   }
 
