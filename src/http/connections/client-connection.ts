@@ -13,7 +13,7 @@ import type { HttpError } from '../problems/http-errors.ts';
 import { rawErrorResponse } from '../problems/http-errors.ts';
 import type { HandshakeQueue } from '../tls/handshake-queue.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
-import type { OpenConnection } from './connection-limits.ts';
+import type { ConnectionMemory, OpenConnection } from './connection-limits.ts';
 
 /** Memory of a TLS session, measured with OpenSSL 3.5. */
 const TLS_BYTES = 40_000;
@@ -179,6 +179,7 @@ export interface ConnectionOwner extends ResponseContext {
   readonly telemetry: Telemetry;
   readonly errors: ErrorLog;
   readonly floods: FloodLog;
+  readonly memory: ConnectionMemory;
   readonly limits: ReadingLimits;
   /** All listeners of a process share this queue, because they share the event loop. */
   readonly handshakes: HandshakeQueue;

@@ -355,7 +355,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   checkTimeouts(now: number, slackMs: number): void {
     const { received, response } = this;
-    if (this.#user?.isWaiting === true) {
+    if (this.#maySetAside) {
       this.#stream.setAside();
       return;
     }
@@ -381,15 +381,23 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     else this.#deliver(chunk);
   }
 
-  /**
-   * Keeps content until the consumer accepts it. Two kinds of requests may hold content for long,
-   * and leave the window of the connection to other streams: a request in a queue, which may be
-   * waiting for the end of another upload, and a gRPC call, for which backpressure is normal.
-   */
+  /** Keeps content until the consumer accepts it. */
   #hold(chunk: Buffer): void {
     this.#held.push(chunk);
+    if (this.#maySetAside) this.#stream.setAside();
+  }
+
+  /**
+   * Whether held content leaves the window of the connection to other streams. A request in a queue
+   * may be waiting for the end of another upload, and for a gRPC call, backpressure is normal.
+   *
+   * When memory is scarce, the window has to stop gRPC clients. Otherwise they would refill memory
+   * after each eviction, faster than the dropped buffers are collected.
+   */
+  get #maySetAside(): boolean {
     const user = this.#user;
-    if (user !== undefined && (user.isWaiting || user.mayPause)) this.#stream.setAside();
+    if (user === undefined) return false;
+    return user.isWaiting || (user.mayPause && this.#connection.owner.memory.isPlentiful);
   }
 
   ended(fields: readonly HeaderField[]): void {

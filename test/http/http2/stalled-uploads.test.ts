@@ -7,6 +7,7 @@ import { createServer } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { STREAM_WINDOW } from '../../../src/http/http2/http2-stream.ts';
+import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
 import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import { limitSet, startGateway, until } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/node-http2.ts';
@@ -92,11 +93,30 @@ describe('the memory of stalled gRPC uploads', () => {
     assert.equal(await client.resetError(1), FLOW_CONTROL_ERROR);
   });
 
+  test('occupies the window of the connection for as long as memory is scarce', async (t) => {
+    const { port } = await startHolding(t, { connectionBytes: 8 * CONNECTION_WINDOW });
+    const fillWindow = async (): Promise<RawHttp2Client> => {
+      const client = await RawHttp2Client.connect(t, port);
+      for (let n = 0; n < CONNECTION_WINDOW / STREAM_WINDOW; n++)
+        client.send(call(2 * n + 1, STREAM_WINDOW));
+      await awaitRead(client);
+      return client;
+    };
+    const others = [await fillWindow(), await fillWindow()];
+    const client = await fillWindow();
+    // The first update opens the window of a new connection.
+    const isReopened = (): boolean => client.ofType(FRAMES.windowUpdate).length > 1;
+    assert.equal(isReopened(), false);
+
+    for (const other of others) other.socket.destroy();
+    await until(isReopened, 'the window to reopen');
+  });
+
   test('stays within the limit for all clients, which lose only their largest calls', async (t) => {
-    const connectionBytes = 16 * STREAM_WINDOW;
+    const connectionBytes = 8 * STREAM_WINDOW;
     const { port, gateway, events } = await startHolding(t, { connectionBytes });
     const clients: RawHttp2Client[] = [];
-    const uploadsPerClient = 12;
+    const uploadsPerClient = CONNECTION_WINDOW / STREAM_WINDOW;
     for (let i = 0; i < 3; i++) {
       const client = await RawHttp2Client.connect(t, port);
       clients.push(client);

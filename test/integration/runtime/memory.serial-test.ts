@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
@@ -26,11 +27,12 @@ const PIPELINED = 50;
 
 interface Upstream extends AsyncDisposable {
   readonly origin: string;
+  readonly grpcOrigin: string;
 }
 
 const BIG_RESPONSE = `HTTP/1.1 200 OK\r\nContent-Length: 10000\r\n\r\n${'x'.repeat(10_000)}`;
 
-/** Never responds to `/slow`. */
+/** Never responds to `/slow`, and never reads a gRPC call. */
 async function startUpstream(): Promise<Upstream> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
@@ -44,11 +46,18 @@ async function startUpstream(): Promise<Upstream> {
   });
   server.listen({ port: 0, host: '127.0.0.1', backlog: 4_096 });
   await once(server, 'listening');
+
+  const grpc = createHttp2Server({ maxSessionMemory: 1_000 });
+  grpc.on('connection', (socket: Socket) => sockets.add(socket));
+  grpc.on('stream', (stream) => stream.on('error', () => undefined));
+  await once(grpc.listen(0, '127.0.0.1'), 'listening');
   return {
+    grpcOrigin: `http://127.0.0.1:${(grpc.address() as AddressInfo).port}`,
     origin: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     [Symbol.asyncDispose]: async () => {
       for (const socket of sockets) socket.destroy();
       server.close();
+      grpc.close();
     },
   };
 }
@@ -64,8 +73,13 @@ const configOf = (upstream: Upstream): object => ({
       timeout: '300s',
       connectTimeout: '60s',
     },
+    grpc: { servers: [upstream.grpcOrigin], http2: true, timeout: '300s' },
   },
-  routes: [{ match: { path: '/keys' }, upstream: 'app', limits: LIMITS }, { upstream: 'app' }],
+  routes: [
+    { match: { path: '/keys' }, upstream: 'app', limits: LIMITS },
+    { match: { path: '/upload' }, upstream: 'grpc' },
+    { upstream: 'app' },
+  ],
   limits: Object.fromEntries(
     LIMITS.map((name) => [name, { key: 'header:x-api-key', rate: '100/1h' }]),
   ),
@@ -123,6 +137,26 @@ async function fillStreams({ port }: Gateway): Promise<Socket[]> {
   return sockets;
 }
 
+/** Opens 20 HTTP/2 connections, each with a hundred gRPC uploads that the upstream does not read. */
+async function fillUploads({ port, url }: Gateway): Promise<Socket[]> {
+  const content = Buffer.alloc(1024 ** 2);
+  const fields = { ':method': 'POST', ':path': '/upload', 'content-type': 'application/grpc' };
+  const sockets: Socket[] = [];
+  for (let i = 0; i < 20; i++) {
+    const socket = connect({ port, host: '127.0.0.1', localAddress: `127.0.1.${1 + i}` });
+    sockets.push(socket);
+    const session = connectHttp2(url, { createConnection: () => socket, maxSessionMemory: 1_000 });
+    session.on('error', () => undefined);
+    await once(session, 'connect');
+    for (let n = 0; n < 100; n++)
+      session
+        .request(fields)
+        .on('error', () => undefined)
+        .write(content);
+  }
+  return sockets;
+}
+
 /** Sends requests that all have new keys. */
 async function makeUpKeys({ port }: Gateway, counters: number): Promise<void> {
   const socket = connect(port, '127.0.0.1');
@@ -152,12 +186,13 @@ async function makeUpKeys({ port }: Gateway, counters: number): Promise<void> {
 
 describe('with all memory for clients in use', { skip: noMemoryLimit ?? false }, () => {
   // About twice as many counters as fit.
-  for (const [mebibytes, counters, version, fill] of [
+  for (const [mebibytes, counters, traffic, fill] of [
     [512, 480_000, 'HTTP/1.1', fillBuffers],
     [192, 120_000, 'HTTP/1.1', fillBuffers],
     [192, 120_000, 'HTTP/2', fillStreams],
+    [192, 120_000, 'stalled gRPC uploads', fillUploads],
   ] as const) {
-    it(`an instance with ${mebibytes} MiB serves other clients, with ${version}`, async () => {
+    it(`an instance with ${mebibytes} MiB serves other clients, with ${traffic}`, async () => {
       using memory = limitMemory(mebibytes * 1024 ** 2);
       await using upstream = await startUpstream();
       await using gateway = await startGateway({ config: configOf(upstream), memory, env });
