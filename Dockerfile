@@ -51,7 +51,8 @@ ENV SLUICE_LOG_FORMAT=json
 WORKDIR /etc/sluice
 # By number, so that a platform can see that it is not root.
 USER 65532:65532
-EXPOSE 8080 8081 9090 7946/tcp 7946/udp
+# 9090 replaces the admin port, 9088, if /bin/ratelimit runs with USE_PROMETHEUS.
+EXPOSE 8080 8081 9088 9090 7946/tcp 7946/udp
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 CMD ["sluice", "healthcheck"]
 ENTRYPOINT ["sluice"]

@@ -9,7 +9,7 @@
 listen: 127.0.0.1:8080
 
 # Health checks, metrics and the admin API. On loopback, no token is required.
-admin: { listen: 127.0.0.1:9090 }
+admin: { listen: 127.0.0.1:9088 }
 
 upstreams:
   upstream:

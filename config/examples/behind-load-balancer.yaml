@@ -1,7 +1,7 @@
 # Sluice behind a load balancer that sends the client address in X-Forwarded-For.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 # The client is the last address in X-Forwarded-For that is not in these networks. List only the networks of your load
 # balancers, because every machine in them can claim any client address.

@@ -8,7 +8,7 @@
 
 # Clients do not connect to Sluice, so it listens on loopback only.
 listen: 127.0.0.1:8080
-admin: { listen: 127.0.0.1:9090 }
+admin: { listen: 127.0.0.1:9088 }
 forwardAuth: { listen: 127.0.0.1:9089 }
 
 # The proxy runs on this machine.

@@ -1,7 +1,7 @@
 # Many instances that exchange their counters by gossip and find each other through DNS, such as a headless service.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
   secret: "${SLUICE_PEER_SECRET}"

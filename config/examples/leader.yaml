@@ -1,7 +1,7 @@
 # Like random-leaders.yaml, but only instances that are registered in etcd decide, so a key never has two leaders.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
   secret: "${SLUICE_PEER_SECRET}"

@@ -1,7 +1,7 @@
 # A few instances that broadcast their counters to each other ten times a second, without Redis.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
   # The same on all instances. To create one: openssl rand -hex 32

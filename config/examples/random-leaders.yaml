@@ -1,7 +1,7 @@
 # Exact limits without a store: each key has an instance that decides on it.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
   # Resolves to the addresses of all instances.

@@ -1,7 +1,7 @@
 # A Redis Cluster with TLS and an ACL user for this team.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 redis:
   # Some of the nodes. Sluice discovers the others.

@@ -1,7 +1,7 @@
 # Redis with replicas: Sluice gets the address of the primary from the sentinels, also after a failover.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 redis:
   sentinel:

@@ -1,7 +1,7 @@
 # All instances enforce one exact limit through a Redis that several teams share.
 
 listen: 0.0.0.0:8080
-admin: { listen: 0.0.0.0:9090, token: "${SLUICE_ADMIN_TOKEN}" }
+admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 redis:
   # For TLS, use rediss://. Keep the password in an environment variable.

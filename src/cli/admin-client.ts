@@ -7,7 +7,8 @@ import { reasonOf } from '../core/errors.ts';
 import { request } from '../core/network/http.ts';
 import { usageError } from './program.ts';
 
-const DEFAULT_ADDRESS: Address = { host: '127.0.0.1', port: 9090 };
+/** The default of `admin.listen`. */
+export const DEFAULT_ADMIN_ADDRESS: Address = { host: '127.0.0.1', port: 9088 };
 /** Less than container runtimes wait for a health check. */
 const TIMEOUT_MS = 3_000;
 /** An instance responds to a change when it is saved, or after 8 s. */
@@ -20,11 +21,11 @@ const MAX_DETAIL_CHARACTERS = 300;
  * @throws SluiceError SLUICE_USAGE if the address is invalid
  */
 export function parseAdminFlag(text: string | undefined): Address {
-  if (text === undefined) return DEFAULT_ADDRESS;
+  if (text === undefined) return DEFAULT_ADMIN_ADDRESS;
   const reading = readAddress(text);
   if ('value' in reading && reading.value.port !== 0) return reading.value;
   const why = 'error' in reading ? reading.error.message : 'port 0 is not a valid port';
-  throw usageError(`--admin: ${why} (host:port, for example 127.0.0.1:9090)`);
+  throw usageError(`--admin: ${why} (host:port, for example 127.0.0.1:9088)`);
 }
 
 /** Returns the URL of a listener. A listener on all addresses is reached over loopback. */

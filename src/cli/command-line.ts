@@ -94,7 +94,7 @@ function addRun(program: Command, version: string, exit: Exit): void {
     .option('--tls-key <file>', 'private key of the certificate (PEM)')
     .option(
       '--admin <address>',
-      'address for metrics and the admin API; overrides admin.listen (default: 127.0.0.1:9090)',
+      'address for metrics and the admin API; overrides admin.listen (default: 127.0.0.1:9088)',
     )
     .option(
       '--access-log <fraction>',
@@ -159,7 +159,7 @@ function addHealthcheck(program: Command, exit: Exit): void {
     .addOption(
       new Option(
         '--admin <address>',
-        'address of its admin listener (default: 127.0.0.1:9090)',
+        'address of its admin listener (default: 127.0.0.1:9088)',
       ).conflicts('config'),
     )
     .option('-c, --config <file>', 'configuration file from which to read admin.listen')
@@ -175,7 +175,7 @@ function addTop(program: Command, exit: Exit): void {
     .description(
       'show the busiest and most throttled keys of a running instance (token: SLUICE_ADMIN_TOKEN)',
     )
-    .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9090)')
+    .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9088)')
     .option('--limit <name>', 'show only the keys of this limit')
     .option('--crowd', 'show distinct IP addresses, networks and user agents instead of keys')
     .option('--fleet', 'add up the counts of all instances')
@@ -192,7 +192,7 @@ function addBlock(program: Command, exit: Exit): void {
   program
     .command('block <client>')
     .description('block a client on all routes (token: SLUICE_ADMIN_TOKEN)')
-    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9088)')
     .option(
       '--for <duration>',
       'how long the block lasts, such as 1h (default: until you unblock the client)',
@@ -207,7 +207,7 @@ function addBlock(program: Command, exit: Exit): void {
   program
     .command('unblock <client>')
     .description('unblock a client, and end the bans of an IP address (token: SLUICE_ADMIN_TOKEN)')
-    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9090)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9088)')
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');
       exit(await blockCommand('DELETE', client, flags));

@@ -11,7 +11,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   check: ['--strict sluice.yaml'],
   explain: ['http://localhost/orders', "-X POST -H 'x-api-key: abc' http://localhost/orders"],
   schema: ['> sluice.schema.json'],
-  healthcheck: ['--admin 127.0.0.1:9090'],
+  healthcheck: ['--admin 127.0.0.1:9088'],
   top: ['--fleet', '--limit per-client --once --json'],
   block: [
     '203.0.113.7 --for 1h --reason scraping',

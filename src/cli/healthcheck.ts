@@ -2,9 +2,17 @@
  * `sluice healthcheck`: checks whether a running instance accepts requests, for images without a
  * shell or curl.
  */
+import { readAddress } from '../config/addresses.ts';
 import type { AdminAddress } from '../config/quick-config.ts';
 import { reasonOf } from '../core/errors.ts';
-import { adminUrl, getAdmin, parseAdminFlag, problemDetail } from './admin-client.ts';
+import { metricsAddressOf, WILDCARD_HOST } from '../envoy/config/metrics-address.ts';
+import {
+  adminUrl,
+  DEFAULT_ADMIN_ADDRESS,
+  getAdmin,
+  parseAdminFlag,
+  problemDetail,
+} from './admin-client.ts';
 import { print } from './program.ts';
 
 /** The flags of `sluice healthcheck`. Each of them tells where the admin listener is. */
@@ -34,10 +42,21 @@ export async function healthcheckCommand(flags: HealthcheckFlags): Promise<numbe
 }
 
 async function findAdmin(flags: HealthcheckFlags): Promise<AdminAddress> {
-  if (flags.config === undefined) return { address: parseAdminFlag(flags.admin) };
+  if (flags.admin !== undefined) return { address: parseAdminFlag(flags.admin) };
+  if (flags.config === undefined) return findAdminWithoutFlags();
   // Loading the schema takes longer than a check without it.
   const { adminAddressOf } = await import('../config/quick-config.ts');
   return adminAddressOf(flags.config, process.env);
+}
+
+/** The image runs the same check for `/bin/ratelimit`, whose variables move the admin listener. */
+function findAdminWithoutFlags(): AdminAddress {
+  const metricsAddress = metricsAddressOf(process.env);
+  if (metricsAddress === undefined) return { address: DEFAULT_ADMIN_ADDRESS };
+
+  const reading = readAddress(metricsAddress.replace(WILDCARD_HOST, '127.0.0.1'));
+  if ('value' in reading) return { address: reading.value };
+  return { error: `PROMETHEUS_ADDR: ${reading.error.message} (correct it, or use --admin)` };
 }
 
 function unhealthy(why: string): number {

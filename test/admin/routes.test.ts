@@ -394,8 +394,8 @@ describe('listening', () => {
   it('on an address of another machine is reported', async () => {
     const admin = await createAdmin(deps);
     await assert.rejects(
-      admin.listen({ host: '192.0.2.1', port: 9090 }),
-      /192\.0\.2\.1:9090: not an address of this machine/,
+      admin.listen({ host: '192.0.2.1', port: 9088 }),
+      /192\.0\.2\.1:9088: not an address of this machine/,
     );
     await admin.close();
   });

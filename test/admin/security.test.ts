@@ -144,7 +144,7 @@ describe('without a token', () => {
     };
     for (const host of [
       'evil.example',
-      'evil.example:9090',
+      'evil.example:9088',
       'localhost.evil.example',
       '127.0.0.1.evil.example',
     ]) {
@@ -153,10 +153,10 @@ describe('without a token', () => {
     }
     for (const host of [
       'localhost',
-      'LOCALHOST:9090',
+      'LOCALHOST:9088',
       'sluice.localhost:1',
-      '127.0.0.1:9090',
-      '[::1]:9090',
+      '127.0.0.1:9088',
+      '[::1]:9088',
       '10.0.0.1',
     ]) {
       assert.equal(await status(host), 200, host);

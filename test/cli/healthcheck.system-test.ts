@@ -36,6 +36,30 @@ describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
       stderr: '',
     });
   });
+
+  it('follows PROMETHEUS_ADDR without flags, as the image does for /bin/ratelimit', async () => {
+    const env = { USE_PROMETHEUS: 'true', PROMETHEUS_ADDR: `:${gateway.adminPort}` };
+    const { stdout } = await runSluice(['healthcheck'], { env });
+    assert.match(stdout, new RegExp(`^healthy: http://127.0.0.1:${gateway.adminPort}/`));
+  });
+
+  it('prefers --admin to the variables, and names a variable that is invalid', async () => {
+    const env = { PROMETHEUS_ADDR: 'no address' };
+    const admin = `127.0.0.1:${gateway.adminPort}`;
+    assert.equal((await runSluice(['healthcheck', '--admin', admin], { env })).code, 0);
+    const { stderr } = await runSluice(['healthcheck'], { env });
+    assert.match(stderr, /^unhealthy: PROMETHEUS_ADDR: /);
+  });
+
+  it('asks port 9088, or 9090 with USE_PROMETHEUS', async () => {
+    // Another program may use these ports, so only the address in the line is certain.
+    const lineWith = async (USE_PROMETHEUS: string): Promise<string> => {
+      const { stdout, stderr } = await runSluice(['healthcheck'], { env: { USE_PROMETHEUS } });
+      return stdout + stderr;
+    };
+    assert.match(await lineWith('false'), /127\.0\.0\.1:9088\/readyz/);
+    assert.match(await lineWith('true'), /127\.0\.0\.1:9090\/readyz/);
+  });
 });
 
 describe('sluice healthcheck --config', { concurrency: 3 }, () => {

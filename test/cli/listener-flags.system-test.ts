@@ -19,7 +19,7 @@ describe('sluice run FILE --listen --admin', { concurrency: 2 }, () => {
       // Without the flags, this file is invalid: it has an unset variable, and no admin token.
       const fileWith = (status: number) => ({
         listen: `192.0.2.1:\${UNSET_PORT}`,
-        admin: { listen: '192.0.2.1:9090' },
+        admin: { listen: '192.0.2.1:9088' },
         workers,
         routes: [{ respond: { status } }],
       });
@@ -38,7 +38,7 @@ describe('sluice run FILE --listen --admin', { concurrency: 2 }, () => {
 });
 
 describe('the addresses of flags pass the checks of a file', () => {
-  const everywhere = { host: '0.0.0.0', port: 9090 };
+  const everywhere = { host: '0.0.0.0', port: 9088 };
   const errorsOf = (text: string, flags: ListenerFlags): string => {
     const result = loadConfig(text, 'sluice.yaml', {}, flags);
     return 'errors' in result ? result.errors.map(formatConfigError).join('\n') : '';
@@ -51,7 +51,7 @@ describe('the addresses of flags pass the checks of a file', () => {
   });
 
   it('a flag cannot take the port of another listener', () => {
-    assert.match(errorsOf(SMALL, { listen: everywhere }), /^--listen: .* both use port 9090/);
+    assert.match(errorsOf(SMALL, { listen: everywhere }), /^--listen: .* both use port 9088/);
     const admin = { host: '127.0.0.1', port: 8080 };
     assert.match(errorsOf(SMALL, { admin }), /^--admin: .* both use port 8080/);
   });

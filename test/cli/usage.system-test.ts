@@ -134,8 +134,8 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
       /^sluice: --listen: "80" is not a valid address/,
     ],
     [
-      ['healthcheck', '--admin', '9090'],
-      /^sluice: --admin: "9090" is not a valid address \(host:port, for/,
+      ['healthcheck', '--admin', '9088'],
+      /^sluice: --admin: "9088" is not a valid address \(host:port, for/,
     ],
     [['healthcheck', '--admin', '127.0.0.1:0'], /^sluice: --admin: port 0 is not a valid port/],
     [

@@ -21,7 +21,7 @@ test('config/sluice.yaml is the demo: 10/10s for an address, on loopback, withou
   const { config } = result;
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
   assert.deepEqual(config.admin, {
-    listen: { host: '127.0.0.1', port: 9090 },
+    listen: { host: '127.0.0.1', port: 9088 },
     token: undefined,
     tokens: new Map(),
   });
@@ -37,7 +37,7 @@ test('config/sluice.yaml is the demo: 10/10s for an address, on loopback, withou
 /** Has settings of every kind, and an unquoted reference inside { }. */
 const DESIGNED = `
 listen: 0.0.0.0:8080
-admin: { listen: 127.0.0.1:9090, token: \${SLUICE_ADMIN_TOKEN} }   # required unless on loopback
+admin: { listen: 127.0.0.1:9088, token: \${SLUICE_ADMIN_TOKEN} }   # required unless on loopback
 trustedProxies: [10.0.0.0/8]
 headers: draft
 redis: { url: redis://127.0.0.1:6379, keyPrefix: sluice, timeout: 250ms }

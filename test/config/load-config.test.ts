@@ -33,7 +33,7 @@ test('the smallest file gets the defaults of the schema, in the units of the cod
   const config = configOf(SMALL);
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
   assert.deepEqual(config.admin, {
-    listen: { host: '127.0.0.1', port: 9090 },
+    listen: { host: '127.0.0.1', port: 9088 },
     token: undefined,
     tokens: new Map(),
   });
@@ -78,7 +78,7 @@ test('limits are shared through Redis by default if there is a redis block', () 
 
 const CUSTOMERS = `
 data: counters
-admin: { listen: 0.0.0.0:9090, tokens: { billing: secret-of-billing } }
+admin: { listen: 0.0.0.0:9088, tokens: { billing: secret-of-billing } }
 jwt: { jwks: https://id.example.com/jwks.json, issuer: https://id.example.com/, audience: api }
 block: [203.0.113.0/24, "header:x-api-key=sk-stolen", "jwt:sub=42"]
 upstreams: { api: { servers: [http://127.0.0.1:3000] } }
@@ -166,7 +166,7 @@ test('a mistake causes only one error', () => {
   // A misspelled key of a route hides the names that it uses.
   once(SMALL.replace('limits: [', 'limit: ['));
   // An invalid admin block is not also reported as open.
-  once(`admin: { listen: 0.0.0.0:9090, tokn: x }\n${SMALL}`);
+  once(`admin: { listen: 0.0.0.0:9088, tokn: x }\n${SMALL}`);
 });
 
 test('references to an invalid entry are not reported as unknown', () => {

@@ -66,7 +66,7 @@ test('settings that need a restart are marked', () => {
     'log: { access: off }\nmemory: { maxKeys: 5 }\n';
   assert.deepEqual(changesOf(head + SMALL), [
     'listen 127.0.0.1:8080 → 127.0.0.1:81 (restart)',
-    'admin.listen 127.0.0.1:9090 → 127.0.0.1:82 (restart)',
+    'admin.listen 127.0.0.1:9088 → 127.0.0.1:82 (restart)',
     'server.maxBodyBytes none → 1MiB (restart)',
     'log.access 1 → off (restart)',
     'memory.maxKeys 1000000 → 5 (restart)',

@@ -32,7 +32,7 @@ test('only an upstream and a limit are required', () => {
   const config = configOf(DROP_IN);
   assert.deepEqual(config.listen, { host: '127.0.0.1', port: 8080 });
   assert.deepEqual(config.admin, {
-    listen: { host: '127.0.0.1', port: 9090 },
+    listen: { host: '127.0.0.1', port: 9088 },
     token: undefined,
     tokens: new Map(),
   });
@@ -118,7 +118,7 @@ test('the demo needs no flags, but accepts them', () => {
 
 test('the environment can set Redis and the admin token, and flags override it', () => {
   const env = { SLUICE_REDIS_URL: 'redis://10.0.0.1', SLUICE_ADMIN_TOKEN: 'a-token-long-enough' };
-  const config = configOf({ ...DROP_IN, admin: '0.0.0.0:9090' }, env);
+  const config = configOf({ ...DROP_IN, admin: '0.0.0.0:9088' }, env);
   assert.equal(redisHost(config), '10.0.0.1');
   assert.equal(config.limits.get('per-client')?.sharing, 'redis');
   assert.equal(config.admin.token, 'a-token-long-enough');
@@ -184,10 +184,10 @@ test('an error is one line that names the flag', () => {
       /^--upstream: .*, such as unix:\/run\/app\.sock\)$/,
     ],
     [
-      { ...DROP_IN, admin: '0.0.0.0:9090' },
+      { ...DROP_IN, admin: '0.0.0.0:9088' },
       /^--admin: .*\(set SLUICE_ADMIN_TOKEN, or listen on 127\.0\.0\.1\)$/,
     ],
-    [{ ...DROP_IN, listen: '127.0.0.1:9090' }, /^--listen: .*both use port 9090/],
+    [{ ...DROP_IN, listen: '127.0.0.1:9088' }, /^--listen: .*both use port 9088/],
     [{ ...DROP_IN, listen: '127.0.0.1:3000' }, /^--upstream: this server is the gateway itself/],
   ];
   for (const [flags, expected] of cases) assert.match(errorsOf(flags).join('\n'), expected);

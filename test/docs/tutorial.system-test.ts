@@ -12,7 +12,7 @@ import type { Block } from './markdown.ts';
 import { parsePage, ROOT, readPage } from './markdown.ts';
 
 const PAGE = 'docs/tutorial/README.md';
-const PORT = /\b(?:3000|6380|808[0-2]|909[0-2])\b/g;
+const PORT = /\b(?:3000|6380|808[0-2]|908[6-8])\b/g;
 const END_OF_OUTPUT = 'end of the output';
 
 /** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */

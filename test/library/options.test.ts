@@ -177,7 +177,7 @@ describe('a configuration file', () => {
   };
   const GATEWAY = `
 tls: { certificates: [{ cert: /missing.pem, key: /missing.pem }] }
-admin: { listen: 0.0.0.0:9090, token: \${SLUICE_ADMIN_TOKEN} }
+admin: { listen: 0.0.0.0:9088, token: \${SLUICE_ADMIN_TOKEN} }
 redis: { url: \${SLUICE_REDIS_URL} }
 upstreams: { shop: { servers: [http://127.0.0.1:3000] } }
 routes: [{ upstream: shop, limits: [per-client] }]

@@ -108,7 +108,7 @@ export class Release {
   async countPodsWithTraffic(): Promise<number> {
     const script = `
       for (const ip of process.argv.slice(1)) {
-        const metrics = await (await fetch('http://' + ip + ':9090/metrics')).text();
+        const metrics = await (await fetch('http://' + ip + ':9088/metrics')).text();
         if (/^sluice_requests_total.* [1-9]\\d*$/m.test(metrics)) console.log(ip);
       }`;
     const args = [script, ...(await this.pods('.status.podIP'))];

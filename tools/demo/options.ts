@@ -25,7 +25,7 @@ enforce one limit together, also while Redis is down.
 
   --rate N           requests per second of ${GREEDY_CLIENT} (default ${DEFAULT_RATE})
   --gateways PORTS   ports of the instances (default 8080,8081,8082 if free)
-  --admins PORTS     ports of their dashboards (default 9090,9091,9092 if free)
+  --admins PORTS     ports of their dashboards (default 9088,9087,9086 if free)
   --redis PORT       port for the demo's own Redis (default: any free port)
   --prometheus PORT  port for Prometheus (default 9099 if free)
   --grafana PORT     port for Grafana (default 3000 if free)

@@ -3,10 +3,11 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { freePort } from '../../test/support/free-port.ts';
 
-/** The instances use these ports and the following ones. */
+/** The instances use this port and the following ones. */
 export const FIRST_GATEWAY_PORT = 8080;
-export const FIRST_ADMIN_PORT = 9090;
-/** The default of Prometheus, 9090, is the admin port of the first instance. */
+/** The admin ports count down, because 9089 is that of forward auth, and 9090 of Prometheus. */
+export const FIRST_ADMIN_PORT = 9088;
+/** The demo leaves the default of Prometheus, 9090, to a Prometheus that the user runs. */
 export const PROMETHEUS_PORT = 9099;
 export const GRAFANA_PORT = 3000;
 

@@ -121,7 +121,7 @@ async function instanceConfigs(ports: Ports, application: string, stores: Stores
   const configs: object[] = [];
   for (const [i, peer] of allPeers.entries()) {
     const port = ports.gateways[i] ?? (await usualOrFreePort(FIRST_GATEWAY_PORT + i, ports));
-    const adminPort = ports.admins[i] ?? (await usualOrFreePort(FIRST_ADMIN_PORT + i, ports));
+    const adminPort = ports.admins[i] ?? (await usualOrFreePort(FIRST_ADMIN_PORT - i, ports));
     const listeners = { listen: loopback(port), admin: loopback(adminPort), peer };
     configs.push(instanceConfig({ ...listeners, allPeers, application }, stores));
   }

@@ -52,7 +52,7 @@ true
 {{- end -}}
 {{- include "sluice.checkReferences" $config -}}
 {{- $_ := set $config "listen" (printf "%s:8080" (include "sluice.everywhere" .)) -}}
-{{- $_ := set $config "admin" (merge (dict "listen" (printf "%s:9090" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") $admin) -}}
+{{- $_ := set $config "admin" (merge (dict "listen" (printf "%s:9088" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") $admin) -}}
 {{- if hasKey $config "forwardAuth" -}}
 {{- if hasKey $config.forwardAuth "listen" -}}{{- fail "config.forwardAuth.listen: the chart sets it; remove it" -}}{{- end -}}
 {{- $_ := set $config.forwardAuth "listen" (printf "%s:9089" (include "sluice.everywhere" .)) -}}

@@ -73,7 +73,7 @@ spec:
             - name: http
               containerPort: 8080
             - name: admin
-              containerPort: 9090
+              containerPort: 9088
             {{- if hasKey .Values.config "forwardAuth" }}
             - name: forward-auth
               containerPort: 9089

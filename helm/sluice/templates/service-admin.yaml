@@ -12,7 +12,7 @@ spec:
     {{- include "sluice.gatewaySelector" . | nindent 4 }}
   ports:
     - name: admin
-      port: 9090
+      port: 9088
       targetPort: admin
       appProtocol: http
     {{- if hasKey .Values.config "forwardAuth" }}

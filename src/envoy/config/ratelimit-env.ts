@@ -11,6 +11,7 @@ import type { QuickResult } from '../../config/quick-config.ts';
 import type { Env } from '../../config/reading/env-references.ts';
 import { DOMAINS_EXTENSION } from './domains-extension.ts';
 import { ignoredVariables } from './ignored-variables.ts';
+import { isTrue, metricsAddressOf, WILDCARD_HOST } from './metrics-address.ts';
 
 /** These variables are errors, because ignoring them would change limits or access. */
 const UNSUPPORTED = [
@@ -43,8 +44,6 @@ const LEVELS: Readonly<Record<string, string>> = {
   fatal: 'error',
   panic: 'error',
 };
-/** Matches the host at the start of an address if it stands for all interfaces. */
-const WILDCARD_HOST = /^(?:|0\.0\.0\.0|\[::\])(?=:\d*$|$)/;
 
 /**
  * Creates the configuration from the variables. Errors and warnings have one line each.
@@ -142,7 +141,7 @@ class Variables {
 function settingsOf(variables: Variables): object {
   const { given } = variables;
   const level = given['LOG_LEVEL']?.toLowerCase() || 'warn';
-  const metricsAddress = given['PROMETHEUS_ADDR'] || variables.ifOn('USE_PROMETHEUS', ':9090');
+  const metricsAddress = metricsAddressOf(given);
 
   return {
     admin: {
@@ -231,11 +230,6 @@ function limitsFolderOf(given: Env): string {
   const subdirectory = given['RUNTIME_SUBDIRECTORY'] || '.';
   const appDirectory = given['RUNTIME_APPDIRECTORY'] || 'config';
   return `${root}/${subdirectory}/${appDirectory}`;
-}
-
-/** Whether a variable is true, as Go's strconv.ParseBool reads it. */
-function isTrue(value: string | undefined): boolean {
-  return value !== undefined && /^(?:1|t|true)$/i.test(value);
 }
 
 /**

@@ -182,11 +182,11 @@ test('a route to an open admin listener is reported under each spelling of its a
     '0.0.0.0',
     '[::ffff:127.0.0.1]',
   ]) {
-    assert.deepEqual(warningsOf({}, `http://${host}:9090`), ['route-to-admin'], host);
+    assert.deepEqual(warningsOf({}, `http://${host}:9088`), ['route-to-admin'], host);
   }
-  assert.deepEqual(warningsOf({ listen: '[::1]:9090' }, 'http://localhost:9090'), [
+  assert.deepEqual(warningsOf({ listen: '[::1]:9088' }, 'http://localhost:9088'), [
     'route-to-admin',
   ]);
-  assert.deepEqual(warningsOf({}, 'http://10.0.0.1:9090'), []);
-  assert.deepEqual(warningsOf({ token: 'a-token-long-enough' }, 'http://127.0.0.1:9090'), []);
+  assert.deepEqual(warningsOf({}, 'http://10.0.0.1:9088'), []);
+  assert.deepEqual(warningsOf({ token: 'a-token-long-enough' }, 'http://127.0.0.1:9088'), []);
 });

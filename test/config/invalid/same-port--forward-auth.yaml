@@ -1,5 +1,5 @@
-# expect: 2:24: admin and forwardAuth both use port 9090 (use another port for one of them)
-forwardAuth: { listen: 127.0.0.1:9090 }
+# expect: 2:24: admin and forwardAuth both use port 9088 (use another port for one of them)
+forwardAuth: { listen: 127.0.0.1:9088 }
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -41,8 +41,12 @@ test('the defaults are those of envoyproxy/ratelimit', () => {
     [true, 'enforce', false],
   );
   assert.deepEqual(redis?.url?.address, { host: 'redis', port: 6379 });
-  assert.deepEqual(admin.listen, { host: '127.0.0.1', port: 9090 });
+  assert.deepEqual(admin.listen, { host: '127.0.0.1', port: 9088 });
   assert.deepEqual([log.level, routes], ['warn', []]);
+});
+
+test('USE_PROMETHEUS serves metrics on port 9090, as envoyproxy/ratelimit does', () => {
+  assert.deepEqual(load({ USE_PROMETHEUS: 'true' }).admin.listen, { host: '::', port: 9090 });
 });
 
 test('an empty variable counts as unset, and an IPv6 address needs no brackets', () => {

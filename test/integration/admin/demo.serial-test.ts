@@ -211,7 +211,7 @@ describe('npm run demo', () => {
   it('has a configuration without warnings, with and without stores', () => {
     const addresses = {
       listen: '127.0.0.1:8080',
-      admin: '127.0.0.1:9090',
+      admin: '127.0.0.1:9088',
       peer: '127.0.0.1:7000',
       allPeers: ['127.0.0.1:7000', '127.0.0.1:7001', '127.0.0.1:7002'],
       application: 'http://127.0.0.1:3000',

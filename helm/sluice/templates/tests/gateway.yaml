@@ -73,7 +73,7 @@ spec:
             if (status >= 400) console.log('This may not have reached an upstream. The values test.path and test.host choose the request.');
           }
           main();
-        - {{ printf "http://%s-admin:9090/readyz" $name | quote }}
+        - {{ printf "http://%s-admin:9088/readyz" $name | quote }}
         - {{ printf "%s://%s:%d%s" $scheme $name (int .Values.service.port) $path | quote }}
         - {{ $host | quote }}
         - "60"
