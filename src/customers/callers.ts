@@ -1,14 +1,7 @@
 /** Finds out who sends a request: a customer, an exempt client, or a client to turn away. */
-import type { Config, KeySource, LimitConfig } from '../config/config.ts';
+import type { Config, LimitConfig } from '../config/config.ts';
 import { formatPart } from '../config/key-sources.ts';
-import { parseAuthorization } from '../request/authorization.ts';
-import {
-  checkCredential,
-  isAuthorization,
-  isCredential,
-  withoutBearer,
-} from '../request/credential-sources.ts';
-import { readerOf } from '../request/keys/key-sources.ts';
+import { checkCredential, isAuthorization } from '../request/credential-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
@@ -74,8 +67,6 @@ export interface CallerNeeds {
   readonly enforcesCustomer: boolean;
   /** Callers without the record of a customer are turned away. */
   readonly requiresCustomer: boolean;
-  /** An enforced limit counts `Authorization: abc` apart from `Authorization: Bearer abc`. */
-  readonly countsScheme?: boolean;
 }
 
 export interface CallersDeps {
@@ -94,8 +85,6 @@ export class Callers {
    * credential for its plan.
    */
   readonly #customer: ClientReader;
-  /** Whether a request spells the credential of its customer in a way that is not accepted. */
-  readonly #hasOtherSpelling: SpellingTest;
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
   /** Whether a claim of the token can identify a customer. */
@@ -124,7 +113,6 @@ export class Callers {
       }
       return [];
     };
-    this.#hasOtherSpelling = otherSpellingDetector(customers);
     this.#listedIds = {
       block: new Set(block.map(blockId)),
       exemption: new Set(exempt.map(clientId)),
@@ -214,8 +202,7 @@ export class Callers {
     }
 
     const isExempt = this.#isListed('exemption', exempt, request, identity);
-    const isStranger =
-      needs.requiresCustomer && (customer === undefined || this.#hasOtherSpelling(request, needs));
+    const isStranger = needs.requiresCustomer && customer === undefined;
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     return { claims, customer, isUnverified, isExempt, refusal };
   }
@@ -301,28 +288,6 @@ export function customerWith(
   const isId = key.startsWith('jwt@') && key.includes('=');
   const client = parseClient(isId ? key : `${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
   return 'value' in client ? records.ofClient('customer', client.value) : undefined;
-}
-
-type SpellingTest = (request: LimitedRequest, needs: CallerNeeds) => boolean;
-
-/**
- * Creates a test for `X-Api-Key: Bearer abc` and `Authorization: abc`, which both find the record
- * of `abc`. They are accepted only if customers have several credentials, and no limit gives the
- * spelling its own quota. A limit can count by a single credential only if that is the first one.
- */
-function otherSpellingDetector(sources: readonly KeySource[]): SpellingTest {
-  const [first, ...others] = sources.filter(isCredential);
-  if (first === undefined) return () => false;
-
-  const read = readerOf(first, 0);
-  return (request, { countsScheme }) => {
-    if (others.length > 0 && !countsScheme) return false;
-
-    const value = read(request);
-    if (value === undefined) return false;
-    if (isAuthorization(first)) return parseAuthorization(value).scheme === '';
-    return withoutBearer(value) !== value;
-  };
 }
 
 function refuseAmbiguous(error: unknown): Caller {

@@ -83,7 +83,7 @@ export function clientId({ source, value }: ClientPattern): string {
 
   const key = new KeyReader([[source]], IPV6_BITS);
   const text = key.normalize(value).replaceAll('%2A', '*');
-  return idPrefixOf(source) + key.idOf(isCredential(source) ? withoutBearer(text) : text);
+  return idPrefixOf(source) + key.idOf(text);
 }
 
 /** Returns the ID of an address or a block. A block of one address has the ID of that address. */
@@ -139,8 +139,7 @@ function idFinder(source: KeySource): (value: string) => readonly string[] {
   return remembered((value) => {
     const text = escapeValue(isAuthorization(source) ? canonicalAuthorization(value) : value);
     const bare = isCredential(source) ? withoutBearer(text) : text;
-    // The keys of a limit by `header:authorization` include `Bearer`.
-    return [...new Set([bare, text])].map((spelling) => prefix + key.idOf(spelling));
+    return [prefix + key.idOf(bare)];
   });
 }
 
@@ -190,7 +189,7 @@ const KEY_PARAMETERS = ['api_key', 'access_token', 'key'];
  */
 function blockedKeyReader(): ClientReader {
   const idsOf = remembered((value) => {
-    const asSent = [value, canonicalAuthorization(value)];
+    const asSent = [value, withoutBearer(canonicalAuthorization(value))];
     const texts = new Set([...asSent, ...possibleKeys(value).flatMap(countedSpellings)]);
     return Array.from(texts, (text) => `credential=${hashText(escapeValue(text))}`);
   });
@@ -213,7 +212,7 @@ function blockedKeyReader(): ClientReader {
  * value that a limit has counted.
  */
 function countedSpellings(key: string): readonly string[] {
-  return [key, `Bearer ${key}`, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
+  return [key, `Basic ${Buffer.from(`${key}:`).toString('base64')}`];
 }
 
 /**

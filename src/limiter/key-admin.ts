@@ -135,15 +135,14 @@ export class LimitKeys implements KeyAdmin {
 }
 
 /**
- * Returns the keys that an operator can mean: with plain addresses as the limit counts them, as it
- * is written, and with `Bearer` if its counters can have it. `sluice top` prints `*` as `%2A`.
+ * Returns the keys that an operator can mean: with plain addresses as the limit counts them, and as
+ * it is written. `sluice top` prints `*` as `%2A`.
  */
 function keysMeantBy(text: string, limit: Limit): string[] {
   const written = limit.key.normalize(text);
   const keys = [written.replaceAll('%2A', '*'), written].flatMap((key) => [
     withCountedAddresses(key, limit.key),
     key,
-    limit.key.withBearer(key),
   ]);
   return [...new Set(keys)];
 }

@@ -2,8 +2,8 @@
  * Finds the override in the configuration that applies to a key.
  *
  * A pattern is an exact key, a glob with `*`, or an address block. It may have the hash of a
- * credential (`sha256=…`) in place of the credential, like the ID of a key, which logs show. The
- * scheme `Bearer` may be left out.
+ * credential (`sha256=…`) in place of the credential, like the ID of a key, which logs show. Keys
+ * have no `Bearer`, so a glob that names this scheme is compared with the key after it.
  *
  * A key has parts, joined with `,`. A part that falls back to another source, such as from an API
  * key to the client address, has a tag: `ip=10.0.0.1`. A pattern must have the tag too (`ip=10.*`).
@@ -31,6 +31,9 @@ interface Ranked<T> {
   readonly value: T;
 }
 
+/** Matches `Bearer` as a word of its own, in a part of a pattern that has a `*` after it. */
+const BEARER_IN_PATTERN = /(?:^|[,=*])Bearer(?:%20[^,]*)?\*/;
+
 /** From this number of patterns on, a lookup in a cache is cheaper than a search. */
 const CACHE_FROM_PATTERNS = 8;
 const CACHE_SIZE = 4_096;
@@ -40,7 +43,7 @@ const MAX_CACHED_KEY = 128;
 /**
  * Prepares the search for overrides.
  *
- * @param rules the patterns in the order of the configuration, normalized like keys
+ * @param rules the patterns in the order of the configuration, from `normalizePattern`
  * @param otherwise the value if no pattern matches
  * @param reader knows the parts of the limit's key, and converts a key to its ID
  */
@@ -58,8 +61,11 @@ export function overrideLookup<T>(
     const matchesAddress = addressMatcher(pattern, reader);
     if (matchesAddress !== undefined) hasAddresses = true;
 
-    const matches = matchesAddress ?? globMatcher(pattern, reader);
-    if (matches !== undefined) {
+    const matchesText = matchesAddress ?? globMatcher(pattern, reader);
+    if (matchesText !== undefined) {
+      const matches: Matcher = namesBearer(pattern)
+        ? (key, ip) => matchesText(reader.withBearer(key), ip)
+        : matchesText;
       patterns.push({ order, matches, value });
       continue;
     }
@@ -71,20 +77,20 @@ export function overrideLookup<T>(
   }
 
   const hasHashes = rules.some(({ pattern }) => hasHash(pattern));
-  const findExact = (key: string): Ranked<T> | undefined =>
-    exact.get(hasHashes ? reader.idOf(key) : key);
   const search: OverrideLookup<T> = (key, ip) => {
-    const withoutBearer = reader.bare(key);
-    const hasScheme = withoutBearer !== key;
-    const exactHit = findExact(key) ?? (hasScheme ? findExact(withoutBearer) : undefined);
+    const exactHit = exact.get(hasHashes ? reader.idOf(key) : key);
     for (const pattern of patterns) {
       if (exactHit !== undefined && exactHit.order < pattern.order) break;
-      if (pattern.matches(key, ip) || (hasScheme && pattern.matches(withoutBearer, ip)))
-        return pattern.value;
+      if (pattern.matches(key, ip)) return pattern.value;
     }
     return exactHit === undefined ? otherwise : exactHit.value;
   };
   return patterns.length < CACHE_FROM_PATTERNS ? search : cached(search, hasAddresses);
+}
+
+/** Returns whether a normalized pattern is a glob with the scheme `Bearer`, such as `Bearer *`. */
+export function namesBearer(pattern: string): boolean {
+  return BEARER_IN_PATTERN.test(pattern);
 }
 
 /** Compiles a pattern with `*`. Returns `undefined` for other patterns. */

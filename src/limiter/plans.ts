@@ -53,7 +53,7 @@ export class Plans {
   /** Finds the customer whom a key names. Only limits that follow a calendar need it. */
   readonly #ownerOf: OwnerLookup | undefined;
   readonly #overrides: OverrideLookup<PlanAt | undefined>;
-  /** The overrides whose keys have another ID in the usage list, such as those with `Bearer`. */
+  /** The overrides whose keys have another ID in the usage list, such as those with a tag. */
   readonly #overridesByInvoice = new Map<string, PlanAt>();
   readonly #named: ReadonlyMap<string, PlanAt>;
   readonly #all: readonly PlanAt[];
@@ -63,7 +63,7 @@ export class Plans {
   constructor(config: LimitConfig, key: KeyReader, deps: PlanDeps) {
     const { clock, records } = deps;
     const overrides = config.overrides.map((override) => ({
-      pattern: key.normalize(override.key),
+      pattern: key.normalizePattern(override.key),
       value: compilePlan(config, override, override.key, clock),
     }));
 
@@ -126,11 +126,11 @@ export class Plans {
 
   /** Returns the ID under which the usage of a key is listed: the ID in its customer's record. */
   invoiceIdOf(key: string, keyId: string): string {
-    const bareId = hashLong(this.#key.asInRecords(key));
-    if (bareId === keyId || this.#ownerOf?.(bareId) !== undefined) return bareId;
+    const recordId = hashLong(this.#key.asInRecords(key));
+    if (recordId === keyId || this.#ownerOf?.(recordId) !== undefined) return recordId;
 
-    // An operator can also create a record with the ID of the counter, which includes `Bearer`.
-    return this.#ownerOf?.(keyId) === undefined ? bareId : keyId;
+    // An operator can also create a record with the ID of the counter, whose hash includes a tag.
+    return this.#ownerOf?.(keyId) === undefined ? recordId : keyId;
   }
 
   /**
@@ -245,13 +245,7 @@ export class Plans {
     return record?.deny === true ? records?.endOf(record) : undefined;
   }
 
-  /** An override that names the scheme `Bearer` comes before an override of the bare key. */
   #overrideRecordOf(key: string, records: Records): OverrideRecord | undefined {
-    const { name } = this.#config;
-    const record = records.overrideOf(name, this.#key.idOf(key));
-    if (record !== undefined) return record;
-
-    const bare = this.#key.bare(key);
-    return bare === key ? undefined : records.overrideOf(name, this.#key.idOf(bare));
+    return records.overrideOf(this.#config.name, this.#key.idOf(key));
   }
 }

@@ -153,7 +153,7 @@ describe('blocked clients', () => {
     await records.put([
       { kind: 'block', client: idOf('198.51.100.0/24'), value: { expires } },
       { kind: 'block', client: idOf('jwt:sub=42'), value: {} },
-      { kind: 'block', client: idOf(`header:authorization=${hashText('Bearer%20K')}`), value: {} },
+      { kind: 'block', client: idOf(`header:authorization=${hashText('K')}`), value: {} },
     ]);
     assert.equal(await status({ ip }), 403);
     assert.equal(

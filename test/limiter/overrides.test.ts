@@ -21,6 +21,23 @@ describe('overrides', () => {
     assert.equal(lookup('c'), 'none');
   });
 
+  it('with Bearer and a glob match tokens, but no other scheme and no address', () => {
+    const authorization = { kind: 'header', name: 'authorization' } as const;
+    for (const reader of [compile([authorization, IP]), compile([API_KEY, authorization, IP])]) {
+      const fits = (written: string, key: string): boolean => {
+        const rule = { pattern: reader.normalizePattern(written), value: true };
+        return overrideLookup([rule], false, reader)(key);
+      };
+
+      for (const pattern of ['Bearer *', 'Bearer*', 'token sk-*', 'Bearer sk-1', 'sk-*']) {
+        assert.ok(fits(pattern, 'sk-1'), pattern);
+        assert.ok(!fits(pattern, 'Basic%20c2stMTo%3D'), pattern);
+        assert.ok(!fits(pattern, 'ip=192.0.2.1'), pattern);
+      }
+      assert.ok(!fits('B*', 'sk-1'));
+    }
+  });
+
   it('are found again in the cache, for any number of keys', () => {
     const patterns = Array.from({ length: 20 }, (_, i) => `${i}-*`);
     const lookup = overrideLookup(rules(...patterns, 'plain'), 'none', BY_KEY);

@@ -111,8 +111,7 @@ describe('LLM clients', () => {
       tokens += usage.input_tokens + (usage.cache_read_input_tokens ?? 0) + usage.output_tokens;
     }
     await eventually(`${tokens} tokens are charged`, async () => {
-      const key = encodeURIComponent('Bearer%20key');
-      const response = await fetch(`${limited.adminUrl}/v1/limits/tokens/keys/${key}`);
+      const response = await fetch(`${limited.adminUrl}/v1/limits/tokens/keys/key`);
       const { counters } = (await response.json()) as { counters: { remaining: number }[] };
       const remaining = counters.map((counter) => counter.remaining);
       assert.deepEqual(remaining, [100_000 - tokens, 2_000_000 - tokens]);

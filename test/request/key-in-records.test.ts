@@ -12,7 +12,7 @@ test('a credential after another header has the hash of its record, and a row of
   const reader = new KeyReader([[TENANT, AUTHORIZATION]], IPV6_PREFIX);
 
   assert.equal(
-    reader.asInRecords('header:authorization=Bearer%20abc'),
+    reader.asInRecords('header:authorization=abc'),
     `header:authorization=${HASH_OF_ABC}`,
   );
   assert.equal(reader.asInRecords('abc'), HASH_OF_ABC);

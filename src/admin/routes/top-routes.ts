@@ -5,7 +5,7 @@
  */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { customerWith } from '../../customers/callers.ts';
+import { ownerLookup } from '../../customers/key-owners.ts';
 import type { KeyCounts } from '../../diagnosis/counting/key-counts.ts';
 import type { FleetTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import { ALL_LIMITS } from '../../diagnosis/top-keys/top-keys.ts';
@@ -131,11 +131,12 @@ export function topReport(
   const { config, records } = deps;
   const settings = config().limits.get(limit);
   const reader = settings && KeyReader.ofLimit(settings);
+  const ownerOf = settings && ownerLookup(settings.key, records);
   const report = ({ keys }: KeyCounts): Static<typeof DeniedKey>[] =>
     keys.slice(0, count).map(({ denials, name, ...rest }) => ({
       ...rest,
       ...definedFields({ name: shownName(name, reader) }),
-      ...definedFields({ label: settings && customerWith(rest.key, settings, records)?.label }),
+      ...definedFields({ label: ownerOf?.(rest.key)?.label }),
       ...(denials && { since: timeText(denials.since), routes: denials.routes }),
       ...(denials?.wasBanned && { banned: true }),
     }));

@@ -25,7 +25,7 @@ import type { Identity, LimitedRequest, SentField } from '../../request/limited-
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { loadsPlainAsset } from '../../request/path-readings.ts';
 import type { OverrideLookup } from '../overrides.ts';
-import { overrideLookup } from '../overrides.ts';
+import { namesBearer, overrideLookup } from '../overrides.ts';
 import type { ComparedText } from './path-texts.ts';
 import { foldedText, PathTexts, withOneSigma } from './path-texts.ts';
 import type { TextsReader } from './shared-texts.ts';
@@ -50,7 +50,7 @@ export function matchTest({ part, patterns }: ConditionEntry, isDeny: boolean): 
     const textsOf =
       isSentField(source) || source.kind === 'jwt' ? sharedReader(source, read) : read;
     const matchesKey = keyMatcher(keyPatternsOf(source, patterns, reader), reader);
-    const foldedPatterns = patterns.map((each) => foldedText(reader.normalize(each)));
+    const foldedPatterns = patterns.map((each) => foldedText(reader.normalizePattern(each)));
     const matchesFolded = anyGlob(foldedPatterns);
     const matchesTyped = anyTypedPattern(foldedPatterns);
     const matches = ({ text, plain }: ComparedText, clientIp: string): boolean =>
@@ -141,12 +141,19 @@ function keyPatternsOf(
   patterns: readonly string[],
   reader: KeyReader,
 ): readonly string[] {
+  // The user name in `Basic` credentials is a possible key, but it must not fit `Bearer *`.
+  if (isAuthorization(source)) {
+    return patterns.filter((each) => !namesBearer(reader.normalizePattern(each)));
+  }
   if (source.kind !== 'path' && source.kind !== 'param') return patterns;
   return patterns.filter((each) => hasHash(each) || reader.normalize(each).includes('%'));
 }
 
 function keyMatcher(patterns: readonly string[], reader: KeyReader): OverrideLookup<boolean> {
-  const rules = patterns.map((pattern) => ({ pattern: reader.normalize(pattern), value: true }));
+  const rules = patterns.map((pattern) => ({
+    pattern: reader.normalizePattern(pattern),
+    value: true,
+  }));
   return overrideLookup(rules, false, reader);
 }
 
@@ -234,5 +241,5 @@ function spellingsOf(value: string, source: KeySource, reader: KeyReader): reado
 
   const hasScheme = isAuthorization(source) || withoutBearer(value) !== value;
   const keys = hasScheme ? possibleKeys(value).map(escapeValue) : [];
-  return [...new Set([text, ...keys, reader.bare(text), reader.withBearer(text)])];
+  return [...new Set([text, ...keys, reader.withBearer(text)])];
 }

@@ -26,13 +26,10 @@ interface Alternative {
    * clients choose where they send their credential.
    */
   readonly tag: string;
-  /** Whether this is one of several credentials of a part, which share their counters. */
-  readonly isShared: boolean;
-  /**
-   * Whether values are compared without `Bearer`, as in the records of customers. This holds for
-   * all credentials, except for an `Authorization` that is the only credential of its part.
-   */
+  /** Whether the source is a credential. Its values have no `Bearer`, as in customers' records. */
   readonly isBare: boolean;
+  /** Whether the source is `Authorization`, or shares its counters with that header. */
+  readonly takesScheme: boolean;
 }
 
 /** The sources of one part of the key. The first source with a value counts. */
@@ -44,7 +41,7 @@ type KeySettings = Partial<Pick<LimitConfig, 'ipv4Prefix' | 'showKey'>>;
 /** A user agent is never a secret, so it is shown without `showKey`. */
 const USER_AGENT: KeySource = { kind: 'header', name: 'user-agent' };
 
-/** Matches patterns for schemes whose values do not become `Bearer …` in keys. */
+/** Matches patterns for schemes whose values keep their scheme in keys. */
 const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
 
 /** Matches capital letters that are not digits of an escape. */
@@ -69,8 +66,6 @@ const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
 export class KeyReader {
   /** Whether keys can have a name. */
   readonly hasNames: boolean;
-  /** Whether `Authorization: abc` has another key than `Authorization: Bearer abc`. */
-  readonly hasSchemes: boolean;
   readonly #parts: readonly Part[];
   readonly #hasCredentials: boolean;
   readonly #prefixes: AddressPrefixes;
@@ -90,7 +85,6 @@ export class KeyReader {
     this.#prefixes = { ipv4: ipv4Prefix, ipv6: ipv6Prefix };
     this.#parts = parts.map((sources) => partOf(sources, this.#prefixes, isRequired));
     this.#hasCredentials = parts.flat().some(isSecret);
-    this.hasSchemes = this.#parts.flat().some(keepsScheme);
 
     const declared = [USER_AGENT, ...showKey.flat()];
     const shown = parts.flat().filter((source) => declared.some((each) => isAlike(each, source)));
@@ -212,21 +206,16 @@ export class KeyReader {
   }
 
   /**
-   * Returns the text of a key without the scheme `Bearer`. Counters by `header:authorization` have
-   * the scheme in their names, but operators and the records of customers name the bare credential.
+   * Returns the text of a key with `Bearer` before each token of `Authorization`, for patterns such
+   * as `Bearer *`. Other schemes and other sources are not changed.
    */
-  bare(key: string): string {
-    return this.hasSchemes ? this.#mapParts(key, barePart) : key;
-  }
-
-  /** Returns the text of a key with `Bearer` before each bare credential of `Authorization`. */
   withBearer(key: string): string {
-    return this.hasSchemes ? this.#mapParts(key, partWithBearer) : key;
+    return this.#mapParts(key, partWithBearer);
   }
 
   /**
-   * Returns a key as records name its parts: bare, and with hashes in place of credentials. The
-   * result is not shortened.
+   * Returns a key as records name its parts: a credential is hashed without its tag. The result is
+   * not shortened.
    */
   asInRecords(key: string): string {
     return this.#hasCredentials ? this.#mapParts(key, partAsInRecords) : key;
@@ -238,16 +227,28 @@ export class KeyReader {
   }
 
   /**
-   * Converts a key or pattern as written by an operator to the format of texts. Encodes characters
-   * that texts cannot contain: spaces, non-ASCII, a `%` without an escape, an `=` without a tag,
-   * and a `,` if the key has one part. Keeps `*`.
+   * Converts a key as written by an operator to the format of texts. Removes `Bearer`, and encodes
+   * characters that texts cannot contain: spaces, non-ASCII, a `%` without an escape, an `=`
+   * without a tag, and a `,` if the key has one part. Keeps `*`.
    */
   normalize(text: string): string {
+    return this.#normalize(text, false);
+  }
+
+  /**
+   * Converts a pattern as {@link normalize} converts a key, but keeps `Bearer` in a part with `*`.
+   * Otherwise, `Bearer *` would also match `Basic` credentials and the fallback to an address.
+   */
+  normalizePattern(text: string): string {
+    return this.#normalize(text, true);
+  }
+
+  #normalize(text: string, isPattern: boolean): string {
     if (HASHED.test(text)) return text;
 
     const encoded = normalizeEscapes(text);
     const whole = this.#parts.length === 1 ? encoded.replaceAll(',', '%2C') : encoded;
-    return this.#mapParts(whole, normalizePart);
+    return this.#mapParts(whole, (each, part) => normalizePart(each, part, isPattern));
   }
 
   /** The tag of client addresses in each part: '', `ip=`, or `undefined` if it has no address. */
@@ -286,8 +287,9 @@ function partOf(
 
     const isOptional = !isRequired && i === sources.length - 1;
     const read = keyReaderOf(source, prefixes, isOptional);
-    const isBare = isShared || (isCredential(source) && !isAuthorization(source));
-    return { source, read, writtenTag, tag, isShared, isBare };
+    const isBare = isCredential(source);
+    const takesScheme = isBare && sources.some(isAuthorization);
+    return { source, read, writtenTag, tag, isBare, takesScheme };
   });
 }
 
@@ -316,20 +318,10 @@ function hashIfSecret(text: string, part: Part): string {
   return used !== undefined && isSecret(used.source) ? hashText(text) : text;
 }
 
-function keepsScheme({ source, isShared }: Alternative): boolean {
-  return isAuthorization(source) && !isShared;
-}
-
-function barePart(text: string, part: Part): string {
-  const used = alternativeOf(text, part);
-  if (used === undefined || !keepsScheme(used)) return text;
-  return used.tag + withoutBearer(text.slice(used.tag.length));
-}
-
 function partWithBearer(text: string, part: Part): string {
   const used = alternativeOf(text, part);
   const hasScheme = text.includes('%20');
-  if (used === undefined || !keepsScheme(used) || hasScheme) return text;
+  if (used === undefined || !used.takesScheme || hasScheme) return text;
   return `${used.tag}Bearer%20${text.slice(used.tag.length)}`;
 }
 
@@ -338,13 +330,13 @@ function partAsInRecords(text: string, part: Part): string {
   if (used === undefined || !isCredential(used.source)) return hashIfSecret(text, part);
 
   // The tag is only needed to distinguish the hash from the hashes of other sources.
-  const hash = hashText(barePart(text, part).slice(used.tag.length));
+  const hash = hashText(text.slice(used.tag.length));
   const needsTag = part.some(({ source }) => isSecret(source) && !isCredential(source));
   return needsTag ? used.tag + hash : hash;
 }
 
 /** Spells an operator's text of one part as it would be read from a request. */
-function normalizePart(text: string, part: Part): string {
+function normalizePart(text: string, part: Part, isPattern: boolean): string {
   const used = alternativeOf(text, part);
   let value = text.slice(used?.writtenTag.length).replaceAll('=', '%3D');
 
@@ -352,9 +344,9 @@ function normalizePart(text: string, part: Part): string {
   const alternative = used ?? part[0];
   if (alternative === undefined) return value;
 
-  const candidates = alternative.isShared ? part : [alternative];
-  if (candidates.some(({ source }) => isAuthorization(source))) value = withCanonicalScheme(value);
-  if (alternative.isBare) value = withoutBearer(value);
+  if (alternative.takesScheme) value = withCanonicalScheme(value);
+  const keepsBearer = isPattern && alternative.takesScheme && value.includes('*');
+  if (alternative.isBare && !keepsBearer) value = withoutBearer(value);
   if (used === undefined) return value;
 
   if (used.source.kind === 'body') {

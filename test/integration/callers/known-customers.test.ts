@@ -47,7 +47,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
 
   assert.deepEqual(await answers({ 'x-api-key': 'abc' }), [401, 401, true]);
   await admin(app, 'PUT', '/v1/customers/header:x-api-key=abc', {});
-  for (const headers of [{}, { 'x-api-key': 'invented' }, { 'x-api-key': 'bEarer abc' }]) {
+  for (const headers of [{}, { 'x-api-key': 'invented' }]) {
     assert.deepEqual(await answers(headers), [401, 401, true]);
   }
   assert.equal(forwarded, 0);
@@ -66,12 +66,36 @@ test('a key in Authorization has no second quota without its scheme', async () =
   for (const authorization of ['Bearer abc', 'token  abc', 'abc']) {
     statuses.push(await statusOf(app, { authorization }));
   }
-  assert.deepEqual(statuses, [200, 429, 401]);
+  assert.deepEqual(statuses, [200, 429, 429]);
+});
+
+test('the busiest keys and the lookup know the customer of a bearer token', async () => {
+  const budget = { key: 'header:authorization', rate: '50/1h', plans: { pro: { rate: '500/1h' } } };
+  await using app = await startApp({
+    customers: 'header:authorization',
+    limits: { budget, paths: { key: ['header:authorization', 'path'], rate: '9/1h' } },
+    routes: [{ ...REQUIRED, limits: ['budget', 'paths'] }],
+  });
+  await admin(app, 'PUT', '/v1/customers/abc', { label: 'Ada', plan: 'pro' });
+  await statusOf(app, { authorization: 'Bearer abc' });
+  const get = async (path: string) =>
+    JSON.parse((await request({ port: app.adminPort, path })).text());
+
+  for (const limit of ['budget', 'paths']) {
+    const { requested } = await get(`/v1/top?limit=${limit}`);
+    assert.equal(requested[0].label, 'Ada', limit);
+  }
+
+  const { requested } = await get('/v1/top?limit=budget');
+  for (const key of [requested[0].key, 'abc', 'Bearer abc']) {
+    const { counters } = await get(`/v1/limits/budget/keys/${encodeURIComponent(key)}`);
+    assert.deepEqual([counters[0].remaining, counters[0].limit], [499, 500], key);
+  }
 });
 
 for (const [first, second, spellings, expected] of [
   ['x-api-key', 'authorization', ['abc', 'Bearer abc', 'bearer   abc'], [200, 429, 429]],
-  ['authorization', 'x-api-key', ['Bearer abc', 'bearer   abc', 'abc'], [200, 429, 401]],
+  ['authorization', 'x-api-key', ['Bearer abc', 'bearer   abc', 'abc'], [200, 429, 429]],
 ] as const) {
   test(`a limit by ${first} has one quota for a customer with two credentials`, async () => {
     await using app = await startApp({

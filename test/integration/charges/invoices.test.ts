@@ -96,8 +96,8 @@ describe('a key in Authorization, without plans or customers', () => {
     }
   });
 
-  it('keeps the name of its counter, and the label of a record with that hash', async () => {
-    const counterId = hashText('Bearer%20k2');
+  it('has the same hash in its counter, its record and its row', async () => {
+    const counterId = hashText('k2');
     await put(`/v1/customers/credential=${counterId}`, { label: 'Beta' });
     await send('alone', 'Bearer k2');
 
@@ -105,7 +105,7 @@ describe('a key in Authorization, without plans or customers', () => {
     assert.match(String(await redis.cli('KEYS', `*:c:alone:*${counterId}`)), /sha256=/);
   });
 
-  it('gets the override of the bare key, unless an override names the scheme', async () => {
+  it('has one override, which can be written with or without the scheme', async () => {
     for (const limit of ['alone', 'first']) {
       assert.equal(await send(limit, 'Bearer in-file'), 2_000);
       assert.equal(await send(limit, 'Bearer partner-1'), 3_000);
@@ -239,8 +239,8 @@ describe('the usage list', () => {
 
   it('has the quota of an override that is written with Bearer', async () => {
     const overrides = [
-      { key: 'partner', rate: '70/1mo' },
       { key: 'Bearer partner', rate: '50/1mo' },
+      { key: 'partner', rate: '70/1mo' },
     ];
     await using redis = await startRedis();
     await using app = await startApp({

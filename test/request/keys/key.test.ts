@@ -111,10 +111,7 @@ describe('a key', () => {
     const later = [[IP], [visitor, authorization, inQuery]];
     for (const parts of sent.slice(1))
       assert.equal(read(later, parts), '192.0.2.1,header:authorization=k');
-    assert.equal(
-      read([[authorization, visitor]], { headers: { authorization: 'Bearer k' } }),
-      'Bearer%20k',
-    );
+    assert.equal(read([[authorization, visitor]], { headers: { authorization: 'Bearer k' } }), 'k');
   });
 
   it('matches overrides as they were written before credentials had one counter', () => {
