@@ -131,11 +131,11 @@ const Fleet = Type.Object(
 /** The schema of the response to `GET /v1/snapshot`. */
 export const Snapshot = Type.Object(
   {
-    version: Type.String(),
+    version: Type.String({ description: 'The version of Sluice.' }),
     instance: Type.String({ description: 'This instance, unique among those that share a store.' }),
     at: Type.String({ format: 'date-time' }),
     ready: Type.Boolean(),
-    reasons: Type.Array(Type.String(), { description: 'Why it is not ready.' }),
+    notReadyReasons: Type.Array(Type.String(), { description: 'Why this instance is not ready.' }),
     untrustedProxies: Type.Array(Type.String(), {
       description: 'Addresses that send requests of many clients and are not in trustedProxies.',
     }),
@@ -147,7 +147,7 @@ export const Snapshot = Type.Object(
       {
         stepSeconds: Type.Integer(),
         successful: Type.Array(PerSecond, {
-          description: 'All others, also those with a status 4xx.',
+          description: 'Requests that were neither throttled nor failed, even with a status 4xx.',
         }),
         throttled: Type.Array(PerSecond, {
           description: 'Denied by a limit, or because the client is blocked.',
@@ -184,7 +184,7 @@ export const Snapshot = Type.Object(
           Type.Literal('half_open'),
         ]),
         instances: Type.Integer({ description: 'Live instances that share it.' }),
-        countsWorkers: Type.Optional(
+        hasWorkers: Type.Optional(
           Type.Boolean({
             description: 'This instance has workers, and each is one of `instances`.',
           }),
@@ -201,19 +201,20 @@ export const Snapshot = Type.Object(
         latency: Type.Optional(Quantiles),
       }),
     ),
-    may: Type.Array(Type.Enum(ADMIN_SCOPES), {
+    scopes: Type.Array(Type.Enum(ADMIN_SCOPES), {
       description: 'The scopes of the token of this request.',
     }),
-    records: Type.Integer({
-      description: 'Differs after customers, overrides, or blocked or exempt clients change.',
+    recordsDigest: Type.Integer({
+      description:
+        'A hash of all customers, overrides, and blocked and exempt clients. It changes with them.',
     }),
     upstreams: Type.Array(Upstream, {
-      description: 'Those with the most failures, if some are left out.',
+      description: 'The upstreams. If some are left out, these have the most failures.',
     }),
     upstreamsLeftOut: Type.Integer({ description: 'Upstreams beyond those listed.' }),
     limits: Type.Array(Limit),
     fleet: Type.Optional(Fleet),
-    fleetTop: Type.Boolean({ description: 'Whether GET /v1/top?fleet=true is available.' }),
+    hasFleetTop: Type.Boolean({ description: 'Whether GET /v1/top?fleet=true is available.' }),
     limitsLeftOut: Type.Integer({ description: 'Limits beyond those listed.' }),
     peers: PeersReport,
     peersLeftOut: Type.Integer({ description: 'Peers beyond those listed.' }),
@@ -229,7 +230,7 @@ export const Snapshot = Type.Object(
           changes: Type.Array(Type.String()),
           errors: Type.Array(Type.String()),
         },
-        { description: 'The last one. Left out: there was none.' },
+        { description: 'The last reload of the configuration. Left out if there was none.' },
       ),
     ),
   },

@@ -45,7 +45,7 @@ export function snapshot(
   deps: AdminDeps,
   fleet: FleetState | undefined,
   openLimit: string | undefined,
-): Omit<Snapshot, 'may'> {
+): Omit<Snapshot, 'scopes'> {
   const { history } = deps;
   const traffic = new FleetTraffic(deps, fleet);
   const { totals, rates } = history.read();
@@ -57,7 +57,7 @@ export function snapshot(
     instance: deps.instance,
     at: timeText(deps.clock.now()),
     ready,
-    reasons: lines(reasons),
+    notReadyReasons: lines(reasons),
     untrustedProxies: [...deps.untrustedProxies()],
     unsavedFiles: [...deps.unsavedFiles()],
     requests: definedFields({ latency: rates.requestSeconds }),
@@ -66,11 +66,11 @@ export function snapshot(
     crowd: crowdOf(deps, history, fleet),
     decisions: decisionsOf(deps, rates),
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),
-    records: deps.records.digest,
+    recordsDigest: deps.records.digest,
     ...snapshotUpstreams(deps, rates),
     ...snapshotLimits(deps, totals, rates, fleet, traffic, openLimit),
     ...definedFields({ fleet: fleet && fleetOf(deps, fleet) }),
-    fleetTop: deps.fleetTop !== undefined,
+    hasFleetTop: deps.fleetTop !== undefined,
     peers: { ...peers, peers: shown, leaders: peers.leaders.slice(0, MAX_PEERS) },
     peersLeftOut: Math.max(0, peers.peers.length - MAX_PEERS),
   };
@@ -139,7 +139,7 @@ function storeOf(deps: AdminDeps, totals: Totals, rates: Rates): Snapshot['store
   if (store === undefined) return undefined;
   return {
     ...store,
-    ...(deps.config().workers !== 1 && { countsWorkers: true }),
+    ...(deps.config().workers !== 1 && { hasWorkers: true }),
     circuit: totals.storeCircuit,
     callsPerSecond: rates.storeCalls,
     errorsPerSecond: rates.storeErrors,

@@ -60,7 +60,7 @@ export const LIMIT: LimitSummary = {
   sharing: 'redis',
   mode: 'enforce',
   onFailure: 'local',
-  overrides: 1,
+  overrideCount: 1,
   routes: ['orders'],
 };
 

@@ -78,7 +78,7 @@ describe('the summary of limits', () => {
       sharing: 'redis',
       mode: 'shadow',
       onFailure: 'local',
-      overrides: 1,
+      overrideCount: 1,
     };
     assert.deepEqual(summarizeLimits(config), [
       {

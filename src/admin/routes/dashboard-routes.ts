@@ -188,7 +188,7 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ query, may }) => {
       const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
-      return { ...snapshot(deps, fleet, query.limit), may: [...may] };
+      return { ...snapshot(deps, fleet, query.limit), scopes: [...may] };
     },
   );
 }

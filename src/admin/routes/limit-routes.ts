@@ -321,7 +321,7 @@ export function summarizeLimits(config: Config): LimitSummary[] {
     ...(limit.ban && { ban: { forMs: limit.ban.forMs, after: limit.ban.after } }),
     ...(limit.follow && { follow: true }),
     ...(limit.fair && { fair: limit.fair.map(formatPart) }),
-    overrides: limit.overrides.length,
+    overrideCount: limit.overrides.length,
     routes: routes.get(limit.name) ?? [],
   }));
 }

@@ -55,7 +55,7 @@ const Key = Type.Object({
   ),
   label: Type.Optional(Type.String({ description: 'From the record of the customer.' })),
   count: Type.Integer({ description: 'Upper bound of the requests, units or milliseconds.' }),
-  error: Type.Integer({ description: 'Maximum error of count.' }),
+  error: Type.Integer({ description: 'By how much `count` may be too high.' }),
 });
 
 const DeniedKey = Type.Object({

@@ -169,7 +169,7 @@ it('a reload that changes only the scopes of a token applies and reports them', 
 
   assert.equal((await call(app, 'block', 'PUT', blockOf('192.0.2.7'))).status, 403);
   const snapshot = await call(app, 'block', 'GET', '/v1/snapshot');
-  assert.deepEqual((snapshot.json() as { may: unknown }).may, ['read']);
+  assert.deepEqual((snapshot.json() as { scopes: unknown }).scopes, ['read']);
   await eventually('the change is logged', () => app.stdout().includes('admin.tokens changed'));
   assert.doesNotMatch(app.stdout(), /the-token-with/);
 });

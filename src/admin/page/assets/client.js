@@ -103,7 +103,7 @@ export class KeyButton {
 export function clientDialog() {
   byId('client-close').addEventListener('click', () => dialog.close());
   byId('client-add').addEventListener('click', () => {
-    const mayExempt = document.body.matches('[data-may~="all"]');
+    const mayExempt = document.body.matches('[data-scopes~="all"]');
     openClient(mayExempt ? 'Block or exempt a client' : 'Block a client');
   });
   byId('client-explain').addEventListener('click', () => {

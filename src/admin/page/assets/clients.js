@@ -27,8 +27,8 @@ export class Clients {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ records, reload, at }) {
-    const version = `${records} ${reload?.at} ${at > this.#until}`;
+  show({ recordsDigest, reload, at }) {
+    const version = `${recordsDigest} ${reload?.at} ${at > this.#until}`;
     if (version === this.#requested) return;
     this.#requested = version;
     void this.#request();

@@ -94,8 +94,8 @@ function orderPanels(isCrowd) {
  * @param {Snapshot} snapshot
  * @returns {Suspect | undefined}
  */
-function suspectOf({ name, client, requests, browser }, kind, { crowd, may }) {
-  const mayBlock = may.includes('all') || may.includes('block');
+function suspectOf({ name, client, requests, browser }, kind, { crowd, scopes }) {
+  const mayBlock = scopes.includes('all') || scopes.includes('block');
   if (client === undefined || !mayBlock) return undefined;
   return { kind, name, client, share: requests / crowd.requests, isBrowser: browser === true };
 }

@@ -25,14 +25,14 @@ export class Fleet {
 
   /** @param {Snapshot} snapshot */
   show(snapshot) {
-    const { fleetTop, fleet } = snapshot;
+    const { hasFleetTop, fleet } = snapshot;
     const noun = fleetNoun(snapshot);
-    document.body.classList.toggle('in-fleet', fleetTop);
-    this.#choice.hidden = !fleetTop;
+    document.body.classList.toggle('in-fleet', hasFleetTop);
+    this.#choice.hidden = !hasFleetTop;
     setText(this.#label, `all ${noun}s`);
     setText(this.#note, fleet === undefined ? '' : noteOf(fleet));
     setText(this.#warning, fleet === undefined ? '' : warningOf(fleet, noun));
-    setText(this.#limitsScope, fleetTop ? `, on ${scopeOf(fleet, noun)}` : '');
+    setText(this.#limitsScope, hasFleetTop ? `, on ${scopeOf(fleet, noun)}` : '');
   }
 }
 
@@ -61,7 +61,7 @@ function warningOf({ missing, error }, noun) {
  */
 export function fleetNoun({ store, peers }) {
   const isFromPeers = store?.circuit !== 'closed' && peers.peers.length > 0;
-  return store?.countsWorkers && !isFromPeers ? 'worker' : 'instance';
+  return store?.hasWorkers && !isFromPeers ? 'worker' : 'instance';
 }
 
 /**

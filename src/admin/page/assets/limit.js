@@ -110,7 +110,8 @@ export class OpenLimit {
     this.#chartOf(limit).show({ at: snapshot.at, stepSeconds: STEP_SECONDS, values });
 
     if (limit.top === undefined) void this.#loadClients(limit, snapshot);
-    else this.#showClients(limit, snapshot.fleetTop ? (snapshot.fleet?.instances ?? 1) : undefined);
+    else
+      this.#showClients(limit, snapshot.hasFleetTop ? (snapshot.fleet?.instances ?? 1) : undefined);
   }
 
   /** @param {Limit} limit */
@@ -138,7 +139,7 @@ export class OpenLimit {
    * @param {Limit} limit
    * @param {Snapshot} snapshot
    */
-  async #loadClients(limit, { fleet, fleetTop }) {
+  async #loadClients(limit, { fleet, hasFleetTop }) {
     if (this.#listed !== limit.name) this.#showClients(limit, undefined, 'Loading…');
     if (this.#isLoading) return;
 
@@ -147,7 +148,7 @@ export class OpenLimit {
     this.#isLoading = true;
     try {
       const top = /** @type {Top} */ (await callApi(`/v1/top?${query}`));
-      const instances = fleetTop ? (top.fleet?.instances.length ?? 1) : undefined;
+      const instances = hasFleetTop ? (top.fleet?.instances.length ?? 1) : undefined;
       if (this.#listed === limit.name) this.#showClients({ ...limit, top }, instances);
     } catch (error) {
       const note = `Cannot load the clients: ${error instanceof Error ? error.message : error}.`;
@@ -174,12 +175,12 @@ export class OpenLimit {
 
 /** @param {Limit} limit */
 function detailsOf(limit) {
-  const { rates, overrides, algorithm, sharing, mode, ipv4Prefix, ipv6Prefix, routes } = limit;
+  const { rates, overrideCount, algorithm, sharing, mode, ipv4Prefix, ipv6Prefix, routes } = limit;
   const algorithms = new Set(rates.map((rate) => (rate.endsWith('/1mo') ? 'calendar' : algorithm)));
   const parts = [ruleOf(limit), ...algorithms, `sharing: ${sharing}`];
   if (ipv4Prefix !== undefined) parts.push(`IPv4 /${ipv4Prefix}`);
   if (ipv6Prefix !== undefined) parts.push(`IPv6 /${ipv6Prefix}`);
-  if (overrides > 0) parts.push(plural(overrides, 'override'));
+  if (overrideCount > 0) parts.push(plural(overrideCount, 'override'));
   if (mode === 'shadow') parts.push('shadow mode');
   if (routes.length > 0) parts.push(`routes: ${listed(routes)}`);
   return parts.join(' · ');

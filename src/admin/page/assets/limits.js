@@ -103,7 +103,7 @@ export class Limits {
     this.#rows.show(shown);
     byId('limits').hidden = shown.length === 0;
     byId('no-limits').hidden = total > 0;
-    const scope = snapshot.fleetTop ? `, on ${trafficScope(snapshot)}` : '';
+    const scope = snapshot.hasFleetTop ? `, on ${trafficScope(snapshot)}` : '';
     setText(byId('limits-period'), total > 0 ? `in the last minute${scope}` : '');
     setText(byId('limits-note'), noteOf(shown, total));
   }

@@ -84,7 +84,7 @@ async function update() {
   status.show(last, isLost);
   if (last === undefined || isLost || isHidden) return;
   setText(byId('version'), last.version);
-  document.body.dataset['may'] = last.may.join(' ');
+  document.body.dataset['scopes'] = last.scopes.join(' ');
   draw();
 }
 

@@ -28,7 +28,7 @@ export class Requests {
 
   /** @param {Snapshot} snapshot */
   show(snapshot) {
-    const { at, traffic, requests, fleetTop } = snapshot;
+    const { at, traffic, requests, hasFleetTop } = snapshot;
     const { history, perSecond } = traffic;
     this.#chart.show({
       at,
@@ -38,10 +38,10 @@ export class Requests {
     });
     setText(byId('requests-scope'), scopeNote(snapshot));
     byId('requests-stopped').hidden = snapshot.fleet === undefined;
-    setText(byId('requests-latency'), durationText(requests, fleetTop));
+    setText(byId('requests-latency'), durationText(requests, hasFleetTop));
 
     const hasRequests = Object.values(perSecond).some((rate) => rate > 0);
-    const isIdle = !fleetTop && !hasRequests && requests.latency === undefined;
+    const isIdle = !hasFleetTop && !hasRequests && requests.latency === undefined;
     setText(byId('no-requests'), isIdle ? NO_REQUESTS : '');
   }
 }

@@ -153,8 +153,8 @@ function partsOf(snapshot) {
  * @param {Snapshot} snapshot
  * @returns {Part}
  */
-function readinessPart({ ready, reasons, untrustedProxies }) {
-  if (!ready) return { problems: [bad('This instance is not ready', reasons.join('; '))] };
+function readinessPart({ ready, notReadyReasons, untrustedProxies }) {
+  if (!ready) return { problems: [bad('This instance is not ready', notReadyReasons.join('; '))] };
   return { problems: untrustedProxies.map(proxyProblem) };
 }
 
@@ -289,7 +289,7 @@ const WITHOUT_REDIS = {
  * @param {Snapshot['decisions']} decisions
  * @returns {Problem[]}
  */
-function storeProblems({ circuit, errorsPerSecond, instances, countsWorkers }, limits, decisions) {
+function storeProblems({ circuit, errorsPerSecond, instances, hasWorkers }, limits, decisions) {
   if (circuit === 'closed') {
     if (errorsPerSecond === 0) return [];
     const title = 'Calls to Redis failed in the last minute';
@@ -307,7 +307,7 @@ function storeProblems({ circuit, errorsPerSecond, instances, countsWorkers }, l
     if (affected.length === 0) return undefined;
     return `${listed(affected.map(({ name }) => name))}: ${effect}`;
   });
-  const noun = countsWorkers ? 'workers' : 'instances';
+  const noun = hasWorkers ? 'workers' : 'instances';
   const lastKnown = instances > 1 ? `Last known: ${instances} ${noun}` : undefined;
   return [bad('Redis is unreachable', ...effects, lastKnown)];
 }

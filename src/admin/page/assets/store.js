@@ -41,7 +41,7 @@ export class Store {
       .filter(([, times]) => times > 0)
       .map(([kind, times]) => `${count(times)} ${FAILURES[kind] ?? kind}`);
     const fallbacks = amount(decisions.fallbackPerSecond);
-    const noun = store.countsWorkers ? 'worker' : 'instance';
+    const noun = store.hasWorkers ? 'worker' : 'instance';
     const facts = [
       ['State', STATES[circuit]],
       ['Latency', latency === undefined ? 'no calls in the last minute' : latencyText(latency)],

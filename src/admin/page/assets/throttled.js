@@ -109,7 +109,7 @@ function hasKnownRoutes({ routes }) {
  * @param {Snapshot} snapshot
  * @param {boolean} hasClients whether any throttled client is listed
  */
-function noteOf({ fleetTop, fleet }, hasClients) {
+function noteOf({ hasFleetTop, fleet }, hasClients) {
   const others = fleet?.otherThrottlingLimits ?? [];
   if (others.length > 0) return `Not listed: clients that are throttled by ${listed(others)}.`;
   if (fleet?.sampledFrom !== undefined) {
@@ -118,7 +118,7 @@ function noteOf({ fleetTop, fleet }, hasClients) {
   if (hasClients) return '';
 
   const isComplete = fleet !== undefined && fleet.missing === 0 && fleet.error === undefined;
-  if (isComplete || !fleetTop) return 'No client is throttled.';
+  if (isComplete || !hasFleetTop) return 'No client is throttled.';
   if (fleet !== undefined && fleet.instances > 1) return 'None on the instances that responded.';
   return 'None on this instance.';
 }
