@@ -24,6 +24,7 @@ import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { mergeTops } from '../diagnosis/top-keys/top-summary.ts';
 import type { DataFile } from '../sharing/data-file.ts';
+import { dataPortOf } from '../sharing/data-status.ts';
 import type { InstanceSharingOptions } from '../sharing/instance-sharing.ts';
 import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing.ts';
 import type { Strategy } from '../sharing/strategy.ts';
@@ -112,7 +113,7 @@ export class InstanceLimiter {
     if (directory !== undefined) {
       this.#recordsFile = recordsFile(store.replica, {
         directory,
-        name: `records-${config.listen.port}`,
+        name: `records-${dataPortOf(config)}`,
         // With Redis, the file is only a copy.
         isRequired: config.redis === undefined,
         clock,

@@ -1,11 +1,21 @@
 /** Knows which files in the `data` directory an instance uses, and which it cannot save. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Config } from '../config/config.ts';
 import type { Logger } from '../core/logger.ts';
 import { hasItems } from './data-format.ts';
 
 /** The name of a data file consists of its content and a port. */
 const FILE_NAME = /^(records|local|leader|random-leaders)-\d+$/;
+
+/**
+ * Returns the port that distinguishes the files of instances on one machine. It is the admin port,
+ * which a switch to HTTPS does not change. An admin listener without a fixed port distinguishes
+ * nothing, so the port of `listen` then takes its place.
+ */
+export function dataPortOf({ admin, listen }: Config): number {
+  return admin.listen.port === 0 ? listen.port : admin.listen.port;
+}
 
 /** The files of one instance report here, for its metrics, its dashboard and its log. */
 export class DataStatus {
@@ -53,7 +63,8 @@ export class DataStatus {
 
       const lost = name.startsWith('records') ? 'customers, blocks and overrides' : 'counters';
       const hint =
-        'if a port has changed, stop the instance and rename the file to the new port; ' +
+        'if the admin port or the port for peers has changed, stop the instance and rename the ' +
+        'file to the new port; ' +
         'if sharing has changed, its quotas begin again; delete the file if it is obsolete';
       logger.warn({ file, hint }, `data: the ${lost} in a file of other settings are not used`);
     }

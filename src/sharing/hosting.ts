@@ -27,7 +27,7 @@ export interface StrategyDeps {
   readonly dataStatus: DataStatus;
   /** All limits at the start of the instance, by name. */
   readonly limits: Config['limits'];
-  /** The port of the gateway, which distinguishes the files of instances on one machine. */
+  /** The port that distinguishes the files of instances on one machine. */
   readonly port: number;
   /** The connection to Redis. It exists for every strategy that needs `redis`. */
   readonly redis: RedisSharing | undefined;

@@ -9,7 +9,7 @@ import type { SharingName } from '../core/types.ts';
 import type { FleetTop } from '../diagnosis/top-keys/fleet-top.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
 import { CounterMemory } from './counter-map.ts';
-import { DataStatus } from './data-status.ts';
+import { DataStatus, dataPortOf } from './data-status.ts';
 import { FleetSizeWatch } from './fleet-size-watch.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
 import type { PeerSharing, PeerSharingDeps } from './peers/peer-sharing.ts';
@@ -119,7 +119,7 @@ export class InstanceSharing {
       ...options,
       maxKeys,
       memory,
-      port: config.listen.port,
+      port: dataPortOf(config),
       limits: config.limits,
       dataStatus: this.dataStatus,
       redis: this.redis,

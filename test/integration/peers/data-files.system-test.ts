@@ -105,22 +105,47 @@ describe('the data directory', () => {
     assert.equal(readFileSync(join(data, 'local-0'), 'utf8'), NEWER_COUNTERS);
   });
 
-  it('warns of the files of another port, which can be renamed', async () => {
+  it('keeps records and counters if the port of `listen` changes, as for HTTPS', async () => {
+    const admin = { listen: `127.0.0.1:${await freePort()}` };
+    await using first = await start({ admin });
+    await block(first);
+    await statusOf(first, 'free');
+    await first.stop();
+
+    await using moved = await start({ admin, listen: `127.0.0.1:${await freePort()}` });
+    assert.deepEqual(dataWarnings(moved), []);
+    assert.equal(await statusOf(moved, 'stolen'), 403);
+    assert.equal(await statusOf(moved, 'free'), 429);
+  });
+
+  it('has separate files for instances without a fixed admin port', async () => {
+    await using first = await start({ listen: `127.0.0.1:${await freePort()}` });
+    await block(first);
+
+    await using second = await start({ listen: `127.0.0.1:${await freePort()}` });
+    assert.equal(await statusOf(second, 'stolen'), 200);
+  });
+
+  it('warns at each start of the files of another admin port, which can be renamed', async () => {
     await using first = await start();
     await block(first);
     await statusOf(first, 'free');
     await first.stop();
 
     const port = await freePort();
-    await using moved = await start({ listen: `127.0.0.1:${port}` });
-    await moved.stop();
-    const files = dataWarnings(moved).map(({ file }) => file);
-    assert.deepEqual(new Set(files), new Set([join(data, 'local-0'), join(data, 'records-0')]));
+    const admin = { listen: `127.0.0.1:${port}` };
+    const oldFiles = new Set([join(data, 'local-0'), join(data, 'records-0')]);
+    for (const time of ['first start', 'second start']) {
+      await using moved = await start({ admin });
+      await moved.stop();
+      const files = dataWarnings(moved).map(({ file }) => file);
+      assert.deepEqual(new Set(files), oldFiles, time);
+    }
 
     for (const name of ['local', 'records']) {
       renameSync(join(data, `${name}-0`), join(data, `${name}-${port}`));
     }
-    await using renamed = await start({ listen: `127.0.0.1:${port}` });
+    await using renamed = await start({ admin });
     assert.deepEqual(dataWarnings(renamed), []);
     assert.equal(await statusOf(renamed, 'stolen'), 403);
     assert.equal(await statusOf(renamed, 'free'), 429);
