@@ -161,6 +161,27 @@ export class Plans {
     return namesCustomer && planSources === undefined ? this.own : undefined;
   }
 
+  /**
+   * Returns whether the usage of a key is stored for invoices. An anonymous IP address gets no
+   * invoice, and the addresses of all visitors would fill Redis. So a key that is only an address
+   * needs a customer or an override that names it.
+   *
+   * @param clientIp the complete address, if it is known. The key may have only its network
+   */
+  recordsUsageOf(key: string, clientIp: string | undefined): boolean {
+    const address = this.#key.soleAddressOf(key);
+    if (address === undefined) return true;
+
+    const { records } = this.#deps;
+    // Until the records are loaded, any address may belong to a customer.
+    if (records?.awaitsFirstSync) return true;
+
+    const isCustomer = (ip: string): boolean =>
+      records?.ofClient('customer', `ip=${ip}`) !== undefined;
+    if (isCustomer(address) || (clientIp !== undefined && isCustomer(clientIp))) return true;
+    return (this.#recordOf(key) ?? this.#overrides(key, clientIp)) !== undefined;
+  }
+
   /** Returns one rate for each counter that the key may have. */
   ratesOf(key: string): readonly PlannedRate[] {
     const firstDay = this.#firstDayOf(key);

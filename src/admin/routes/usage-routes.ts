@@ -113,7 +113,8 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         summary: 'What customers have used, for invoices',
         description:
           'With `Accept: text/csv`, as CSV. The header `Sluice-Counted-Since` has the time ' +
-          'since which Redis holds usage.',
+          'since which Redis holds usage. A key that is only an IP address has usage only while ' +
+          'a customer or an override names it.',
         params: Type.Object({ limit: LimitName }),
         querystring: Type.Object({
           period: Type.Optional(

@@ -1,5 +1,6 @@
 /** The key of a limit says whose requests are counted together. */
 import assert from 'node:assert/strict';
+import { isIP } from 'node:net';
 import { unescape as percentDecoded } from 'node:querystring';
 import type { KeySource, LimitConfig } from '../../config/config.ts';
 import { formatKind, KEY_SOURCES } from '../../config/key-sources.ts';
@@ -43,6 +44,9 @@ const USER_AGENT: KeySource = { kind: 'header', name: 'user-agent' };
 
 /** Matches patterns for schemes whose values keep their scheme in keys. */
 const PATTERN_OF_OTHER_SCHEME = /^(?:Basic|Digest|OAuth|Hawk|Signature|AWS4).*\*/i;
+
+/** Matches the end of a network, such as `/56`. */
+const PREFIX_LENGTH = /\/\d+$/;
 
 /** Matches capital letters that are not digits of an escape. */
 const UNESCAPED_CAPITALS = /(?<!%|%.)[A-Z]/g;
@@ -169,6 +173,18 @@ export class KeyReader {
   /** Returns whether the request's key contains its address, so that no other client shares it. */
   hasAddress(request: LimitedRequest, identity?: Identity): boolean {
     return this.#parts.some((part) => sourceUsed(part, request, identity)?.kind === 'ip');
+  }
+
+  /**
+   * Returns the IP address or network of a key that consists of nothing else. Returns `undefined`
+   * for all other keys, including values of other sources that look like an address.
+   */
+  soleAddressOf(key: string): string | undefined {
+    const tag = this.#parts[0]?.[0]?.source.kind === 'ip' ? '' : 'ip=';
+    if (!key.startsWith(tag)) return undefined;
+
+    const value = key.slice(tag.length);
+    return isIP(value.replace(PREFIX_LENGTH, '')) === 0 ? undefined : value;
   }
 
   /**

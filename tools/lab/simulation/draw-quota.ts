@@ -88,7 +88,10 @@ export function drawQuota(seed: number, options: DrawOptions = {}): History | un
   const usageReadAt = failureEnd + AFTERMATH_MS + LAST_READS_MS;
   const usageRead = { at: usageReadAt, do: 'read usage', on: 0, limit: 'a' } as const;
 
-  const limit = { ...period.settings, rate: `${quota}/${period.window}`, cost: 'header:x-cost' };
+  const rate = `${quota}/${period.window}`;
+  // The clients are IP addresses, which have usage only if an override matches them.
+  const overrides = [{ key: '0.0.0.0/0', rate }];
+  const limit = { ...period.settings, rate, overrides, cost: 'header:x-cost' };
   return {
     seed,
     instances,
