@@ -96,7 +96,7 @@ async function waitForAttack(page: Page): Promise<void> {
   await page.locator('#throttled').getByText(GREEDY_CLIENT).first().waitFor();
 
   const status = await page.locator('#problems').innerText();
-  if (!status.includes('No problems')) throw new Error(`the dashboard reports: ${status}`);
+  if (!status.includes('Throttling')) throw new Error(`the dashboard reports: ${status}`);
 }
 
 new Command('demo:picture')

@@ -50,6 +50,7 @@ const FILES = [
   'client.js',
   'clients.js',
   'crowd.js',
+  'delays.js',
   'dom.js',
   'explain.js',
   'fleet.js',

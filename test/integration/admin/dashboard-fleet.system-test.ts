@@ -53,7 +53,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     await exceedLimit(busy);
     await shows(page, '#throttled', /3 requests shared/);
     await shows(page, '#limits-scope', /on all \d instances/);
-    await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
+    await shows(page, '#delays', /^Added latency: median [\d.]+ [µm]?s/);
 
     await redis.kill9();
     await shows(page, '#fleet-warning', /^Only this instance is shown. The others cannot be asked/);
@@ -123,8 +123,7 @@ describe('the dashboard of a fleet', { timeout: 270_000 }, () => {
     assert.deepEqual(await namesIn('#share-rows'), await namesIn('#peers tbody'));
 
     await page.uncheck('#fleet');
-    await page.waitForSelector('#share-sum tr', { state: 'detached' });
-    assert.deepEqual(await namesIn('#share-rows'), [first.peerAddress]);
+    await page.waitForSelector('#shares-panel', { state: 'hidden' });
   });
 
   it('asks peers while Redis fails, and says if one of them does not respond', async (t) => {

@@ -1,4 +1,4 @@
-/** The first screen of the dashboard in a real browser, with two instances that share Redis. */
+/** The first screen of the dashboard in a real browser, with one instance and with two. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
@@ -51,6 +51,70 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(watched.errors, []);
   });
 
+  it('says in its first line when many requests are throttled, without an alarm', async () => {
+    await using gateway = await startApp({
+      ...LISTENERS,
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'ip', rate: '19/1h' } },
+    });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+
+    for (let i = 0; i < 20; i++) await request({ port: gateway.port });
+    await shows(page, '#requests-panel', /throttled \S+ 5\.0%/);
+    assert.match(await textOf(page, '#problems'), /^✓ No problems/);
+
+    for (let i = 0; i < 56; i++) await request({ port: gateway.port });
+    await shows(page, '#problems', /^✓ Throttling 75% of requests/);
+    assert.equal(await page.title(), 'Sluice');
+    assert.deepEqual(errors, []);
+  });
+
+  it('shows latency and wait below a wide chart if there is nothing to compare', async () => {
+    await using gateway = await startApp({
+      ...LISTENERS,
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'ip', rate: '1/1s', algorithm: 'token-bucket', wait: '10s' } },
+    });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await shows(page, '#delays', /^Added latency: not measured in the last minute\.$/);
+
+    await request({ port: gateway.port });
+    await shows(page, '#delays', /^Added latency: median [^W]+$/);
+
+    await Promise.all([1, 2, 3].map(() => request({ port: gateway.port })));
+    await shows(page, '#delays', /^Wait for api: median .*, p99 [\d.]+ s\. Added latency: median/);
+
+    const row = await page.locator('#charts').boundingBox();
+    assert.deepEqual(await page.locator('#requests-panel').boundingBox(), row);
+
+    await page.click('#delays a');
+    await shows(page, '#limit-chart-start', /starts when you open/);
+    assert.deepEqual(errors, []);
+  });
+
+  it('compares the latency of two strategies', async (t) => {
+    const redis = await startRedis();
+    t.after(() => redis.stop());
+    await using gateway = await startApp({
+      ...LISTENERS,
+      redis: { url: redis.url, timeout: PATIENCE },
+      routes: [{ respond: {}, limits: ['shared', 'own'] }],
+      limits: {
+        shared: { key: 'ip', rate: '5/1h' },
+        own: { key: 'ip', rate: '5/1h', sharing: 'local' },
+      },
+    });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+    await request({ port: gateway.port });
+
+    await shows(page, '#delays', /^Added latency of the slowest strategy: median/);
+    assert.equal(await page.locator('#latency-rows tr:visible').count(), 2);
+    assert.deepEqual(errors, []);
+  });
+
   it('shows the traffic of other instances, and the numbers under the pointer', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());
@@ -68,7 +132,8 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     await shows(page, '#requests-panel', /throttled \S+ 75%/);
     await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
-    await shows(page, '#latency-rows', /^redis \S+ [\d.]+ [µm]?s/);
+    assert.ok(await page.isVisible('#shares-panel'));
+    await shows(page, '#delays', /^Added latency: median\s[\d.]+\s[µm]?s/);
     assert.equal(await textOf(page, '#fleet-choice'), 'all instances (2)');
 
     assert.equal(await page.locator('[role=tooltip]:visible').count(), 0);
@@ -88,6 +153,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     await page.uncheck('#fleet');
     await shows(page, '#requests-scope', /^on this instance$/);
+    assert.ok(await page.isHidden('#shares-panel'));
     assert.deepEqual(errors, []);
   });
 });

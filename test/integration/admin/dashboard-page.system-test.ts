@@ -93,9 +93,10 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     const { page, errors } = watched;
     await live(page);
     assert.equal(await textOf(page, '#link'), 'live');
-    assert.equal(
-      await textOf(page, '#status'),
-      'Status ✓ No problems Healthy: 1 upstream, Redis, 2 instances',
+    await eventually('the status', async () =>
+      /^Status ✓ Throttling \d+% of requests Healthy: 1 upstream, Redis, 2 instances$/.test(
+        await textOf(page, '#status'),
+      ),
     );
     await eventually('a throttled share', async () =>
       /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),

@@ -13,7 +13,7 @@ const MIN_DECADES = 5;
 /** Medians that differ by a smaller factor are a tie: they are estimates from a histogram. */
 const CLEAR_LEAD = 1.2;
 
-/** The latencies as bars on a logarithmic axis, with the slowest strategy first. */
+/** Compares two or more strategies by bars on a logarithmic axis, with the slowest first. */
 export class Latency {
   #panel = byId('latency-panel');
   #rows = byId('latency-rows');
@@ -22,11 +22,11 @@ export class Latency {
 
   /** @param {Snapshot} snapshot */
   show(snapshot) {
-    const strategies = snapshot.traffic.bySharing.toSorted((a, b) => medianOf(b) - medianOf(a));
+    const strategies = slowestFirst(snapshot.traffic.bySharing);
     const slowest = Math.max(0, ...strategies.map(({ latency }) => latency?.p99 ?? 0));
     const decades = Math.max(MIN_DECADES, Math.ceil(decadesOf(slowest)));
 
-    this.#panel.hidden = strategies.length === 0;
+    this.#panel.hidden = strategies.length < 2;
     this.#panel.style.setProperty('--decades', String(decades));
     this.#redisNote.hidden = !strategies.some(({ sharing }) => sharing === 'redis');
     setText(byId('latency-scope'), scopeNote(snapshot));
@@ -34,6 +34,14 @@ export class Latency {
     rebuild(this.#rows, strategies, () => strategies.map(row));
     rebuild(this.#axis, decades, () => Array.from({ length: decades + 1 }, (_, i) => tick(i)));
   }
+}
+
+/**
+ * Sorts strategies by their median latency.
+ * @param {readonly Strategy[]} strategies
+ */
+export function slowestFirst(strategies) {
+  return strategies.toSorted((a, b) => medianOf(b) - medianOf(a));
 }
 
 /** @param {Strategy} strategy */

@@ -6,6 +6,7 @@ import { callApi } from './api.js';
 import { clientDialog } from './client.js';
 import { Clients } from './clients.js';
 import { Crowd } from './crowd.js';
+import { Delays } from './delays.js';
 import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
@@ -38,6 +39,7 @@ const openLimit = new OpenLimit();
 const parts = [
   fleet,
   new Requests(),
+  new Delays(),
   new Shares(),
   new ResponseTimes(),
   new Throttled(),

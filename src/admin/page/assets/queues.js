@@ -12,10 +12,19 @@ export class Queues {
 
   /** @param {Snapshot} snapshot */
   show({ limits }) {
-    const queues = limits.flatMap(({ name, queue }) => (queue ? [{ name, ...queue }] : []));
+    const queues = queuesOf(limits);
     this.#panel.hidden = queues.length === 0;
     rebuild(this.#rows, queues, () => queues.map(row));
   }
+}
+
+/**
+ * Returns the queues in which requests have waited recently.
+ * @param {Snapshot['limits']} limits
+ * @returns {Queue[]}
+ */
+export function queuesOf(limits) {
+  return limits.flatMap(({ name, queue }) => (queue ? [{ name, ...queue }] : []));
 }
 
 /** @param {Queue} queue */

@@ -12,7 +12,7 @@ import { limitAddress } from './navigation.js';
 /** Another limit must be busier by this factor, so that similar limits do not take turns. */
 const CLEAR_LEAD = 1.2;
 
-/** The table of the busiest limit, with a row for each instance and their sum. */
+/** The table of the busiest limit, with a row for each of two or more instances, and their sum. */
 export class Shares {
   #panel = byId('shares-panel');
   /** @type {string | undefined} */
@@ -22,22 +22,23 @@ export class Shares {
   show(snapshot) {
     const limit = this.#choose(snapshot.limits);
     this.#shownName = limit?.name;
-    this.#panel.hidden = limit === undefined;
-    if (limit?.traffic === undefined) return;
+
+    const noun = fleetNoun(snapshot);
+    const parts = limit?.traffic ? partsOf(limit.traffic, noun) : [];
+    this.#panel.hidden = parts.length < 2;
+    if (this.#panel.hidden || limit?.traffic === undefined) return;
 
     const { name, mode, traffic } = limit;
-    const noun = fleetNoun(snapshot);
     rebuild(byId('shares-limit'), name, () => [el('a', { href: limitAddress(name) }, name)]);
     setText(byId('shares-scope'), scopeNote(snapshot));
     setText(byId('shares-summary'), summaryOf(limit, snapshot.traffic.knownInstances, noun));
     setText(byId('shares-part'), noun === 'worker' ? 'Worker' : 'Instance');
     setText(byId('shares-denied'), mode === 'shadow' ? 'Would throttle/s' : 'Throttled/s');
 
-    const parts = partsOf(traffic, noun);
     rebuild(byId('share-rows'), traffic, () => parts.map((part) => row(part, totalOf(traffic))));
-    rebuild(byId('share-sum'), traffic, () =>
-      parts.length > 1 ? [row({ ...traffic, label: 'Together' }, totalOf(traffic))] : [],
-    );
+    rebuild(byId('share-sum'), traffic, () => [
+      row({ ...traffic, label: 'Together' }, totalOf(traffic)),
+    ]);
   }
 
   /** @param {readonly Limit[]} limits */
@@ -65,15 +66,13 @@ function summaryOf({ rates, max, key, sharing }, instances, noun) {
 
   const quota = max === undefined ? rates.join(' and ') : `${max} at a time`;
   const rule = key.join() === 'global' ? `${quota} in total` : `${quota} per client`;
-  if (instances === 1) return `${rule}.`;
   if (sharing === 'local') return `${rule}. Each instance counts alone.`;
   return `${plural(instances, noun)} share this limit of ${rule}. Strategy: ${sharing}.`;
 }
 
 /**
  * Returns the rates of each instance. An instance with peers is named by its address, as in the
- * table of instances. Others are named by their host, and numbered if they share it. The host is
- * empty if the snapshot has only this instance.
+ * table of instances. Others are named by their host, and numbered if they share it.
  * @param {Traffic} traffic
  * @param {string} noun
  */
@@ -82,7 +81,7 @@ function partsOf({ byInstance = [], others }, noun) {
   const parts = [...byName].flatMap(([name, instances]) =>
     instances.map((rates, i) => ({
       ...rates,
-      label: instances.length === 1 ? name || 'This instance' : `${name} #${i + 1}`,
+      label: instances.length === 1 ? name : `${name} #${i + 1}`,
     })),
   );
   parts.sort((a, b) => a.label.localeCompare(b.label));

@@ -3,7 +3,7 @@ import { openSuspect } from './client.js';
 import { crowdProblems } from './crowd.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { fleetNoun } from './fleet.js';
-import { causeOf, listed, plural } from './format.js';
+import { causeOf, listed, percent, plural } from './format.js';
 import { slownessProblems } from './response-times.js';
 import { MAX_FAILED } from './upstreams.js';
 
@@ -14,6 +14,8 @@ const MAX_SHOWN = 3;
 const SIGNS = { good: '✓', warn: '!', bad: '⚠' };
 /** How long an error is the likely cause of failed requests. */
 const RECENT_MS = 60_000;
+/** From this share of throttled requests on, the first line names it. Less is everyday work. */
+const NOTABLE_THROTTLED_SHARE = 0.1;
 
 class BlockButton {
   element = el('button', { type: 'button', class: 'small' });
@@ -73,7 +75,7 @@ export class Status {
     const healthy = healthyText(parts);
     const [worst] = problems;
     if (worst === undefined) {
-      this.#rows.show([{ level: 'good', title: 'No problems', more: [healthy] }]);
+      this.#rows.show([{ level: 'good', title: calmTitle(snapshot), more: [healthy] }]);
       setText(this.#healthy, '');
       document.title = 'Sluice';
     } else {
@@ -117,6 +119,20 @@ function bad(title, ...more) {
  */
 function warn(title, ...more) {
   return { level: 'warn', title, more };
+}
+
+/**
+ * Returns the first line for a time without problems. Throttling is what limits are for, so it
+ * raises no alarm, but "No problems" would hide an attack.
+ * @param {Snapshot | undefined} snapshot
+ */
+function calmTitle(snapshot) {
+  if (snapshot === undefined) return 'No problems';
+
+  const { successful, throttled, failed } = snapshot.traffic.perSecond;
+  const share = throttled === 0 ? 0 : throttled / (successful + throttled + failed);
+  if (share < NOTABLE_THROTTLED_SHARE) return 'No problems';
+  return `Throttling ${percent(share)} of requests`;
 }
 
 /** @param {Snapshot | undefined} snapshot */
