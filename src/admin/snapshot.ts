@@ -209,7 +209,7 @@ function snapshotLimits(
       allowedPerSecond: now.allowed,
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
-      ...definedFields({ traffic: decisions, queue: queueOf(limit.name, totals, rates) }),
+      ...definedFields({ traffic: decisions, queue: queueOf(limit, totals, rates) }),
       ...definedFields({ totals: top && overview && totalsOf(limit.name, top, overview) }),
       ...definedFields({ top: top && topReport(limit.name, top, MAX_KEYS, deps) }),
     };
@@ -235,11 +235,20 @@ function totalsOf(limit: string, top: TopSummary, overview: TopSummary): Snapsho
 }
 
 /** Describes the queues of a limit, unless they have been empty for the time of `rates`. */
-function queueOf(limit: string, totals: Totals, rates: Rates): SnapshotLimit['queue'] {
-  const length = totals.queueLengths.get(limit) ?? 0;
-  const waited = rates.waitSeconds(limit);
-  if (length === 0 && waited === undefined) return undefined;
-  return { length, ...definedFields({ waited }) };
+function queueOf(
+  { name, waitMs }: Pick<SnapshotLimit, 'name' | 'waitMs'>,
+  totals: Totals,
+  rates: Rates,
+): SnapshotLimit['queue'] {
+  const length = totals.queueLengths.get(name) ?? 0;
+  const waited = rates.waitSeconds(name);
+  if (waited === undefined) return length === 0 ? undefined : { length };
+
+  // The quantiles are estimated from a histogram, which turns waits of 5.001 s into almost 10 s.
+  const maxSeconds = waitMs === undefined ? Number.POSITIVE_INFINITY : waitMs / 1_000;
+  const p50 = Math.min(waited.p50, maxSeconds);
+  const p99 = Math.min(waited.p99, maxSeconds);
+  return { length, waited: { p50, p99 } };
 }
 
 /** Bounds the number and the length of texts, and says how many were left out. */

@@ -74,7 +74,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     await using gateway = await startApp({
       ...LISTENERS,
       routes: [{ respond: {}, limits: ['api'] }],
-      limits: { api: { key: 'ip', rate: '1/1s', algorithm: 'token-bucket', wait: '10s' } },
+      limits: { api: { key: 'ip', rate: '1/1s', algorithm: 'token-bucket', wait: '3s' } },
     });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
@@ -85,6 +85,8 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     await Promise.all([1, 2, 3].map(() => request({ port: gateway.port })));
     await shows(page, '#delays', /^Wait for api: median .*, p99 [\d.]+ s\. Added latency: median/);
+    const p99 = /p99 ([\d.]+) s/.exec(await textOf(page, '#longest-wait'))?.[1];
+    assert.ok(Number(p99) <= 3, `the estimate of ${p99} s exceeds the wait of the limit`);
 
     const row = await page.locator('#charts').boundingBox();
     assert.deepEqual(await page.locator('#requests-panel').boundingBox(), row);
