@@ -6,7 +6,7 @@ import { createServer } from './admin-server.ts';
 import { crowdRoutes } from './routes/crowd-routes.ts';
 import { pageRoutes, snapshotRoutes } from './routes/dashboard-routes.ts';
 import { healthRoutes, metricsRoutes, openApiRoutes } from './routes/health-routes.ts';
-import { explainRoutes, keyRoutes, limitRoutes } from './routes/limit-routes.ts';
+import { banRoutes, explainRoutes, keyRoutes, limitRoutes } from './routes/limit-routes.ts';
 import { peerRoutes } from './routes/peer-routes.ts';
 import { recordRoutes } from './routes/record-routes.ts';
 import { reloadRoutes } from './routes/reload-routes.ts';
@@ -34,6 +34,7 @@ export async function createAdmin(deps: AdminDeps): Promise<Admin> {
   metricsRoutes(app, deps);
   limitRoutes(app, deps);
   keyRoutes(app, deps);
+  banRoutes(app, deps);
   recordRoutes(app, deps);
   upstreamRoutes(app, deps);
   peerRoutes(app, deps);

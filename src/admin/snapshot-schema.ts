@@ -10,7 +10,7 @@ import { Type } from 'typebox';
 import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
 import { CrowdGroup, CrowdSchema } from './routes/crowd-routes.ts';
 import { PeersReport } from './routes/peer-routes.ts';
-import { LeadingClientSchema, TopSchema } from './routes/top-routes.ts';
+import { LeadingClientSchema, TopWithBansSchema } from './routes/top-routes.ts';
 import { ServerReport } from './routes/upstream-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
 import {
@@ -42,7 +42,7 @@ const Limit = Type.Object({
     ),
   ),
   top: Type.Optional(
-    Type.Object(TopSchema.properties, {
+    Type.Object(TopWithBansSchema.properties, {
       description:
         'Busiest keys on the instances in `fleet`, or else on this instance. ' +
         'Left out if other limits are busier: use GET /v1/top.',

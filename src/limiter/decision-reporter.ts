@@ -3,7 +3,7 @@ import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.
 import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';
-import type { Demands } from './demands/demands.ts';
+import type { Demand, Demands } from './demands/demands.ts';
 import type { MissingKeyLog } from './demands/missing-key-log.ts';
 import type { Evaluation } from './evaluation.ts';
 import type { Limit } from './limit.ts';
@@ -61,6 +61,16 @@ export class DecisionReporter {
 
       const decision = decisionLabelOf(applied);
       if (decision !== undefined) this.#count(limit, decision, trace);
+    }
+  }
+
+  /** Lists the keys that a refusal by `deny` has just banned. Other refusals are in no list. */
+  reportBansByDeny(demands: readonly Demand[], route?: string): void {
+    for (const { limit, key, keyId } of demands) {
+      const top = this.#top.of(limit.name);
+      top.countDenied(keyId, route === '' ? undefined : route);
+      top.markBanned(keyId);
+      if (limit.key.hasNames) top.learnName(keyId, key, limit.key);
     }
   }
 

@@ -33,6 +33,13 @@ export interface KeyAdmin {
    */
   reset(limit: string, key: string): Promise<boolean | undefined>;
   /**
+   * Ends the ban of a key, and keeps its quota. Returns whether the key was banned, or `undefined`
+   * for an unknown limit.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  endBan(limit: string, key: string): Promise<boolean | undefined>;
+  /**
    * Ends the bans of an address, or of a network that limits count as one key. Keeps all quotas,
    * and the bans of keys with several parts. Returns the names of the limits that had a ban.
    *
@@ -103,6 +110,14 @@ export class LimitKeys implements KeyAdmin {
     // The ban ends last, because a denial by a full counter could start the next ban.
     const wereBanned = await Promise.all(keys.map((key) => endBan(limit, key)));
     return existed.includes(true) || wereBanned.includes(true);
+  }
+
+  async endBan(name: string, text: string): Promise<boolean | undefined> {
+    const limit = this.#limits.get(name)?.();
+    if (limit === undefined) return undefined;
+
+    const wereBanned = await Promise.all(keysMeantBy(text, limit).map((key) => endBan(limit, key)));
+    return wereBanned.includes(true);
   }
 
   async endBans(address: string): Promise<readonly string[]> {

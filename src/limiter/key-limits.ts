@@ -89,7 +89,7 @@ export class KeyLimits {
 
   #report(evaluation: Evaluation): Evaluation {
     try {
-      if (evaluation.hasBans) evaluation.countDenials();
+      if (evaluation.hasBans) this.#reporter.reportBansByDeny(evaluation.countDenials());
       this.#reporter.reportEvaluation(evaluation);
       return evaluation;
     } catch (error) {

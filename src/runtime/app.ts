@@ -159,6 +159,7 @@ export class App {
       keys: {
         peek: (limit, key) => limiter.limits.keys.peek(limit, key),
         reset: (limit, key) => limiter.limits.keys.reset(limit, key),
+        endBan: (limit, key) => limiter.limits.keys.endBan(limit, key),
         endBans: (address) => limiter.limits.keys.endBans(address),
         remainingBanMs: (limit, key) => limiter.limits.keys.remainingBanMs(limit, key),
         quotaOf: (...query) => limiter.limits.keys.quotaOf(...query),

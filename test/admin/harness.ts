@@ -107,6 +107,7 @@ export async function startAdmin({
       peek: async () => [],
       reset: async () => false,
       remainingBanMs: async () => 0,
+      endBan: async () => false,
       endBans: async () => [],
       quotaOf: () => undefined,
     },

@@ -17,6 +17,7 @@ describe('the OpenAPI document', () => {
       'DELETE /v1/customers/{client}',
       'DELETE /v1/exempt/{client}',
       'DELETE /v1/limits/{limit}/keys/{key}',
+      'DELETE /v1/limits/{limit}/keys/{key}/ban',
       'DELETE /v1/limits/{limit}/overrides/{key}',
       'GET /',
       'GET /healthz',

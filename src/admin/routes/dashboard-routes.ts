@@ -11,6 +11,7 @@ import { problems } from '../openapi-problems.ts';
 import { packageFiles } from '../page/package-files.ts';
 import { asIs, content } from '../schemas.ts';
 import { snapshot } from '../snapshot.ts';
+import { withRemainingBans } from '../snapshot-bans.ts';
 import { Snapshot } from '../snapshot-schema.ts';
 
 /**
@@ -189,7 +190,12 @@ export function snapshotRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ query, may }) => {
       const fleet = query.fleet === 'false' ? undefined : await fleetView?.read();
-      return { ...snapshot(deps, fleet, query.limit), scopes: [...may] };
+      const state = snapshot(deps, fleet, query.limit);
+      const hasOtherInstances = fleet !== undefined && fleet.instances > 1;
+      const limits = await Promise.all(
+        state.limits.map((limit) => withRemainingBans(limit, deps.keys, hasOtherInstances)),
+      );
+      return { ...state, limits, scopes: [...may] };
     },
   );
 }

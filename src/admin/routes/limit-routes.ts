@@ -89,6 +89,41 @@ const Counter = Type.Object({
 
 const BannedMs = Type.Number({ description: 'Rest of the ban of the key, also in shadow mode.' });
 
+/** Adds the route that ends the ban of a key. */
+export function banRoutes(app: AdminApp, deps: AdminDeps): void {
+  app.delete(
+    '/v1/limits/:limit/keys/:key/ban',
+    {
+      config: { access: 'page', scopes: ['block'] },
+      schema: {
+        tags: ['limits'],
+        operationId: 'endBan',
+        summary: 'End the ban of a key',
+        description: 'Resets no quota, so further denials can ban the key again.',
+        params: Params,
+        response: {
+          200: Type.Object(
+            {
+              limit: LimitName,
+              key: Type.String(),
+              wasBanned: Type.Boolean({ description: 'Whether the key had a ban.' }),
+            },
+            { description: 'The key is not banned.' },
+          ),
+          ...problems(400, 401, 404, 503),
+        },
+      },
+    },
+    async ({ params: { limit, key }, by }) => {
+      const wasBanned = await orUnavailable(deps.keys.endBan(limit, key));
+      if (wasBanned === undefined) throw new ProblemError(unknownLimit(limit, deps));
+      // The log leaves out the key, which may be a credential.
+      if (wasBanned) deps.logger.info({ by, limit }, 'ban ended');
+      return { limit, key, wasBanned };
+    },
+  );
+}
+
 /** Adds the routes that read and reset the counters at `/v1/limits/:limit/keys/:key`. */
 export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.get(

@@ -90,6 +90,23 @@ export const TopSchema = Type.Object({
   ),
 });
 
+/** The schema of the busiest keys in a snapshot, which also has the current state of their bans. */
+export const TopWithBansSchema = Type.Object({
+  ...TopSchema.properties,
+  denied: Type.Array(
+    Type.Object({
+      ...DeniedKey.properties,
+      bannedMs: Type.Optional(
+        Type.Number({
+          description:
+            'Milliseconds left of the ban that `banned` reports, or 0 if it has ended. ' +
+            'Left out in shadow mode, and if this instance cannot read the ban.',
+        }),
+      ),
+    }),
+  ),
+});
+
 /** The schema of a client that stands out for an upstream. */
 export const LeadingClientSchema = Type.Object({
   limit: Type.Optional(Type.String({ description: 'Without it, the key is an address.' })),

@@ -39,7 +39,7 @@ function scopesFor(method: string, path: string): readonly AdminScope[] {
   const scopes: AdminScope[] = [];
   if (['GET', 'HEAD'].includes(method) || path === '/v1/explain') scopes.push('read');
   if (path.startsWith('/v1/customers')) scopes.push('customers');
-  if (path.startsWith('/v1/blocked')) scopes.push('block');
+  if (path.startsWith('/v1/blocked') || path.endsWith('/ban')) scopes.push('block');
   return scopes;
 }
 

@@ -94,6 +94,48 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
+  it('lifts a ban, and resets no quota', async () => {
+    await using app = await startWith({ rate: '1/1h', ban: '2h' });
+    await send(app, 'ada', 2);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/overview`);
+    const { page, errors } = watched;
+
+    await page.click('#throttled .key');
+    await expectText(page, '#client-quota', /^Banned for another .*, until 20.* UTC/);
+    await page.click('#client-lift');
+    await expectText(page, '#client-quota', /^0 of 1 left/);
+    assert.equal(await page.isVisible('#client-lift'), false);
+    await expectText(page, '#throttled', /1 request(?!, banned)/);
+    assert.deepEqual(errors, []);
+  });
+
+  it('lists the ban of a trap before its client comes back', async () => {
+    const trap = { match: { path: '/.env' }, deny: true, ban: '2h' };
+    await using app = await startWith(trap);
+    await request({ port: app.port, path: '/.env', headers: { 'x-api-key': 'ada' } });
+    await using watched = await openPage(browser, `${app.adminUrl}/#/overview`);
+    const { page, errors } = watched;
+
+    await expectText(page, '#throttled', /1 request, banned for \d/);
+    await page.click('#throttled .key');
+    await page.click('#client-lift');
+    await expectText(page, '#throttled', /1 request(?!, banned)/);
+    assert.deepEqual(await send(app, 'ada', 1), [200]);
+    assert.deepEqual(errors, []);
+  });
+
+  it('does not show the ban of a shadow limit as a ban', async () => {
+    await using app = await startWith({ rate: '1/1h', ban: '2h', mode: 'shadow' });
+    await send(app, 'ada', 2);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
+    const { page } = watched;
+
+    await page.click('#limit .key');
+    await expectText(page, '#client-quota', /^Would be banned/);
+    assert.equal(await page.isVisible('#client-lift'), false);
+    assert.equal(await page.locator('#throttled li').count(), 0);
+  });
+
   it('sets the maximum of a concurrency limit, and blocks nobody by the Enter key', async () => {
     await using app = await startWith({ algorithm: 'concurrency', max: 8 });
     await send(app, 'ada', 1);

@@ -1,6 +1,6 @@
 /**
- * The dialog of a client. It shows the remaining quota, and can reset it, give the client another
- * rate, and block or exempt the client. It also blocks a network or a user agent.
+ * The dialog of a client. It shows the remaining quota, and can reset it, lift a ban, give the
+ * client another rate, and block or exempt the client. It also blocks a network or a user agent.
  */
 import { ApiError, callApi } from './api.js';
 import { changeList } from './clients.js';
@@ -30,6 +30,7 @@ import { OwnRate } from './own-rate.js';
 const dialog = /** @type {HTMLDialogElement} */ (byId('client'));
 const ofKey = byId('client-key');
 const quota = byId('client-quota');
+const ban = byId('client-ban');
 const error = byId('client-error');
 const client = /** @type {HTMLInputElement} */ (byId('c-client'));
 const form = /** @type {HTMLFormElement} */ (byId('client-form'));
@@ -55,6 +56,8 @@ const NOT_CONFIRMED = 409;
 let path = '';
 /** The IP address in the key that is shown. It is empty if the key is no address. */
 let ip = '';
+/** The mode of the limit whose key is shown. */
+let mode = 'enforce';
 
 /**
  * Returns the key under which a limit would count all clients together. A client can have the name
@@ -114,6 +117,11 @@ export function clientDialog() {
   });
   byId('client-reset').addEventListener('click', () => {
     changeKey(() => callApi(path, undefined, 'DELETE'));
+  });
+  byId('client-lift').addEventListener('click', () => {
+    changeKey(() => callApi(`${path}/ban`, undefined, 'DELETE'));
+    // The button disappears with the ban, and the keyboard focus must stay in the dialog.
+    byId('client-close').focus();
   });
 
   client.addEventListener('input', forgetClient);
@@ -228,6 +236,8 @@ function openClient(title, limit, key = '') {
     path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${encodeURIComponent(key)}`;
     ip = /^(?:ip=)?([\d.]+|[\da-f:]+:[\da-f:]*)(?:\/\d+)?$/.exec(key)?.[1] ?? '';
     byId('client-explain').hidden = ip === '';
+    mode = limit.mode;
+    ban.hidden = true;
     quota.replaceChildren();
     ownRate.open(limit, key);
     void attempt(showQuota);
@@ -242,7 +252,8 @@ async function showQuota() {
   // The user has opened another key in the meantime.
   if (requested !== path) return;
 
-  quota.replaceChildren(...stateItems(state));
+  quota.replaceChildren(...stateItems(state, mode));
+  ban.hidden = state.bannedMs === undefined || mode === 'shadow';
   ownRate.show(state.counters, state.override);
 }
 

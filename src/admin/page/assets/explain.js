@@ -1,7 +1,7 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
 import { callApi } from './api.js';
 import { byId, el, setText } from './dom.js';
-import { count, isBudget, money, plural, secondsText, span } from './format.js';
+import { count, isBudget, money, plural, secondsText, span, untilText } from './format.js';
 
 /**
  * @typedef {object} ExplainedLimit
@@ -207,8 +207,8 @@ function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRa
  * @param {ExplainedLimit} limit
  * @param {KeyState} state
  */
-function quotaList({ policies }, state) {
-  if (state.counters.length > 0) return el('ul', { class: 'counters' }, ...stateItems(state));
+function quotaList({ policies, mode }, state) {
+  if (state.counters.length > 0) return el('ul', { class: 'counters' }, ...stateItems(state, mode));
   if (policies.length === 0) return el('p', {}, 'Unlimited for this key.');
   return el('ul', { class: 'counters' }, ...policies.map((policy) => el('li', {}, policy)));
 }
@@ -222,11 +222,16 @@ function counterNamesLine(names) {
 /**
  * Lists the ban of a key, if it has one, and its counters.
  * @param {KeyState} state
+ * @param {string} mode the mode of the limit
  */
-export function stateItems({ counters, bannedMs }) {
+export function stateItems({ counters, bannedMs }, mode) {
   const items = counters.map(counterItem);
   if (bannedMs === undefined) return items;
-  return [el('li', {}, `Banned for another ${span(bannedMs + 999)}`), ...items];
+
+  const left = `for another ${span(bannedMs + 999)}`;
+  const end = untilText(new Date(Date.now() + bannedMs).toISOString());
+  const ban = mode === 'shadow' ? `Would be banned ${left}` : `Banned ${left}, ${end}`;
+  return [el('li', {}, ban), ...items];
 }
 
 /** @param {Counter} counter */

@@ -1,7 +1,7 @@
 /** Who is throttled: by which limits, on which routes, and since when. */
 import { isGlobalKey, KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { listed, plural, timeOf } from './format.js';
+import { listed, plural, span, timeOf } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot-schema.ts').SnapshotLimit} Limit */
@@ -9,6 +9,8 @@ import { listed, plural, timeOf } from './format.js';
 /** @typedef {ReturnType<typeof clientOf>} Client */
 
 const ROWS = 6;
+/** A trap bans at the first request, so banned clients get further rows after the busiest. */
+const EXTRA_ROWS_FOR_BANS = 3;
 
 class Row {
   #key = new KeyButton();
@@ -18,14 +20,16 @@ class Row {
 
   /** @param {Client & { readonly at: string }} client */
   show({ denied, requests, isExact, at }) {
-    const [first] = denied;
+    // The dialog of the client opens for the limit that has banned it.
+    const longestBan = longestBanOf(denied);
+    const first = longestBan ?? denied[0];
     if (first === undefined) return;
 
     const { limit, ...key } = first;
     const [since] = denied.flatMap((entry) => entry.since ?? []).toSorted();
     const routes = [...new Set(denied.flatMap((entry) => entry.routes ?? []))];
     this.#key.show(limit, key);
-    const ban = denied.some(({ banned }) => banned) ? ', banned' : '';
+    const ban = longestBan ? `, ${banText(longestBan)}` : '';
     setText(this.#times, `${isExact ? '' : 'at least '}${plural(requests, 'request')}${ban}`);
     const time = since && `since ${timeOf(since, at)}`;
     const hasManyRoutes = denied.some((by) => by.limit.routes.length > 1);
@@ -54,10 +58,26 @@ export class Throttled {
     const clients = [...Map.groupBy(ofClients, ({ key }) => key).values()]
       .map(clientOf)
       .toSorted((a, b) => b.requests - a.requests);
-    this.#rows.show(clients.slice(0, ROWS).map((client) => ({ ...client, at })));
+    const otherBanned = clients.slice(ROWS).filter(({ denied }) => longestBanOf(denied));
+    const shown = [...clients.slice(0, ROWS), ...otherBanned.slice(0, EXTRA_ROWS_FOR_BANS)];
+    this.#rows.show(shown.map((client) => ({ ...client, at })));
     const notes = [...shared.map(sharedText), noteOf(snapshot, all.length > 0)];
     setText(this.#none, notes.join(' ').trim());
   }
+}
+
+/**
+ * Returns the entry of the limit whose ban of a client ends last, unless all bans have ended.
+ * @param {readonly Denied[]} denied
+ */
+function longestBanOf(denied) {
+  const bans = denied.filter(({ banned, bannedMs }) => banned && bannedMs !== 0);
+  return bans.toSorted((a, b) => (b.bannedMs ?? 0) - (a.bannedMs ?? 0))[0];
+}
+
+/** @param {Denied} denied by a limit that has banned the client */
+function banText({ bannedMs }) {
+  return bannedMs === undefined ? 'banned' : `banned for ${span(bannedMs + 999)}`;
 }
 
 /** @param {Denied} denied by a key that all clients share */
