@@ -1,8 +1,10 @@
 /** Reads and resets the counters of a key, for the admin API and for routes with `usage`. */
+import type { Policy } from '../algorithms/policy.ts';
 import type { KeySource } from '../config/config.ts';
 import type { Period } from '../core/calendar.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
+import { calendarUnitOf, formatDuration } from '../core/units.ts';
 import type { KeyReader } from '../request/keys/key.ts';
 import type { Check, CounterView } from '../sharing/strategy.ts';
 import type { Ban } from './bans/ban.ts';
@@ -18,9 +20,14 @@ export interface KeyAdmin {
   /**
    * Returns the counters of a key, or `undefined` for an unknown limit.
    *
+   * @param customers what identifies the customer of a request
    * @throws StoreError if the store is unavailable
    */
-  peek(limit: string, key: string): Promise<readonly KeyCounterView[] | undefined>;
+  peek(
+    limit: string,
+    key: string,
+    customers?: readonly KeySource[],
+  ): Promise<readonly KeyCounterView[] | undefined>;
   /**
    * Returns the milliseconds for which a key is still banned, or 0 if it is not.
    *
@@ -61,16 +68,29 @@ export interface KeyAdmin {
 }
 
 /** One counter of a key, as the admin API shows it. */
-export interface KeyCounterView extends CounterView {
+export type KeyCounterView = QuotaView | UsedView;
+
+/** A counter of a key whose plan is certain. */
+export interface QuotaView extends CounterView {
   /** A description such as `100/1m sliding-window, 36 buckets`. */
   readonly policy: string;
   readonly limit: number;
 }
 
+/** A counter of a key whose plan only a request can reveal. */
+interface UsedView extends Omit<CounterView, 'remaining'> {
+  readonly used: number;
+  /** The window as a rate writes it, such as `1mo`. Requests in flight have none. */
+  readonly window?: string;
+  /** It is set if the units are millionths of a dollar. */
+  readonly currency?: 'USD';
+  readonly limit?: never;
+  readonly remaining?: never;
+}
+
 /**
  * Accepts keys as shown by `explain`, or their IDs (see key.ts). The ID of a credential does not
- * match overrides with a pattern such as `partner-*`, so `peek` shows the rates of the limit for
- * it.
+ * match overrides with a pattern such as `partner-*`, so `peek` shows only what it has used.
  */
 export class LimitKeys implements KeyAdmin {
   readonly #limits: ReadonlyMap<string, () => Limit>;
@@ -79,11 +99,16 @@ export class LimitKeys implements KeyAdmin {
     this.#limits = limits;
   }
 
-  async peek(name: string, text: string): Promise<readonly KeyCounterView[] | undefined> {
+  async peek(
+    name: string,
+    text: string,
+    customers: readonly KeySource[] = [],
+  ): Promise<readonly KeyCounterView[] | undefined> {
     const limit = this.#limits.get(name)?.();
     if (limit === undefined) return undefined;
 
-    const views = await Promise.all(keysMeantBy(text, limit).map((key) => viewsOf(limit, key)));
+    const keys = keysMeantBy(text, limit);
+    const views = await Promise.all(keys.map((key) => viewsOf(limit, key, customers)));
     return views.find((counters) => counters.some(({ present }) => present)) ?? views[0];
   }
 
@@ -189,13 +214,40 @@ async function endBan(limit: Limit, key: string): Promise<boolean> {
   return strategy.reset(banCheckOf(target, ban.rate));
 }
 
-async function viewsOf(limit: Limit, key: string): Promise<KeyCounterView[]> {
-  const counters = await readCounters(limit, key, limit.plans.ofKey(key));
+async function viewsOf(
+  limit: Limit,
+  key: string,
+  customers: readonly KeySource[],
+): Promise<KeyCounterView[]> {
+  const plan = limit.plans.ofLookup(key, customers);
+  if (plan === undefined) {
+    return Promise.all(limit.plans.largestRatesOf(key).map((rate) => readUsed(limit, key, rate)));
+  }
+
+  const counters = await readCounters(limit, key, plan);
   return counters.map(({ rate, view }) => ({
     policy: rate.description,
     limit: rate.policy.limit,
     ...view,
   }));
+}
+
+async function readUsed(limit: Limit, key: string, rate: PlannedRate): Promise<UsedView> {
+  const { remaining, resetMs, present } = await limit.strategy.peek(checkOf(limit, rate, key));
+  const { policy, capacity } = rate;
+  return {
+    used: capacity - remaining,
+    ...(policy.algorithm !== 'concurrency' && { window: windowOf(policy) }),
+    ...(limit.isMoney && { currency: 'USD' }),
+    resetMs,
+    present,
+  };
+}
+
+function windowOf({ algorithm, windowMs }: Exclude<Policy, { algorithm: 'concurrency' }>): string {
+  return algorithm === 'calendar-window'
+    ? `1${calendarUnitOf(windowMs)}`
+    : formatDuration(windowMs);
 }
 
 /** One rate of a plan, and the state of its counter for one key. */

@@ -16,8 +16,9 @@ import type {
   RecordEnd,
 } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
+import { isCredential } from '../request/credential-sources.ts';
 import type { KeyReader } from '../request/keys/key.ts';
-import { hasHash, hashLong } from '../request/keys/key-hash.ts';
+import { HASHED, hasHash, hashLong } from '../request/keys/key-hash.ts';
 import { claimsFor, readerOf } from '../request/keys/key-sources.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import type { OverrideLookup } from './overrides.ts';
@@ -37,6 +38,8 @@ export interface PlanDeps {
 
 /** Unknown plans are only logged up to this number of names. */
 const MAX_PLANS = 1_000;
+/** The prefix of a team in a key whose part has another source first. */
+const TEAM_TAG = 'customer:team=';
 
 /**
  * Finds the plan of a key. The most specific one applies: its record, an override, the plan of the
@@ -48,9 +51,10 @@ export class Plans {
   readonly #config: LimitConfig;
   /** Whether the limit counts by team. All members of a team share its billing period. */
   readonly #isTeam: boolean;
+  readonly #hasCalendar: boolean;
   readonly #key: KeyReader;
   readonly #deps: PlanDeps;
-  /** Finds the customer whom a key names. Only limits that follow a calendar need it. */
+  /** Finds the customer whom a key names. */
   readonly #ownerOf: OwnerLookup | undefined;
   readonly #overrides: OverrideLookup<PlanAt | undefined>;
   /** The overrides whose keys have another ID in the usage list, such as those with a tag. */
@@ -72,7 +76,8 @@ export class Plans {
     this.#key = key;
     this.#deps = deps;
     const hasCalendar = usageUnitOf(config) !== undefined;
-    this.#ownerOf = hasCalendar && records ? ownerLookup(config.key, records) : undefined;
+    this.#hasCalendar = hasCalendar;
+    this.#ownerOf = records && ownerLookup(config.key, records);
     this.own = compilePlan(config, { deny: config.deny }, undefined, clock);
     this.#named = new Map(
       [...config.plans].map(([name, numbers]) => [
@@ -100,7 +105,7 @@ export class Plans {
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 
-  /** Returns the plan if only the key is known, as for an application or an operator. */
+  /** Returns the plan if only the key is known, as for an application. */
   ofKey(key: string, givenName?: string): Plan {
     const { records } = this.#deps;
     const customer = records && customerWith(key, this.#config, records);
@@ -117,7 +122,7 @@ export class Plans {
    */
   #firstDayOf(key: string, sender?: Customer): number | undefined {
     if (this.#isTeam) return undefined;
-    if (this.#deps.records?.size === 0) return sender?.firstDay;
+    if (!this.#hasCalendar || this.#deps.records?.size === 0) return sender?.firstDay;
 
     const owner =
       this.#ownerOf?.(this.#key.asInRecords(key)) ?? this.#ownerOf?.(this.#key.idOf(key));
@@ -145,20 +150,91 @@ export class Plans {
     return plan?.(this.#firstDayOf(id));
   }
 
-  /** Returns the plan of an ID that matches no override, if it is certain. */
-  #customerPlanOf(id: string, customers: readonly KeySource[]): PlanAt | undefined {
-    const { key, overrides, plan: planSources } = this.#config;
+  /**
+   * Returns the plan of a key that an operator looks up, or `undefined` if only a request can
+   * reveal it.
+   *
+   * @param customers what identifies the customer of a request
+   */
+  ofLookup(key: string, customers: readonly KeySource[]): Plan | undefined {
+    const override = this.#recordOf(key) ?? this.#overrides(key);
+    if (override === undefined && this.#named.size > 0 && this.#hidesRecord(key)) return undefined;
+
+    const plan = override ?? this.#customerPlanOf(key, customers);
+    return plan?.(this.#firstDayOf(key));
+  }
+
+  /** Returns whether a key can be the hash of a credential and its tag, which finds no record. */
+  #hidesRecord(key: string): boolean {
+    return hasHash(key) && this.#config.key.some((sources) => sources.findIndex(isCredential) > 0);
+  }
+
+  /** Returns the plan of a key or an ID that matches no override, if it is certain. */
+  #customerPlanOf(key: string, customers: readonly KeySource[]): PlanAt | undefined {
+    const { key: parts, overrides } = this.#config;
     // The credential behind a hash may match a pattern such as `partner-*`.
     const hasPattern = overrides.some(({ key }) => key.includes('*') && !hasHash(key));
-    if (hasPattern && hasHash(id)) return undefined;
+    if (hasPattern && hasHash(key)) return undefined;
     if (this.#named.size === 0) return this.own;
 
-    const name = this.#ownerOf?.(id)?.plan;
+    const team = this.#teamIn(key);
+    if (team !== undefined) return this.#planOfTeam(team);
+
+    const name = this.#ownerOf?.(this.#key.asInRecords(key))?.plan;
     if (name !== undefined) return this.#planNamed(name);
 
-    const keySources = key.flat().map(formatSource);
+    // A long key is hashed as a whole, which hides its customer or team.
+    if (HASHED.test(key) && (parts.length > 1 || this.#isTeam)) return undefined;
+
+    const keySources = parts.flat().map(formatSource);
     const namesCustomer = customers.some((source) => keySources.includes(formatSource(source)));
-    return namesCustomer && planSources === undefined ? this.own : undefined;
+    return namesCustomer ? this.#planWithoutName() : undefined;
+  }
+
+  /** Returns the part of a key that can be a team, without its tag. */
+  #teamIn(key: string): string | undefined {
+    const texts = key.split(',');
+    for (const [i, sources] of this.#config.key.entries()) {
+      const text = texts[i];
+      const position = sources.findIndex(({ kind }) => kind === 'customer');
+      if (text === undefined || position < 0) continue;
+
+      // A hash is a long team only if no other source can have produced it.
+      const isFromFirstSource = sources.length === 1 || !text.includes('=');
+      if (position === 0 && isFromFirstSource) return text;
+      if (text.startsWith(TEAM_TAG)) return text.slice(TEAM_TAG.length);
+    }
+    return undefined;
+  }
+
+  /** Returns the plan of a team if it has customers, and all of them get the same plan. */
+  #planOfTeam(team: string): PlanAt | undefined {
+    const names = this.#deps.records?.plansOfTeam(team) ?? [];
+    const [first, ...others] = names.map((name) =>
+      name === undefined ? this.#planWithoutName() : this.#planNamed(name),
+    );
+    return others.every((plan) => plan === first) ? first : undefined;
+  }
+
+  /** Returns the plan of a caller whose record names none, unless its requests can name one. */
+  #planWithoutName(): PlanAt | undefined {
+    return this.#config.plan === undefined ? this.own : undefined;
+  }
+
+  /**
+   * Returns the rate with the largest capacity for each counter of requests that the key may have.
+   * A smaller rate would hide the units that exceed it.
+   */
+  largestRatesOf(key: string): readonly PlannedRate[] {
+    const firstDay = this.#firstDayOf(key);
+    const largest = new Map<string, PlannedRate>();
+    for (const rate of this.#all.flatMap((planAt) => planAt(firstDay).rates ?? [])) {
+      const known = largest.get(rate.counterPrefix);
+      if (known === undefined || rate.capacity > known.capacity) {
+        largest.set(rate.counterPrefix, rate);
+      }
+    }
+    return [...largest.values()];
   }
 
   /**

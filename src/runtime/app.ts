@@ -157,7 +157,7 @@ export class App {
       history,
       metricsPath: config.rateLimitService?.metricsPath,
       keys: {
-        peek: (limit, key) => limiter.limits.keys.peek(limit, key),
+        peek: (...query) => limiter.limits.keys.peek(...query),
         reset: (limit, key) => limiter.limits.keys.reset(limit, key),
         endBan: (limit, key) => limiter.limits.keys.endBan(limit, key),
         endBans: (address) => limiter.limits.keys.endBans(address),

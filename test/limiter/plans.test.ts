@@ -101,7 +101,8 @@ describe('the plan of a customer', () => {
 
   it('is shown with the key', async () => {
     const { records, compiled } = plans();
-    assert.equal((await compiled.keys.peek('per-client', 'a'))?.[0]?.limit, 10);
+    // Until a record names the plan, a request can name it in a header.
+    assert.equal((await compiled.keys.peek('per-client', 'a', [API_KEY]))?.[0]?.limit, undefined);
     const client = parseClient('header:x-api-key=a');
     await records.put([
       { kind: 'customer', client: 'value' in client ? client.value : '', value: { plan: 'pro' } },

@@ -7,7 +7,7 @@
 import { isIP } from 'node:net';
 import { Type } from 'typebox';
 import type { Config } from '../../config/config.ts';
-import { withAlternatives } from '../../config/config.ts';
+import { customersOf, withAlternatives } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
 import { reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
 import { suggest } from '../../core/text/suggest.ts';
@@ -78,9 +78,24 @@ const Params = Type.Object({
 });
 
 const Counter = Type.Object({
-  policy: Type.String({ description: '100/1m sliding-window, 36 buckets' }),
-  limit: Type.Number({ description: 'Units per window, or in flight.' }),
-  remaining: Type.Number({ description: 'Units left.' }),
+  policy: Type.Optional(Type.String({ description: '100/1m sliding-window, 36 buckets' })),
+  limit: Type.Optional(Type.Number({ description: 'Units per window, or in flight.' })),
+  remaining: Type.Optional(Type.Number({ description: 'Units left.' })),
+  used: Type.Optional(
+    Type.Number({
+      description:
+        'Replaces `policy`, `limit` and `remaining` if only a request can reveal the plan of ' +
+        'the key: the units used, as the largest plan counts them.',
+    }),
+  ),
+  window: Type.Optional(
+    Type.String({
+      description: 'The window of `used`, such as `1mo`. Absent for units in flight.',
+    }),
+  ),
+  currency: Type.Optional(
+    Type.Literal('USD', { description: 'Only if `used` is in millionths of a dollar.' }),
+  ),
   resetMs: Type.Number({
     description: 'Milliseconds until all units are available if none is used.',
   }),
@@ -154,7 +169,8 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
       },
     },
     async ({ params: { limit, key } }) => {
-      const counters = await orUnavailable(deps.keys.peek(limit, key));
+      const customers = customersOf(deps.config());
+      const counters = await orUnavailable(deps.keys.peek(limit, key, customers));
       if (counters === undefined) throw new ProblemError(unknownLimit(limit, deps));
 
       const id = deps.recordId(limit, key);

@@ -54,7 +54,7 @@ const Row = Type.Object({
     Type.Integer({
       description:
         'The units that the key may use. Only for a current period, without `by=model`, and if ' +
-        'the key is limited and shows its plan.',
+        'the key is limited and its plan is certain.',
     }),
   ),
   percentUsed: Type.Optional(

@@ -20,6 +20,7 @@ import type { RecordReplica } from './record-replica.ts';
 import { hasExpired, RECORDS_PER_TURN } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore } from './record-store.ts';
+import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
 /** Obsolete records are removed only daily, because all instances then sync completely. */
@@ -53,6 +54,8 @@ export class Records {
   };
   /** The values of overrides by limit and key. */
   readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
+  /** Only the admin API needs this index, so it is built when it is first read. */
+  #teams: TeamIndex | undefined;
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
@@ -167,6 +170,20 @@ export class Records {
     return this.#unlessExpired(this.#clients[kind].get(client));
   }
 
+  /**
+   * Returns the distinct names of the plans that the customers of a team have. The name is
+   * `undefined` for customers without a plan.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  plansOfTeam(team: string): (string | undefined)[] {
+    if (this.#teams === undefined) {
+      this.#teams = new TeamIndex();
+      for (const [client, customer] of this.#clients.customer) this.#teams.add(client, customer);
+    }
+    return this.#teams.plansOf(team, (client) => this.ofClient('customer', client) !== undefined);
+  }
+
   /** Returns the override of a limit for the key with this ID. */
   overrideOf(limit: string, key: string): OverrideRecord | undefined {
     return this.#unlessExpired(this.#overrides.get(limit)?.get(key));
@@ -221,9 +238,20 @@ export class Records {
     if (id === undefined) return;
 
     if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
+    else if (id.kind === 'customer') this.#indexCustomer(id.client, value);
     else setOrDelete(this.#clients[id.kind], id.client, value);
 
     for (const listener of this.#listeners) listener(id);
+  }
+
+  #indexCustomer(client: string, value: RecordValue | null): void {
+    const customers = this.#clients.customer;
+    const former = customers.get(client);
+    if (former !== undefined) this.#teams?.remove(client, former);
+
+    setOrDelete(customers, client, value);
+    const current = customers.get(client);
+    if (current !== undefined) this.#teams?.add(client, current);
   }
 
   #overridesOf(limit: string): Map<string, OverrideRecord> {

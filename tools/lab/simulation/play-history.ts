@@ -1,4 +1,5 @@
 /** Plays a history in virtual time, and records what happened to each request. */
+import assert from 'node:assert/strict';
 import type { Config } from '../../../src/config/config.ts';
 import { periodAt } from '../../../src/core/calendar.ts';
 import { systemClock } from '../../../src/core/clock.ts';
@@ -7,7 +8,7 @@ import type { DecisionTrace } from '../../../src/core/telemetry.ts';
 import type { ClientRecordId } from '../../../src/customers/records/record.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
-import type { KeyCounterView } from '../../../src/limiter/key-admin.ts';
+import type { KeyCounterView, QuotaView } from '../../../src/limiter/key-admin.ts';
 import type { Passed, RequestDecision } from '../../../src/limiter/request-decision.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
 import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
@@ -54,7 +55,7 @@ export interface PlayedAction {
   readonly from: number;
   to: number;
   /** For reads. */
-  counters?: readonly KeyCounterView[] | undefined;
+  counters?: readonly QuotaView[] | undefined;
 }
 /** A block that an operator has set or lifted. */
 export interface PlayedBlock {
@@ -555,7 +556,10 @@ class Player {
     const address = addressOf(client);
     const done = (counters?: readonly KeyCounterView[]): void => {
       action.to = this.#now;
-      action.counters = counters;
+      action.counters = counters?.map((counter) => {
+        assert('policy' in counter, 'simulated limits have no plans, so each quota is certain');
+        return counter;
+      });
     };
     const work =
       event.do === 'read'

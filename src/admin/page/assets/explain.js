@@ -40,8 +40,14 @@ import { count, isBudget, money, plural, secondsText, span, untilText } from './
  */
 /**
  * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number,
- *   readonly resetMs: number }} Counter
+ *   readonly resetMs: number }} QuotaCounter
  */
+/**
+ * The counter of a key whose plan only a request can reveal.
+ * @typedef {{ readonly used: number, readonly window?: string,
+ *   readonly currency?: 'USD' }} UsedCounter
+ */
+/** @typedef {QuotaCounter | UsedCounter} Counter */
 /** @typedef {{ readonly counters: readonly Counter[], readonly bannedMs?: number }} KeyState */
 
 const error = byId('x-error');
@@ -208,9 +214,15 @@ function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRa
  * @param {KeyState} state
  */
 function quotaList({ policies, mode }, state) {
-  if (state.counters.length > 0) return el('ul', { class: 'counters' }, ...stateItems(state, mode));
+  const policyItems = policies.map((policy) => el('li', {}, policy));
+  if (state.counters.length > 0) {
+    // The explanation knows the plan of its request, even if the key alone does not reveal it.
+    const lacksPlan = state.counters.some((counter) => 'used' in counter);
+    const items = [...(lacksPlan ? policyItems : []), ...stateItems(state, mode)];
+    return el('ul', { class: 'counters' }, ...items);
+  }
   if (policies.length === 0) return el('p', {}, 'Unlimited for this key.');
-  return el('ul', { class: 'counters' }, ...policies.map((policy) => el('li', {}, policy)));
+  return el('ul', { class: 'counters' }, ...policyItems);
 }
 
 /** @param {readonly string[]} names the names of the counters in the store */
@@ -225,7 +237,7 @@ function counterNamesLine(names) {
  * @param {string} mode the mode of the limit
  */
 export function stateItems({ counters, bannedMs }, mode) {
-  const items = counters.map(counterItem);
+  const items = counters.map((each) => ('used' in each ? usedItem(each) : counterItem(each)));
   if (bannedMs === undefined) return items;
 
   const left = `for another ${span(bannedMs + 999)}`;
@@ -234,7 +246,18 @@ export function stateItems({ counters, bannedMs }, mode) {
   return [el('li', {}, ban), ...items];
 }
 
-/** @param {Counter} counter */
+/** @param {UsedCounter} counter */
+function usedItem({ used, window, currency }) {
+  const amount = currency === undefined ? count(used) : money(used);
+  return el(
+    'li',
+    {},
+    window === undefined ? `${amount} in flight` : `${amount} used in the window of ${window}`,
+    el('p', { class: 'quiet' }, 'The quota depends on the request.'),
+  );
+}
+
+/** @param {QuotaCounter} counter */
 function counterItem({ policy, limit, remaining, resetMs }) {
   const meter = el('meter', {
     min: '0',

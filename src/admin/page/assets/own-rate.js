@@ -63,7 +63,8 @@ export class OwnRate {
     this.#remove.hidden = override === undefined;
     setText(this.#state, override === undefined ? '' : overrideText(override));
 
-    const current = counters.map(({ policy, limit }) =>
+    const quotas = counters.filter((counter) => 'limit' in counter);
+    const current = quotas.map(({ policy, limit }) =>
       this.#isConcurrency ? limit : policy.split(' ')[0],
     );
     if (this.#rate.value === '') this.#rate.value = current.join(', ');

@@ -1,0 +1,48 @@
+/** Finds the plans in a team, without a search of all customers or of all members of the team. */
+import { hashLong } from '../../request/keys/key-hash.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
+import type { Customer } from './record.ts';
+
+/** The clients of one team by the name of their plan, which is `undefined` if they have none. */
+type Members = Map<string | undefined, Set<string>>;
+
+/** Groups customers by team and plan. An expired customer stays until its record is removed. */
+export class TeamIndex {
+  readonly #teams = new Map<string, Members>();
+
+  /** Adds a customer, if it has a team. */
+  add(client: string, { team, plan }: Customer): void {
+    if (team === undefined) return;
+
+    const members: Members = this.#teams.get(idOf(team)) ?? new Map();
+    const clients = members.get(plan) ?? new Set();
+    members.set(plan, clients.add(client));
+    this.#teams.set(idOf(team), members);
+  }
+
+  /** Removes a customer that was added with this record. */
+  remove(client: string, { team, plan }: Customer): void {
+    if (team === undefined) return;
+
+    const members = this.#teams.get(idOf(team));
+    const clients = members?.get(plan);
+    clients?.delete(client);
+    if (clients?.size === 0) members?.delete(plan);
+    if (members?.size === 0) this.#teams.delete(idOf(team));
+  }
+
+  /**
+   * Returns the names of the plans that the valid members of a team have.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  plansOf(team: string, isValid: (client: string) => boolean): (string | undefined)[] {
+    const members = [...(this.#teams.get(hashLong(team)) ?? [])];
+    return members.filter(([, clients]) => clients.values().some(isValid)).map(([plan]) => plan);
+  }
+}
+
+/** Returns the ID of the key that `customer:team` gives a team. */
+function idOf(team: string): string {
+  return hashLong(escapeValue(team));
+}
