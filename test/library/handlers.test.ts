@@ -26,6 +26,15 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
       assert.equal(denials[0]?.retryAfterMs, Number(denied.headers.get('Retry-After')) * 1_000);
     });
 
+    it('send a Unix time with the headers legacy-unix', async () => {
+      await using app = await serve(createLimiter({ rate: '1/1m', headers: 'legacy-unix' }), {});
+      const before = Date.now();
+      const { headers } = await fetch(app.url);
+
+      const resetAt = Number(headers.get('X-RateLimit-Reset')) * 1_000;
+      assert.ok(resetAt >= before + 60_000 && resetAt < Date.now() + 61_000, String(resetAt));
+    });
+
     it('let no request pass if the handler for denials throws', async () => {
       const textOf = (): string => assert.fail('a bug of the application');
       await using app = await serve(createLimiter({ rate: '1/1m' }), { textOf });

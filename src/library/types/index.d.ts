@@ -234,7 +234,7 @@ export interface LimiterOptions extends LimitOptions {
   /**
    * Rate limit headers of adapters. Default: `draft`, which are `RateLimit` and `RateLimit-Policy`
    */
-  readonly headers?: 'draft' | 'legacy' | 'both' | 'none';
+  readonly headers?: 'draft' | 'legacy' | 'legacy-unix' | 'both' | 'none';
   /** Default: warnings and errors go to `process.emitWarning`. */
   readonly logger?: Logger;
 }

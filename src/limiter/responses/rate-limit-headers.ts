@@ -24,6 +24,7 @@
 import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
 import type { HeaderStyle } from '../../config/config.ts';
+import type { Clock } from '../../core/clock.ts';
 import { formatMoney } from '../../core/money.ts';
 import { calendarUnitOf, formatDuration } from '../../core/units.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
@@ -127,6 +128,7 @@ export class RateLimitFields {
   /** The last budget that denies, in millionths of a dollar. Calendar rates are added last. */
   budget: { readonly quota: number; readonly remaining: number } | undefined = undefined;
   readonly #style: HeaderStyle;
+  readonly #clock: Clock;
   #policies = '';
   #available = '';
   // The most restrictive policy, for the legacy fields: one that denies, or the one with the
@@ -134,11 +136,12 @@ export class RateLimitFields {
   #share = Number.POSITIVE_INFINITY;
   #quota = 0;
   #remaining = 0;
-  #seconds = 0;
+  #resetMs = 0;
   #isMoney = false;
 
-  constructor(style: HeaderStyle) {
+  constructor(style: HeaderStyle, clock: Clock) {
     this.#style = style;
+    this.#clock = clock;
   }
 
   /** Adds policies that apply: one or more of {@link PolicyItem.policy}, joined with `, `. */
@@ -148,17 +151,18 @@ export class RateLimitFields {
 
   /** Adds a policy that allows the request, with the units left and the time until its reset. */
   addAllowing(item: PolicyItem, remaining: number, resetMs: number): void {
-    this.#add(item, remaining, item.timed ? wholeSeconds(resetMs) : 0, true);
+    this.#add(item, remaining, item.timed ? resetMs : 0, true);
   }
 
   /** Adds a policy that denies the request, with the units left and the time until a retry. */
   addDenying(item: PolicyItem, remaining: number, retryAfterMs: number): void {
     this.violated.push(item.name);
     if (item.isMoney) this.budget = { quota: item.quota, remaining: sfInteger(remaining) };
-    this.#add(item, remaining, retrySeconds(retryAfterMs), false);
+    // A denial always asks for a wait, as Retry-After does.
+    this.#add(item, remaining, Math.max(1, retryAfterMs), false);
   }
 
-  #add(item: PolicyItem, remaining: number, seconds: number, allowed: boolean): void {
+  #add(item: PolicyItem, remaining: number, resetMs: number, allowed: boolean): void {
     if (this.#style === 'none') return;
 
     const { refillMs, quota } = item;
@@ -166,20 +170,20 @@ export class RateLimitFields {
     if (allowed && refillMs > 0) {
       text += `;w=${wholeSeconds((Math.max(1, remaining) * refillMs) / quota)}`;
     } else if (item.timed || !allowed) {
-      text += `;w=${seconds}`;
+      text += `;w=${wholeSeconds(resetMs)}`;
     }
     if (item.isMoney) text += amountParameter(remaining);
     this.#available = this.#available === '' ? text : `${this.#available}, ${text}`;
     if (this.#style === 'draft') return;
 
     // If several policies deny, the one with the longest retry time is the most restrictive.
-    const share = allowed ? remaining / quota : -1 - seconds;
+    const share = allowed ? remaining / quota : -1 - resetMs;
     if (share >= this.#share) return;
 
     this.#share = share;
     this.#quota = quota;
     this.#remaining = remaining;
-    this.#seconds = seconds;
+    this.#resetMs = resetMs;
     this.#isMoney = item.isMoney;
   }
 
@@ -191,10 +195,13 @@ export class RateLimitFields {
       if (this.#policies !== '') out.push('RateLimit-Policy', this.#policies);
       if (this.#available !== '') out.push('RateLimit', this.#available);
     }
-    if ((style === 'legacy' || style === 'both') && this.#share !== Number.POSITIVE_INFINITY) {
+    const hasLegacy = style === 'legacy' || style === 'legacy-unix' || style === 'both';
+    if (hasLegacy && this.#share !== Number.POSITIVE_INFINITY) {
+      // Only the sum is rounded. Rounding its parts would make the time too early or too late.
+      const originMs = style === 'legacy-unix' ? this.#clock.now() : 0;
       out.push('X-RateLimit-Limit', String(this.#quota));
       out.push('X-RateLimit-Remaining', String(sfInteger(this.#remaining)));
-      out.push('X-RateLimit-Reset', String(this.#seconds));
+      out.push('X-RateLimit-Reset', String(wholeSeconds(originMs + this.#resetMs)));
       if (this.#isMoney) {
         out.push('X-RateLimit-Limit-Amount', formatMoney(this.#quota));
         out.push('X-RateLimit-Remaining-Amount', formatMoney(sfInteger(this.#remaining)));

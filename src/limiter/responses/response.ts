@@ -138,8 +138,8 @@ function exceeded({ violated, budget }: RateLimitFields, retryAfter: number): Pr
   return budgetExceeded(violated, retryAfter, budget);
 }
 
-function fieldsOf({ limits }: Evaluation, style: HeaderStyle): RateLimitFields {
-  const fields = new RateLimitFields(style);
+function fieldsOf({ limits, clock }: Evaluation, style: HeaderStyle): RateLimitFields {
+  const fields = new RateLimitFields(style, clock);
   for (const applied of limits) {
     if (!isReported(applied)) continue;
 

@@ -72,7 +72,7 @@ test('$${ is a literal ${', () => {
     referred: true,
   });
   assert.deepEqual(load('headers: "$${H}"\n', {}), [
-    'f:1:10: "$${H}" is not a valid value here (use one of draft, legacy, both, none)',
+    'f:1:10: "$${H}" is not a valid value here (use one of draft, legacy, legacy-unix, both, none)',
   ]);
 });
 

@@ -162,6 +162,7 @@ describe('limits', { concurrency: 4 }, () => {
 
   for (const [style, draft, legacy] of [
     ['legacy', false, true],
+    ['legacy-unix', false, true],
     ['both', true, true],
     ['none', false, false],
   ] as const) {

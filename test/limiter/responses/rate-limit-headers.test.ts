@@ -216,6 +216,23 @@ describe('the rate limit headers', () => {
     assert.equal(field(headers, 'X-RateLimit-Reset'), '40');
   });
 
+  it('in the style legacy-unix have the time of the reset, rounded up once', () => {
+    const now = bench([]).clock.now();
+    const second = Math.ceil(now / 1_000) + 40;
+    const untilSecondMs = second * 1_000 - now;
+    const resetOf = (...decisions: Decision[]): number => {
+      const limits = decisions.map((decision): [Policy, Decision] => [PER_MINUTE, decision]);
+      return Number(field(fieldsOf('legacy-unix', ...limits), 'X-RateLimit-Reset'));
+    };
+    const denial = (retryAfterMs: number): Decision => ({ ...denied(0, 0), retryAfterMs });
+
+    assert.equal(resetOf({ ...allowed(5, 0), resetMs: untilSecondMs }), second);
+    assert.equal(resetOf({ ...allowed(5, 0), resetMs: untilSecondMs + 1 }), second + 1);
+    assert.equal(resetOf(denial(untilSecondMs - 999)), second);
+    assert.equal(resetOf(denial(untilSecondMs), denial(untilSecondMs + 1)), second + 1);
+    assert.equal(field(fieldsOf('legacy-unix', [PER_MINUTE, denied(0, 7)]), 'Retry-After'), '7');
+  });
+
   it('are sent in the configured styles, and Retry-After always', () => {
     const both = fieldsOf('both', [PER_MINUTE, denied(0, 7)]);
     assert.deepEqual(
