@@ -74,6 +74,7 @@ export function buildConfig(
     data: file.data && pem.resolve(file.data),
     customers: customers && forAllIssuers(customers, file.jwt),
     clientIpHeader: file.clientIpHeader.toLowerCase(),
+    requestIdHeader: file.requestIdHeader?.toLowerCase(),
     etcd: etcd && buildEtcd(etcd, pem),
     upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
     routes: file.routes.map((route, index) => buildRoute(route, index, file)),

@@ -148,6 +148,8 @@ export interface RequestEvent {
   readonly outcome: 'allowed' | 'denied' | 'shadow_denied' | 'error';
   readonly status: number;
   readonly method: string;
+  /** The host in lower case, without a port. It is empty or missing if no valid host is known. */
+  readonly host?: string;
   /** Path as matched, without the query. */
   readonly path: string;
   readonly clientIp: string;
@@ -184,6 +186,10 @@ export interface RequestEvent {
   readonly upstreamError: UpstreamError | undefined;
   /** The ID of the trace, if requests are traced. */
   readonly traceId: string | undefined;
+  /** The ID of the request, if `requestIdHeader` is set. */
+  readonly requestId?: string | undefined;
+  /** The ID in the response of the upstream, if it differs from `requestId`. */
+  readonly upstreamRequestId?: string | undefined;
 }
 
 /** The wait of a request for the response header of its upstream. */

@@ -6,6 +6,7 @@ import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { RequestBody } from './forwarding/request-body.ts';
+import { RequestId } from './request-id.ts';
 import type { Route } from './router.ts';
 
 /** A request of a client, what is known about it so far, and the response that the client gets. */
@@ -22,6 +23,8 @@ export class Downstream {
   response: ClientResponse;
   /** It is undefined if requests are not traced. */
   readonly trace: RequestTrace | undefined;
+  /** It is undefined without `requestIdHeader`. */
+  readonly requestId: RequestId | undefined = undefined;
   /** The sender of the request. It is anonymous until the limits of the route identify it. */
   caller = ANONYMOUS;
   /** The request body, if it is received before the decision. */
@@ -35,6 +38,7 @@ export class Downstream {
     response: ClientResponse,
     trace: RequestTrace | undefined,
     trustedProxies: TrustedProxies,
+    requestIdHeader: string | undefined,
   ) {
     this.user = user;
     this.client = client;
@@ -48,6 +52,9 @@ export class Downstream {
     this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;
     this.request.peerIp = peer;
+    if (requestIdHeader !== undefined) {
+      this.requestId = new RequestId(requestIdHeader, received.head.raw, isPeerTrusted);
+    }
   }
 
   /**

@@ -17,6 +17,8 @@ export interface ProxySnapshot {
   readonly trustedProxies: readonly string[];
   /** The header in which trusted proxies name the client. */
   readonly clientIpHeader?: string;
+  /** The header with the ID of a request, in lower case. Without it, requests get no ID. */
+  readonly requestIdHeader?: string | undefined;
   readonly geoIp?: GeoIp;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
@@ -31,6 +33,7 @@ export interface ProxySnapshot {
 export class RoutingSnapshot {
   readonly router: Router;
   readonly ipv6Prefix: number;
+  readonly requestIdHeader: string | undefined;
   /** Port for redirects to HTTPS. */
   readonly publicPort: number;
   readonly upstreams: ReadonlyMap<string, Upstream>;
@@ -43,6 +46,7 @@ export class RoutingSnapshot {
     const { routes, trustedProxies, clientIpHeader, geoIp } = options;
     this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp);
     this.ipv6Prefix = options.ipv6Prefix;
+    this.requestIdHeader = options.requestIdHeader;
     this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;
     this.upstreams = new Map(
       options.upstreams.map((config) => {

@@ -311,6 +311,7 @@ function snapshotOf(
       : upstreams,
     trustedProxies: config.trustedProxies,
     clientIpHeader: config.clientIpHeader,
+    requestIdHeader: config.requestIdHeader,
     geoIp,
     ipv6Prefix: config.ipv6Prefix,
     tls: config.tls,

@@ -11,6 +11,7 @@ const TIME_LENGTH = 8;
 /** Fields of the access log that are for analysis, and would make each request fill two lines. */
 const DETAILS_OF_REQUEST: ReadonlySet<string> = new Set([
   'route',
+  'host',
   'upstream',
   'decisionMs',
   'upstreamMs',

@@ -267,8 +267,8 @@ test('a message stays on one line and has no escape sequences', () => {
   assert.deepEqual(errorsOf(`"a\\nb\\e[2J\\u202E": 1\n${SMALL}`), [
     'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" ' +
       '(known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, ' +
-      'clientIpHeader, geoip, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, ' +
-      'log, memory, ' +
+      'clientIpHeader, requestIdHeader, geoip, ipv6Prefix, headers, server, shutdownDelay, ' +
+      'shutdownTimeout, log, memory, ' +
       'data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, ' +
       'limits)',
   ]);

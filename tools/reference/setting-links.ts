@@ -7,6 +7,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'forwardAuth.listen': 'docs/guides/keep-your-proxy.md',
   trustedProxies: 'docs/reference/keys.md#client-ip-address',
   clientIpHeader: 'docs/reference/keys.md#client-ip-address',
+  requestIdHeader: 'docs/reference/logs.md#request-ids',
   geoip: 'docs/reference/keys.md#countries-and-autonomous-systems',
   ipv6Prefix: 'docs/reference/keys.md#client-ip-address',
   block: 'docs/reference/rules.md#blocks-and-exemptions',

@@ -21,6 +21,7 @@ import { checkLimit } from './check-limit.ts';
 import { checkListeners } from './check-listeners.ts';
 import { checkOtherwise } from './check-otherwise.ts';
 import { checkParams } from './check-params.ts';
+import { checkRequestId } from './check-request-id.ts';
 import { checkRequiredCustomers } from './check-required-customers.ts';
 import { checkRoute } from './check-route.ts';
 import { checkRouteOrder } from './check-route-order.ts';
@@ -46,6 +47,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkListenerTls('tls', file, context);
   checkRateLimitService(context);
   checkProxies(context);
+  checkRequestId(context);
   checkRedis(context);
   checkEtcd(context);
   checkPeers(context);

@@ -129,7 +129,8 @@ function checkConfigurable(
   }
 }
 
-function isSetBySluice(lowerName: string, block: HeaderBlock): boolean {
+/** Returns whether a configured value for this header would break the message. */
+export function isSetBySluice(lowerName: string, block: HeaderBlock): boolean {
   if (FRAMING_HEADERS.has(lowerName) || lowerName.startsWith('proxy-')) return true;
   return block === 'responseHeaders' && (lowerName === 'date' || lowerName === 'host');
 }

@@ -1,0 +1,44 @@
+/** Checks that `requestIdHeader` names a header that Sluice may replace, log and send back. */
+import { hasNameOfCredential } from '../secret-names.ts';
+import { isSetBySluice } from './check-route.ts';
+import type { ValidationContext } from './validation-context.ts';
+import { reporter } from './validation-context.ts';
+
+/** Matches the headers that describe the body, earlier proxies or a trace. */
+const STANDARD_HEADER = /^(?:content-.*|x-forwarded-.*|forwarded|via|traceparent|tracestate)$/;
+
+/** Reports a `requestIdHeader` that already has another purpose. */
+export function checkRequestId(context: ValidationContext): void {
+  const name = context.file.requestIdHeader;
+  if (name === undefined) return;
+
+  const purpose = otherPurposeOf(name, context);
+  if (purpose === undefined) return;
+
+  const message = `${name} cannot contain the request ID: ${purpose}`;
+  const hint = 'use a header of its own, such as x-request-id';
+  reporter(context, 'request-id-header').atValue('requestIdHeader', message, hint);
+}
+
+function otherPurposeOf(name: string, { file }: ValidationContext): string | undefined {
+  if (hasNameOfCredential({ kind: 'header', name })) return 'its name is that of a credential';
+
+  const header = canonical(name);
+  if (isSetBySluice(header, 'responseHeaders') || STANDARD_HEADER.test(header)) {
+    return 'it has another meaning in HTTP';
+  }
+  if (header === canonical(file.clientIpHeader)) return 'it is the clientIpHeader';
+
+  const ofLimits = [...file.limits.values()].flatMap(({ key, plan = [] }) => [
+    ...key.flat(),
+    ...plan,
+  ]);
+  const sources = [...ofLimits, ...(file.customers ?? [])];
+  const isRead = sources.some((each) => each.kind === 'header' && canonical(each.name) === header);
+  return isRead ? 'a key, a plan or customers is read from it' : undefined;
+}
+
+/** Returns one spelling for all names that an application reads as the same header. */
+function canonical(name: string): string {
+  return name.toLowerCase().replace(/[^a-z0-9]/g, '-');
+}

@@ -1,0 +1,7 @@
+# expect: 2:18: cookie cannot contain the request ID: its name is that of a credential (use a header of its own, such as x-request-id)
+requestIdHeader: cookie
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api

@@ -1,0 +1,7 @@
+# expect: 2:18: X-Auth-Token cannot contain the request ID: its name is that of a credential (use a header of its own, such as x-request-id)
+requestIdHeader: X-Auth-Token
+upstreams:
+  api:
+    servers: [http://127.0.0.1:3000]
+routes:
+  - upstream: api
