@@ -1,6 +1,6 @@
 /** Reduces a client address to the part by which limits count. */
 import ipaddr from 'ipaddr.js';
-import { IPV4_BITS, IPV6_BITS } from './ip-address.ts';
+import { IPV4_BITS, IPV6_BITS, ipv4Bits } from './ip-address.ts';
 
 const OCTET_BITS = 8;
 const OCTET_MASK = 0xff;
@@ -47,14 +47,15 @@ export function countedAddress(
 }
 
 function ipv4Network(address: string, prefix: number): string {
+  const bits = ipv4Bits(address);
   // Callers through a Unix socket have a name instead of an address.
-  if (!address.includes('.')) return address;
+  if (bits < 0) return address;
 
-  const octets = address.split('.').map((octet, index) => {
-    const keptBits = Math.min(OCTET_BITS, Math.max(0, prefix - index * OCTET_BITS));
-    return Number(octet) & ~(OCTET_MASK >> keptBits);
-  });
-  return `${octets.join('.')}/${prefix}`;
+  const size = 2 ** (IPV4_BITS - prefix);
+  const first = Math.floor(bits / size) * size;
+  const high = `${first >>> (3 * OCTET_BITS)}.${(first >>> (2 * OCTET_BITS)) & OCTET_MASK}`;
+  const low = `${(first >>> OCTET_BITS) & OCTET_MASK}.${first & OCTET_MASK}`;
+  return `${high}.${low}/${prefix}`;
 }
 
 /** Returns the eight groups of an IPv6 address. The last group may be empty instead of 0. */
