@@ -3,6 +3,7 @@
 import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { UpstreamState } from '../core/telemetry.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
@@ -76,6 +77,8 @@ export interface AdminDeps {
   reload(): Promise<ReloadReport>;
   /** Returns the result of the latest reload, if there was one. */
   lastReload(): TimedReload | undefined;
+  /** The files of IP addresses that the active configuration names. */
+  addressFiles(): AddressFiles;
   /** Addresses of possible load balancers that are missing in `trustedProxies`. */
   untrustedProxies(): readonly string[];
   /** Describes the Redis of this instance, if it uses one. */

@@ -62,7 +62,9 @@ export function idOfClient(
   if (kind !== 'customer' && !isStored(id)) checkWildcards(kind, client.value, deps);
 
   const [, address] = /^ip=([^/]+)/.exec(id) ?? [];
-  if (kind === 'block' && address && new CidrSet(trustedProxies).contains(address)) {
+  const isProxy = (ip: string): boolean =>
+    new CidrSet(trustedProxies).contains(ip) || deps.addressFiles().isProxy(ip);
+  if (kind === 'block' && address && isProxy(address)) {
     throw invalid(
       'this is a trusted proxy, whose health checks would fail',
       'block the address of the client instead',

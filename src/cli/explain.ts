@@ -7,6 +7,7 @@ import type { ExplainedRequest } from '../admin/explain.ts';
 import { explainRequest } from '../admin/explain.ts';
 import type { Config } from '../config/config.ts';
 import { systemClock } from '../core/clock.ts';
+import { AddressFiles } from '../core/network/address-files.ts';
 import { GeoIp } from '../core/network/geoip.ts';
 import { silentTelemetry } from '../core/telemetry.ts';
 import { formatDuration } from '../core/units.ts';
@@ -76,7 +77,8 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
     limits: limits.set(route.limits, route.usage, route.requireCustomer, route.priority),
   }));
   const geoIp = GeoIp.read(config.geoip);
-  const router = new Router(routes, config.trustedProxies, config.clientIpHeader, geoIp);
+  const files = AddressFiles.read(config);
+  const router = new Router(routes, config.trustedProxies, config.clientIpHeader, geoIp, files);
   return explainRequest(router, request);
 }
 

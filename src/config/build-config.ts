@@ -3,6 +3,7 @@
  * (`FileShape`), into the frozen `Config` that the rest of Sluice uses. It applies the defaults
  * that depend on other settings, and inserts the contents of certificate and key files (PEM).
  */
+
 import assert from 'node:assert';
 import type { Priority, Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';
@@ -31,6 +32,7 @@ import {
   routeName,
   sharingOf,
 } from './config.ts';
+import { filesIn, withoutFiles } from './file-entries.ts';
 import { forAllIssuers } from './issuers.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf } from './pem-files.ts';
@@ -71,6 +73,10 @@ export function buildConfig(
     redis: redis && buildRedis(redis, pem),
     peers: peers && buildPeers(peers, pem),
     geoip: file.geoip.map((path) => pem.resolve(path)),
+    addressFiles: addressFilesOf(file, pem),
+    trustedProxies: withoutFiles(file.trustedProxies),
+    block: withoutFiles(file.block),
+    exempt: withoutFiles(file.exempt),
     data: file.data && pem.resolve(file.data),
     customers: customers && forAllIssuers(customers, file.jwt),
     clientIpHeader: file.clientIpHeader.toLowerCase(),
@@ -79,9 +85,27 @@ export function buildConfig(
     upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
     routes: file.routes.map((route, index) => buildRoute(route, index, file)),
     limits: mapValues(file.limits, (limit) =>
-      buildLimit(limit, file, highestOf(priorities.get(limit.name))),
+      buildLimit(limit, file, pem, highestOf(priorities.get(limit.name))),
     ),
   });
+}
+
+function addressFilesOf(file: FileShape, pem: PemFiles): Config['addressFiles'] {
+  const pathsIn = (entries: readonly unknown[]): string[] =>
+    filesIn(entries).map((path) => pem.resolve(path));
+  const maps = [...file.limits.values()].flatMap(({ match, except }) => [...match, ...except]);
+  return {
+    trustedProxies: pathsIn(file.trustedProxies),
+    block: pathsIn(file.block),
+    exempt: pathsIn(file.exempt),
+    conditions: pathsIn(maps.flatMap((map) => Object.values(map).flat())),
+  };
+}
+
+function buildCondition(setting: LimitShape['match'], pem: PemFiles): LimitConfig['match'] {
+  return conditionMapsOf(setting).map((entries) =>
+    entries.map((entry) => ({ ...entry, files: entry.files.map((path) => pem.resolve(path)) })),
+  );
 }
 
 function mapValues<T, U>(map: ReadonlyMap<string, T>, convert: (value: T) => U): Map<string, U> {
@@ -134,7 +158,12 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
   };
 }
 
-function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priority): LimitConfig {
+function buildLimit(
+  limit: LimitShape,
+  file: FileShape,
+  pem: PemFiles,
+  highestPriority: Priority,
+): LimitConfig {
   const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
     rates?.map((rate) => datedRate(rate, limit));
   const planSources = planOf(limit, file);
@@ -146,10 +175,10 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     key: key.map((part) => forAllIssuers(part, file.jwt)),
     fair: fairKeyOf(limit)?.map((part) => forAllIssuers(part, file.jwt)),
     // A claim of any issuer can bring a request under a limit, but only the named issuer frees it.
-    match: conditionMapsOf(limit.match).map((entries) =>
+    match: buildCondition(limit.match, pem).map((entries) =>
       entries.map((entry) => ({ ...entry, part: forAllIssuers(entry.part, file.jwt) })),
     ),
-    except: conditionMapsOf(limit.except),
+    except: buildCondition(limit.except, pem),
     highestPriority,
     routePriorities: routePrioritiesOf(limit.name, file),
     rates: dated(limit.rates) ?? [],
@@ -157,7 +186,7 @@ function buildLimit(limit: LimitShape, file: FileShape, highestPriority: Priorit
     plan: planSources && forAllIssuers(planSources, file.jwt),
     plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
-    ban: limit.ban && { ...limit.ban, trustedProxies: file.trustedProxies },
+    ban: limit.ban && { ...limit.ban, trustedProxies: withoutFiles(file.trustedProxies) },
     sharing: sharingOf(limit, file),
     cost: costOf(limit.cost),
     ipv6Prefix: limit.ownIpv6Prefix ?? file.ipv6Prefix,

@@ -1,6 +1,9 @@
 /** Gives `match` and `except` of a limit the form that checks and the limiter use. */
+
 import assert from 'node:assert/strict';
 import type { ParseResult } from './addresses.ts';
+import type { FileEntry } from './file-entries.ts';
+import { filesIn, withoutFiles } from './file-entries.ts';
 import type { KeySource } from './key-sources.ts';
 import { readSource, SOURCE_NOTATIONS } from './key-sources.ts';
 
@@ -15,13 +18,15 @@ export interface ConditionEntry {
   /** The source. In `match`, a claim has a source for each issuer. */
   readonly part: readonly KeySource[];
   readonly patterns: readonly string[];
+  /** The paths of files whose IP addresses also match. They are absolute in a `Config`. */
+  readonly files: readonly string[];
 }
 
 /** One map of `match` or `except`. A request fits it if all entries hold. */
 export type ConditionMap = readonly ConditionEntry[];
 
 /** A map as it is written: the patterns for each field. */
-type WrittenMap = Readonly<Record<string, readonly string[]>>;
+type WrittenMap = Readonly<Record<string, readonly (string | FileEntry)[]>>;
 
 /**
  * Lists the maps of a valid `match` or `except`, of which a request must fit one. The list is empty
@@ -51,9 +56,14 @@ export function readConditionField(text: string): ParseResult<KeySource> {
 
 /** Lists the entries of one valid map. */
 export function conditionEntriesOf(map: WrittenMap): ConditionMap {
-  return Object.entries(map).map(([written, patterns]) => {
+  return Object.entries(map).map(([written, values]) => {
     const source = readConditionField(written);
     assert('value' in source, 'the keys of a condition have been validated');
-    return { written, part: [source.value], patterns };
+    return {
+      written,
+      part: [source.value],
+      patterns: withoutFiles(values),
+      files: filesIn(values),
+    };
   });
 }

@@ -2,12 +2,14 @@
  * The validated configuration: the settings that schema.ts declares, and values that depend on
  * several of them. Plain, frozen data.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/roles/configuring.ts';
+import type { AddressFilePaths } from '../core/network/address-files.ts';
 import type { Priority, Rate, SharingName } from '../core/types.ts';
 import { withCalendar } from '../core/units.ts';
 import type { ConditionMap } from './conditions.ts';
-import type { KeySource } from './key-sources.ts';
+import type { ClientPattern, KeySource } from './key-sources.ts';
 import type {
   FileShape,
   LimitShape,
@@ -29,8 +31,22 @@ export type { Amount } from './value-types.ts';
 export interface Config
   extends Omit<
     FileShape,
-    'tls' | 'server' | 'redis' | 'peers' | 'rateLimitService' | 'routes' | 'limits'
+    | 'tls'
+    | 'server'
+    | 'redis'
+    | 'peers'
+    | 'rateLimitService'
+    | 'routes'
+    | 'limits'
+    | 'trustedProxies'
+    | 'block'
+    | 'exempt'
   > {
+  /** The files of IP addresses. `trustedProxies`, `block` and `exempt` have the other entries. */
+  readonly addressFiles: AddressFilePaths;
+  readonly trustedProxies: readonly string[];
+  readonly block: readonly ClientPattern[];
+  readonly exempt: readonly ClientPattern[];
   readonly tls: ListenerTls | undefined;
   readonly server: ServerConfig;
   readonly redis: RedisConfig | undefined;
@@ -133,7 +149,7 @@ export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
     readonly sharing: SharingName;
     readonly cost: CostConfig;
     /** The addresses in `trustedProxies` are never banned. */
-    readonly ban: (LimitShape['ban'] & Pick<FileShape, 'trustedProxies'>) | undefined;
+    readonly ban: (LimitShape['ban'] & Pick<Config, 'trustedProxies'>) | undefined;
     /** The highest priority that a request can have on the routes with this limit. */
     readonly highestPriority: Priority;
     /** The different priorities of the routes with this limit. `undefined` stands for none. */
@@ -153,6 +169,11 @@ export function withAlternatives(routes: readonly RouteConfig[]): RouteConfig[] 
     route,
     ...route.limits.flatMap(({ otherwise }) => otherwise ?? []),
   ]);
+}
+
+/** Whether `trustedProxies` has an entry, which can be a file. */
+export function hasTrustedProxies({ trustedProxies, addressFiles }: Config): boolean {
+  return trustedProxies.length + addressFiles.trustedProxies.length > 0;
 }
 
 /** The name of the route at `index`, from 0. */

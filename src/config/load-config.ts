@@ -39,7 +39,10 @@ export interface ListenerFlags {
   readonly admin?: Address | undefined;
 }
 
-interface LoadOptions extends ListenerFlags {
+/** How a file is loaded. */
+export interface LoadOptions extends ListenerFlags {
+  /** Whether the configuration replaces that of a running instance. */
+  readonly isReload?: boolean | undefined;
   /** The services that read files of their own. Without an extension, its files are not read. */
   readonly extensions?: readonly ConfigExtension[];
 }
@@ -164,7 +167,7 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const pem = new PemFiles(dirname(fileName));
-  const context = { file: settings, places, errors, warnings, pem };
+  const context = { file: settings, places, errors, warnings, pem, isReload: options.isReload };
   checkSemantics(context);
   const extensionData = loadExtensions(options.extensions ?? [], context);
 

@@ -122,6 +122,10 @@ const BLOCKS = { redis: 'Redis', peers: 'peers', etcd: 'leaders that are registe
 /** All differences, in the order of the schema. */
 export function diffConfigs(before: Config, after: Config): readonly ConfigChange[] {
   const changes = [...changesIn(fileSettings.settings, before, after, '', false)];
+  for (const setting of ['trustedProxies', 'block', 'exempt'] as const) {
+    if (isDeepStrictEqual(before.addressFiles[setting], after.addressFiles[setting])) continue;
+    changes.push({ text: `files in ${setting} changed`, needsRestart: false });
+  }
   for (const name of new Set([...before.extensionData.keys(), ...after.extensionData.keys()])) {
     const isEqual = isDeepStrictEqual(
       before.extensionData.get(name),

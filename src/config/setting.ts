@@ -6,6 +6,8 @@
  *
  *     timeout: duration({ default: '30s' }, 'The maximum wait for a response.')
  */
+import assert from 'node:assert/strict';
+import type { FileEntry } from './file-entries.ts';
 import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';
 import { writtenSchema } from './value-types.ts';
 
@@ -45,7 +47,13 @@ export type Setting<T = unknown, F extends string = string> = Options &
   };
 
 type Shape =
-  | { readonly kind: 'value'; readonly type: ValueType; readonly rule: ValueRule }
+  | {
+      readonly kind: 'value';
+      readonly type: ValueType;
+      readonly rule: ValueRule;
+      /** The map that may be written instead of the value, see {@link orFile}. */
+      readonly fileEntry?: Setting;
+    }
   | {
       readonly kind: 'section';
       readonly settings: Settings;
@@ -155,6 +163,15 @@ export const flag = valueOfType('boolean');
 export const duration = valueOfType('duration');
 /** Bounds are in bytes. */
 export const size = valueOfType('size');
+
+/** An entry of a list that is a value, or `{ file: PATH }` for the IP addresses in a file. */
+export function orFile<T>(entry: Setting<T>): Setting<T | FileEntry> {
+  assert(entry.kind === 'value', 'a file stands for single values');
+  const fileEntry = section({}, 'The IP addresses in a file.', {
+    file: value('file', {}, 'A file with one IP address or network in each line.'),
+  });
+  return { ...entry, fileEntry, schema: { anyOf: [entry.schema, fileEntry.schema] } };
+}
 
 /** One of `words`. */
 export function word<const W extends string | number, U extends string = never>(

@@ -92,16 +92,20 @@ export class Callers {
   /** The clients that the configuration blocks and exempts. */
   readonly #listed: readonly ListedClient[];
   readonly #listedIds: Readonly<Record<ListedClient['kind'], ReadonlySet<string>>>;
+  /** Whether `block` or `exempt` names a file of IP addresses. */
+  readonly #hasFiles: boolean;
   /** The readers, and the examples of listed clients for which they were created. */
   #cached:
     | { readonly examples: readonly ListedClient[]; readonly readers: ListReaders }
     | undefined;
 
   constructor(
-    { block, exempt, customers = [] }: Pick<Config, 'block' | 'exempt' | 'customers'>,
+    config: Pick<Config, 'block' | 'exempt' | 'customers' | 'addressFiles'>,
     deps: CallersDeps,
   ) {
+    const { block, exempt, customers = [], addressFiles } = config;
     this.#deps = deps;
+    this.#hasFiles = addressFiles.block.length + addressFiles.exempt.length > 0;
     const readers = customers.map((source) => clientReader(source));
     this.#hasCustomersInAuthorization = customers.some(
       (source) => source.kind === 'jwt' || isAuthorization(source),
@@ -136,7 +140,7 @@ export class Callers {
 
   /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
   isNeeded(needs: CallerNeeds): boolean {
-    if (needs.requiresCustomer) return true;
+    if (needs.requiresCustomer || this.#hasFiles) return true;
 
     const { records, tokens } = this.#deps;
     const listed = records.size + this.#listed.length;
@@ -196,12 +200,17 @@ export class Callers {
 
     const identity = { claims, customer };
     const { blocked, exempt } = this.#readers;
+    const files = this.#hasFiles ? request.addressFiles : undefined;
+    if (files?.blockingFile(request.clientIp, request.receivedIp) !== undefined) {
+      return { claims, customer, isUnverified, isExempt: false, refusal: { kind: 'blocked' } };
+    }
     if (this.#isListed('block', blocked, request, identity)) {
       const refusal = this.#refusalOfBlocked(request, identity);
       return { claims, customer, isUnverified, isExempt: false, refusal };
     }
 
-    const isExempt = this.#isListed('exemption', exempt, request, identity);
+    const isExempt =
+      files?.isExempt(request.clientIp) || this.#isListed('exemption', exempt, request, identity);
     const isStranger = needs.requiresCustomer && customer === undefined;
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     return { claims, customer, isUnverified, isExempt, refusal };

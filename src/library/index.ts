@@ -4,7 +4,9 @@
  * The package is built as one CommonJS file, which `import` loads, too. Two builds in one process
  * would count apart, and Jest cannot require ES modules.
  */
+
 import { systemClock } from '../core/clock.ts';
+import { AddressFiles } from '../core/network/address-files.ts';
 import { GeoIp } from '../core/network/geoip.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
@@ -27,13 +29,16 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
   const settings = readOptions(options, process.env);
   const { config, logger } = settings;
   const geoIp = GeoIp.read(config.geoip);
+  const addressFiles = AddressFiles.read(config);
   const limiter = new KeyLimiter(settings);
   geoIp.watch(systemClock, logger);
+  addressFiles.watch(systemClock, logger);
   const context: AdapterContext = {
     limiter,
     settings,
     geoIp,
-    trustedProxies: new TrustedProxies(config.trustedProxies, config.clientIpHeader),
+    addressFiles,
+    trustedProxies: new TrustedProxies(config.trustedProxies, config.clientIpHeader, addressFiles),
     untrustedProxies: new UntrustedProxies(systemClock, logger),
     checked: new WeakMap(),
   };
@@ -44,7 +49,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     pause: limiter.pause,
     reset: limiter.reset,
     async close() {
-      await Promise.all([limiter.close(), geoIp.close()]);
+      await Promise.all([limiter.close(), geoIp.close(), addressFiles.close()]);
     },
     express: expressAdapter(context),
     fastify: fastifyAdapter(context),

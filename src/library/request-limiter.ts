@@ -5,10 +5,11 @@
  */
 
 import type { KeySource } from '../config/config.ts';
-import { countsMoney } from '../config/config.ts';
+import { countsMoney, hasTrustedProxies } from '../config/config.ts';
 import { KEY_SOURCES } from '../config/key-sources.ts';
 import { systemClock } from '../core/clock.ts';
 import { ErrorLog } from '../core/logger.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
 import type { Charges, GivenSender, RequestDecision } from '../limiter/request-decision.ts';
@@ -34,6 +35,7 @@ export interface AdapterContext {
   readonly limiter: KeyLimiter;
   readonly settings: LibraryConfig;
   readonly geoIp: GeoIp;
+  readonly addressFiles: AddressFiles | undefined;
   readonly trustedProxies: TrustedProxies;
   readonly untrustedProxies: UntrustedProxies;
   /** The limits and keys that each request has passed, because middleware can be mounted twice. */
@@ -182,6 +184,7 @@ export class RequestLimiter<R extends object> {
     const described = { ...exchange, peer: address ?? NO_ADDRESS };
     const normalized = normalizeDescribed(described, trustedProxies);
     normalized.geoIp = this.#context.geoIp;
+    normalized.addressFiles = this.#context.addressFiles;
     if (keys === undefined) {
       untrustedProxies.observe(normalized.receivedIp, normalized.head.forwardedFor);
     }
@@ -221,7 +224,7 @@ export class RequestLimiter<R extends object> {
     let addresses: unknown;
     if (this.#options.clientIp !== undefined) {
       addresses = this.#options.clientIp(request);
-    } else if (this.#context.settings.config.trustedProxies.length === 0 && 'ip' in request) {
+    } else if (!hasTrustedProxies(this.#context.settings.config) && 'ip' in request) {
       addresses = request.ip;
     }
 

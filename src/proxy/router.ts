@@ -9,8 +9,10 @@
  *
  * Each host pattern has a radix tree of paths, because thousands of routes often share a prefix.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { RouteConfig } from '../config/config.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import type { Ordered } from '../core/text/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index.ts';
@@ -53,17 +55,20 @@ export class Router {
 
   /** Routing does not use them. Callers need them to normalize a request before `find`. */
   readonly trustedProxies: TrustedProxies;
+  readonly addressFiles: AddressFiles | undefined;
   readonly #geoIp: GeoIp | undefined;
 
-  /** Indexes the routes. `trustedProxies` are CIDR blocks. Routed requests get `geoIp`. */
+  /** Indexes the routes. `trustedProxies` are CIDR blocks. Routed requests get the files. */
   constructor(
     routes: readonly Route[],
     trustedProxies: readonly string[],
     clientIpHeader = 'x-forwarded-for',
     geoIp?: GeoIp,
+    addressFiles?: AddressFiles,
   ) {
     this.#geoIp = geoIp;
-    this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader);
+    this.addressFiles = addressFiles;
+    this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader, addressFiles);
     for (const [order, route] of routes.entries()) this.#add(route, order);
   }
 
@@ -77,6 +82,7 @@ export class Router {
     if (typeof route === 'object') {
       request.routeTo(route.name, route.match.paths, route.match.path);
       request.geoIp = this.#geoIp;
+      request.addressFiles = this.addressFiles;
       const mayHaveOtherReadings = route.match.paths === 'loose' && route.upstream !== undefined;
       // Each part that frameworks ignore contains a dot.
       if (mayHaveOtherReadings && request.spellings.match.includes('.'))

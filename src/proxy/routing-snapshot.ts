@@ -1,5 +1,7 @@
 /** Holds the routes and upstreams of one configuration together, so that a reload is atomic. */
+
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import type { Route } from './router.ts';
 import { Router } from './router.ts';
@@ -20,6 +22,7 @@ export interface ProxySnapshot {
   /** The header with the ID of a request, in lower case. Without it, requests get no ID. */
   readonly requestIdHeader?: string | undefined;
   readonly geoIp?: GeoIp;
+  readonly addressFiles?: AddressFiles;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
   /** The certificates of the listener. Without them, clients use plain HTTP. */
@@ -43,8 +46,8 @@ export class RoutingSnapshot {
    * their connections and health.
    */
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
-    const { routes, trustedProxies, clientIpHeader, geoIp } = options;
-    this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp);
+    const { routes, trustedProxies, clientIpHeader, geoIp, addressFiles } = options;
+    this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp, addressFiles);
     this.ipv6Prefix = options.ipv6Prefix;
     this.requestIdHeader = options.requestIdHeader;
     this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;

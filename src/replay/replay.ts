@@ -2,7 +2,9 @@
  * Replays access logs through one or two configurations, and reports which requests they would have
  * denied.
  */
+
 import type { Config } from '../config/config.ts';
+import { hasTrustedProxies } from '../config/config.ts';
 import { seededRandom } from '../core/random.ts';
 import { Difference } from './difference.ts';
 import type { LogEntry } from './logs/log-entry.ts';
@@ -86,7 +88,7 @@ export async function replay(options: ReplayOptions) {
     version: 1,
     ...report,
     withoutHost: host === undefined ? report.withoutHost : 0,
-    behindOneProxy: report.behindOneProxy && config.trustedProxies.length === 0,
+    behindOneProxy: report.behindOneProxy && !hasTrustedProxies(config),
     result: first.report(),
     against: second?.report(),
     /**

@@ -1,5 +1,7 @@
 /** What limits can read of an HTTP request, whichever entry point has received it. */
+
 import { SluiceError } from '../core/errors.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import type { EmbeddedFile } from './body/embedded-files.ts';
 import type { JsonFields } from './body/json-fields.ts';
@@ -33,6 +35,8 @@ export interface LimitedRequest {
   readonly receivedIp?: string;
   /** Finds the country and the autonomous system of `clientIp`. */
   readonly geoIp?: GeoIp | undefined;
+  /** The files of IP addresses that the configuration names. */
+  readonly addressFiles?: AddressFiles | undefined;
   /** The address of the connection. It differs from `clientIp` if a proxy has named its client. */
   readonly peerIp: string;
   /** Whether the connection comes from a trusted proxy, which may determine cost and plan. */

@@ -1,3 +1,4 @@
+import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { TRANSLATOR_PREFIX, untranslated } from '../core/network/translated-address.ts';
@@ -85,6 +86,7 @@ export class NormalizedRequest implements LimitedRequest {
   route = '';
   /** The router sets it with the route. */
   geoIp: GeoIp | undefined = undefined;
+  addressFiles: AddressFiles | undefined = undefined;
   #pattern: string | undefined = undefined;
   #mode: PathMode = 'loose';
   /** The readings of the path whose routes have named segments. */

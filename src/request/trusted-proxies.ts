@@ -5,6 +5,7 @@
  * right, like X-Forwarded-For. If a repeated header were ignored, a blocked client could hide its
  * address by sending the header itself.
  */
+import type { AddressFiles } from '../core/network/address-files.ts';
 import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
 import { detached } from '../core/text/detached.ts';
 import type { RequestHead } from '../http/http-message.ts';
@@ -14,11 +15,21 @@ import { joinedValues } from './flat-fields.ts';
 export class TrustedProxies extends CidrSet {
   /** The name of the header, in lower case. */
   readonly header: string;
+  readonly #files: AddressFiles | undefined;
 
-  /** Trusts the addresses in the CIDR `blocks` to name the client in `header`. */
-  constructor(blocks: readonly string[], header: string) {
+  /** Trusts the addresses in the CIDR `blocks` and in `files` to name the client in `header`. */
+  constructor(blocks: readonly string[], header: string, files?: AddressFiles) {
     super(blocks);
     this.header = header;
+    this.#files = files?.hasProxies ? files : undefined;
+  }
+
+  override get canChange(): boolean {
+    return this.#files !== undefined;
+  }
+
+  override contains(ip: string): boolean {
+    return super.contains(ip) || this.#files?.isProxy(ip) === true;
   }
 
   /**

@@ -186,6 +186,7 @@ export class App {
       slowUpstream: (name) => this.#slowUpstreams.get(name),
       peers: () => limiter.sharing.reportPeers(),
       lastReload: () => this.#reloader.last,
+      addressFiles: () => this.#dataPlane.addressFiles,
       untrustedProxies: () => this.#workers?.untrustedProxies ?? gateway.untrustedProxies,
       store: () => this.#store(),
     });

@@ -4,7 +4,7 @@
  */
 
 import type { ConfigExtension } from '../config/extension.ts';
-import type { ListenerFlags } from '../config/load-config.ts';
+import type { ListenerFlags, LoadOptions } from '../config/load-config.ts';
 import { loadConfigFile } from '../config/load-config.ts';
 import type { QuickFlags, QuickResult } from '../config/quick-config.ts';
 import { quickConfig } from '../config/quick-config.ts';
@@ -32,9 +32,9 @@ export interface FlagSource extends QuickFlags {
 export function loadFromFile(
   file: string,
   env: Env,
-  { listen, admin }: ListenerFlags = {},
+  { listen, admin, isReload }: Omit<LoadOptions, 'extensions'> = {},
 ): ReturnType<typeof loadConfigFile> {
-  return loadConfigFile(file, env, { listen, admin, extensions: EXTENSIONS });
+  return loadConfigFile(file, env, { listen, admin, isReload, extensions: EXTENSIONS });
 }
 
 /** Creates a configuration without a file. Errors are a part of the result. */

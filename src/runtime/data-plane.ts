@@ -13,6 +13,8 @@ import { mapInSteps } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
+import type { AddressFileText } from '../core/network/address-files.ts';
+import { AddressFiles } from '../core/network/address-files.ts';
 import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
 import type { SharingName } from '../core/types.ts';
@@ -56,6 +58,8 @@ export interface DataPlaneOptions {
   readonly supervisorStrategies?: ReadonlyMap<SharingName, Strategy> | undefined;
   /** In a worker: the credentials for Redis that work in the supervisor. */
   readonly inheritedCredentials?: RedisConfig | undefined;
+  /** The files of IP addresses as the supervisor of this worker has them. */
+  readonly addressFileTexts?: readonly AddressFileText[];
 }
 
 /**
@@ -80,6 +84,7 @@ export class DataPlane {
   readonly #tracing: TracingEngine | undefined;
   #config: Config;
   #geoIp: GeoIp;
+  #addressFiles: AddressFiles;
   #forwardAuthRules: AccessRules;
   readonly #isSupervisor: boolean | undefined;
   #isListening = false;
@@ -97,6 +102,8 @@ export class DataPlane {
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
     await loadPriceCatalog(config);
     const geoIp = GeoIp.read(config.geoip);
+    const addressFiles = AddressFiles.read(config, options.addressFileTexts);
+    const files = { geoIp, addressFiles };
     const crowd = new CrowdCounter(clock, random, config.ipv6Prefix);
     const history = new History({ clock, metrics, addressCount: () => crowd.addressCount() });
     const traffic = (): TrafficSummary => ({
@@ -130,12 +137,12 @@ export class DataPlane {
       tracer: tracing,
       crowd,
       server: config.server,
-      snapshot: snapshotOf(config, routesOf(config, limiter.limits), geoIp, options.isSupervisor),
+      snapshot: snapshotOf(config, routesOf(config, limiter.limits), files, options.isSupervisor),
       connectionBytes: memory.connections,
       maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
-    const parts = { instance, metrics, history, limiter, tracing, gateway, crowd, envoy, geoIp };
+    const parts = { instance, metrics, history, limiter, tracing, gateway, crowd, envoy, ...files };
     return new DataPlane(options, parts);
   }
 
@@ -147,6 +154,7 @@ export class DataPlane {
     > & {
       readonly tracing: TracingEngine | undefined;
       readonly geoIp: GeoIp;
+      readonly addressFiles: AddressFiles;
     },
   ) {
     const { instance, metrics, limiter, gateway, tracing } = parts;
@@ -159,6 +167,7 @@ export class DataPlane {
     this.envoy = parts.envoy;
     this.#tracing = tracing;
     this.#geoIp = parts.geoIp;
+    this.#addressFiles = parts.addressFiles;
     this.#clock = clock;
     this.#logger = logs.logger;
     this.#isSupervisor = isSupervisor;
@@ -185,12 +194,18 @@ export class DataPlane {
     return this.#config;
   }
 
+  /** The files of IP addresses that the configuration names. */
+  get addressFiles(): AddressFiles {
+    return this.#addressFiles;
+  }
+
   /**
    * Connects to Redis and peers. Resolves even if they are unreachable.
    * @throws SluiceError
    */
   start(): Promise<void> {
     this.#geoIp.watch(this.#clock, this.#logger);
+    this.#addressFiles.watch(this.#clock, this.#logger);
     return this.limiter.start();
   }
 
@@ -245,7 +260,12 @@ export class DataPlane {
   /** Sends the last spans, and closes the connections to stores. Call it after {@link drain}. */
   async close(): Promise<void> {
     this.envoy?.close();
-    await Promise.all([this.#tracing?.stop(), this.limiter.close(), this.#geoIp.close()]);
+    await Promise.all([
+      this.#tracing?.stop(),
+      this.limiter.close(),
+      this.#geoIp.close(),
+      this.#addressFiles.close(),
+    ]);
     this.crowd.close();
     this.history.close();
     this.metrics.close();
@@ -256,6 +276,7 @@ export class DataPlane {
     const { limiter } = this;
     await loadPriceCatalog(config);
     const geoIp = await this.#geoIp.withFiles(config.geoip);
+    const addressFiles = await this.#addressFiles.withSettings(config, this.#clock);
     const limits = limiter.compile(config);
     this.#declare(config);
     const parts = await mapInSteps(this.#clock, partsOf(config), (part) => {
@@ -263,7 +284,7 @@ export class DataPlane {
       return routesOf(deepFreeze(part), limits);
     });
     deepFreeze(config);
-    const snapshot = snapshotOf(config, parts.flat(), geoIp, this.#isSupervisor);
+    const snapshot = snapshotOf(config, parts.flat(), { geoIp, addressFiles }, this.#isSupervisor);
 
     if (this.#isStopping) throw new SluiceError('SLUICE_STOPPING', 'the gateway is shutting down');
     if (this.#isListening) await this.gateway.redirectFrom(config.tls?.redirect);
@@ -276,6 +297,9 @@ export class DataPlane {
       this.#geoIp = geoIp;
       geoIp.watch(this.#clock, this.#logger);
     }
+    void this.#addressFiles.close();
+    this.#addressFiles = addressFiles;
+    addressFiles.watch(this.#clock, this.#logger);
     this.crowd.ipv6Prefix = config.ipv6Prefix;
     this.#config = config;
     this.#forwardAuthRules = forwardAuthRules(config);
@@ -300,7 +324,7 @@ function routesOf({ routes = [] }: Partial<Config>, limits: CompiledLimits): rea
 function snapshotOf(
   config: Config,
   routes: readonly Route[],
-  geoIp: GeoIp,
+  files: { readonly geoIp: GeoIp; readonly addressFiles: AddressFiles },
   isSupervisor = false,
 ): ProxySnapshot {
   const upstreams = [...config.upstreams.values()];
@@ -312,7 +336,7 @@ function snapshotOf(
     trustedProxies: config.trustedProxies,
     clientIpHeader: config.clientIpHeader,
     requestIdHeader: config.requestIdHeader,
-    geoIp,
+    ...files,
     ipv6Prefix: config.ipv6Prefix,
     tls: config.tls,
   };

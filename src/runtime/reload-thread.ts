@@ -72,7 +72,7 @@ function run({ source, lastLoaded }: Task) {
 
 function load(source: ConfigSource): QuickResult {
   if (!('file' in source)) return loadFromFlags(source);
-  const result = loadFromFile(source.file, process.env, source);
+  const result = loadFromFile(source.file, process.env, { ...source, isReload: true });
   if ('errors' in result) return { errors: result.errors.map(formatConfigError) };
   return { config: result.config, warnings: result.warnings.map(formatConfigError) };
 }

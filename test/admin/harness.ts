@@ -16,6 +16,7 @@ import type { Config } from '../../src/config/config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
+import { AddressFiles } from '../../src/core/network/address-files.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../src/diagnosis/crowds/distinct-count.ts';
@@ -131,6 +132,7 @@ export async function startAdmin({
     crowd: () => mergeCrowds([]),
     fleetTop: undefined,
     usage: undefined,
+    addressFiles: () => AddressFiles.read(CONFIG),
     untrustedProxies: () => [],
     slowUpstream: () => undefined,
     saveRecords: async () => undefined,

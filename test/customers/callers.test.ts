@@ -47,7 +47,12 @@ function setup({ block = [], exempt = [], customers = [], tokens }: Setup = {}) 
   const clock = new VirtualClock();
   const records = new Records(clock);
   const callers = new Callers(
-    { block: block.map(pattern), exempt: exempt.map(pattern), customers },
+    {
+      block: block.map(pattern),
+      exempt: exempt.map(pattern),
+      customers,
+      addressFiles: { trustedProxies: [], block: [], exempt: [], conditions: [] },
+    },
     {
       records,
       listedKinds: new ListedKinds(records),

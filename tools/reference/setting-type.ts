@@ -32,7 +32,9 @@ const TYPE_NAMES: Partial<Record<ValueType, string>> = {
 export function settingType(setting: Setting): string {
   switch (setting.kind) {
     case 'value':
-      return valueType(setting);
+      return setting.fileEntry
+        ? `${valueType(setting)} or ${code('{ file }')}`
+        : valueType(setting);
     case 'map':
       return setting.keys === undefined ? settingType(setting.entry) : 'map';
     case 'list': {

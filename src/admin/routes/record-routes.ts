@@ -217,8 +217,12 @@ function addResource(app: AdminApp, deps: AdminDeps, resource: Resource): void {
 }
 
 /** Returns the widest block, of the records or the configuration, that covers an address. */
-function remainingBlockOf(id: RecordId, { records, config }: AdminDeps): string | undefined {
+function remainingBlockOf(id: RecordId, deps: AdminDeps): string | undefined {
   if (id.kind !== 'block' || !id.client.startsWith('ip=')) return undefined;
+
+  const { records, config } = deps;
+  const file = deps.addressFiles().blockingFile(id.client.slice('ip='.length).replace(/\/.*/, ''));
+  if (file !== undefined) return `file:${file}`;
 
   const inFile = new Set(config().block.map(blockId));
   const covering = [...networksAround(id.client.slice('ip='.length)), id.client];
@@ -288,15 +292,19 @@ function addList(app: AdminApp, deps: AdminDeps, list: ClientList): void {
     const config = deps.config();
     const isWide = (client: string) =>
       kind === 'block' && whyBlockIsWide(client, config) !== undefined;
+    const namesOf = (files: readonly string[]) => files.map((file) => `file:${file}`);
     const configured = {
       customer: [],
-      block: config.block.map(blockId),
-      exemption: config.exempt.map(clientId),
+      block: [...config.block.map(blockId).map(shownId), ...namesOf(config.addressFiles.block)],
+      exemption: [
+        ...config.exempt.map(clientId).map(shownId),
+        ...namesOf(config.addressFiles.exempt),
+      ],
     };
     const inFile = after === '' ? configured[kind] : [];
     return {
       clients: [
-        ...inFile.map((client) => ({ client: shownId(client), source: 'file' })),
+        ...inFile.map((client) => ({ client, source: 'file' })),
         ...page.map(({ client, value }) => ({
           client: shownId(client),
           ...value,

@@ -2,11 +2,13 @@
  * Checks `match` and `except` of limits: finds conditions that never hold, and those by which a
  * client can leave a limit. Messages do not contain patterns, which may be credentials.
  */
+
 import { globCovers } from '../../core/text/patterns.ts';
 import { effectiveRoutes } from '../alternative-routes.ts';
 import type { ConditionEntry, ConditionMap } from '../conditions.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
+import { isFileEntry } from '../file-entries.ts';
 import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, RouteShape } from '../schema.ts';
 import { isSecretSource } from './check-key-settings.ts';
@@ -60,10 +62,12 @@ function checkEntries(
   context: ValidationContext,
 ): void {
   const { places } = context;
-  for (const { path: entryPath, part, patterns } of placedEntriesOf(limit, setting, places)) {
+  for (const { path: entryPath, part, values } of placedEntriesOf(limit, setting, places)) {
     checkPresence(part, entryPath, context);
 
-    for (const [i, pattern] of patterns.entries()) {
+    for (const [i, pattern] of values.entries()) {
+      if (isFileEntry(pattern)) continue;
+
       const mismatch = patternMismatchOf(pattern, part) ?? mismatchInForm(pattern, part, setting);
       if (mismatch === undefined) continue;
 
@@ -145,6 +149,7 @@ function holdsAlways({ part, patterns }: ConditionEntry): boolean {
 
 function covers(outer: ConditionEntry, inner: ConditionEntry): boolean {
   if (formatPart(outer.part) !== formatPart(inner.part)) return false;
+  if (!inner.files.every((file) => outer.files.includes(file))) return false;
   return inner.patterns.every((text) => outer.patterns.some((each) => globCovers(each, text)));
 }
 

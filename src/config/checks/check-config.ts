@@ -9,6 +9,7 @@ import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { KEY_SOURCES } from '../key-sources.ts';
 import type { LimitShape } from '../schema.ts';
+import { checkAddressFiles } from './check-address-files.ts';
 import { checkAdmin } from './check-admin.ts';
 import { checkBan } from './check-ban.ts';
 import { checkConditions, hasCondition } from './check-conditions.ts';
@@ -61,6 +62,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkOtherwise(context);
   checkParams(context);
   checkGeoIp(context);
+  checkAddressFiles(context);
   checkInventedKeys(context);
   checkConditions(context);
   checkCosts(context);

@@ -8,6 +8,7 @@ import { effectiveRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
 import { customersOf, planOf } from '../config.ts';
+import { isFileEntry, withoutFiles } from '../file-entries.ts';
 import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
 import {
   isUserAgentPattern,
@@ -29,9 +30,13 @@ export function checkCustomers(context: ValidationContext): void {
   const { limits, customers = [], block, exempt } = context.file;
   checkIssuers(context);
   checkPresence(customers, 'customers', context);
-  for (const [i, client] of block.entries()) checkBlock(client, `block/${i}`, context);
+  for (const [i, client] of block.entries()) {
+    if (!isFileEntry(client)) checkBlock(client, `block/${i}`, context);
+  }
   checkPatternCount(context);
-  for (const [i, client] of exempt.entries()) checkExemption(client, `exempt/${i}`, context);
+  for (const [i, client] of exempt.entries()) {
+    if (!isFileEntry(client)) checkExemption(client, `exempt/${i}`, context);
+  }
 
   const canIdentifyCustomers = customersOf(context.file) !== undefined;
   for (const [name, limit] of limits) {
@@ -76,7 +81,8 @@ function checkClient(
 }
 
 function checkPatternCount(context: ValidationContext): void {
-  if (context.file.block.filter(isUserAgentPattern).length <= MAX_BLOCK_PATTERNS) return;
+  const patterns = withoutFiles(context.file.block).filter(isUserAgentPattern);
+  if (patterns.length <= MAX_BLOCK_PATTERNS) return;
 
   const { message, hint } = TOO_MANY_PATTERNS;
   reporter(context, 'bad-client').atKey('block', message, hint);

@@ -1,7 +1,9 @@
 /** Lists the places in which a limit reads requests, for checks that apply to all of them. */
+
 import type { ConditionEntry } from '../conditions.ts';
 import { conditionEntriesOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
+import type { FileEntry } from '../file-entries.ts';
 import type { Places } from '../reading/places.ts';
 import type { LimitShape } from '../schema.ts';
 
@@ -27,18 +29,26 @@ export function sourceUsesOf(limit: LimitShape, places: Places): readonly Source
   return [...inKeys, ...inConditions];
 }
 
+/** An entry of a condition, and where it is written. */
+interface PlacedEntry extends ConditionEntry {
+  readonly path: string;
+  /** The patterns and the files, in the order in which they are written. */
+  readonly values: readonly (string | FileEntry)[];
+}
+
 /** Returns the entries of all maps in `match` or `except`, each with its path in the file. */
 export function placedEntriesOf(
   limit: LimitShape,
   setting: 'match' | 'except',
   places: Places,
-): readonly (ConditionEntry & { readonly path: string })[] {
+): readonly PlacedEntry[] {
   const settingPath = `limits/${limit.name}/${setting}`;
   return limit[setting].flatMap((map, i) => {
     const mapPath = places.ofEntry(settingPath, i);
     return conditionEntriesOf(map).map((entry) => ({
       ...entry,
       path: `${mapPath}/${entry.written}`,
+      values: map[entry.written] ?? [],
     }));
   });
 }

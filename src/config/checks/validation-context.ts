@@ -12,6 +12,8 @@ export interface ValidationContext {
   /** Warnings do not prevent a start. */
   readonly warnings: ConfigErrorList;
   readonly pem: PemFiles;
+  /** Whether the configuration replaces that of a running instance. */
+  readonly isReload?: boolean | undefined;
 }
 
 /** Reports findings of one kind. A path names a setting, such as `limits/per-client/rate`. */

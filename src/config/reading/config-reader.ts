@@ -77,7 +77,19 @@ class Reader {
     if (isMap(node) && setting.kind === 'list' && setting.orOne && setting.entry.kind === 'map') {
       return [this.#readMap(node, setting.entry, path)];
     }
-    return this.#reportWrongKind(node, setting, path);
+    return this.#readFileEntry(node, setting, path);
+  }
+
+  /** Reads `{ file: PATH }` in the place of a value. Any other node has the wrong kind. */
+  #readFileEntry(node: Node, setting: Setting, path: string): unknown {
+    const isOnlyEntry = setting.kind === 'list' && setting.orOne;
+    const single = isOnlyEntry ? setting.entry : setting;
+    if (!isMap(node) || !node.has('file') || single.kind !== 'value' || !single.fileEntry) {
+      return this.#reportWrongKind(node, setting, path);
+    }
+
+    const entry = this.#readNode(node, single.fileEntry, path);
+    return isOnlyEntry ? [entry] : entry;
   }
 
   /** A scalar is a value, or the short form of a list or a section. */

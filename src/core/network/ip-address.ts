@@ -79,6 +79,11 @@ export class CidrSet {
     for (const block of blocks) if (block !== UNIX_PEER) this.#add(block);
   }
 
+  /** Whether {@link contains} can answer differently later, so that it must not be cached. */
+  get canChange(): boolean {
+    return false;
+  }
+
   /** Whether a block contains the address, which must be in the form of {@link canonicalIp}. */
   contains(ip: string): boolean {
     const bits = ipv4Bits(ip);
@@ -108,7 +113,7 @@ export class CidrSet {
 }
 
 /** Parses a block in CIDR notation or a single address. Returns `undefined` if it is invalid. */
-function parseBlock(text: string): { base: string; prefixLength: number } | undefined {
+export function parseBlock(text: string): { base: string; prefixLength: number } | undefined {
   const slash = text.indexOf('/');
   const base = canonicalIp(slash === -1 ? text : text.slice(0, slash));
   if (base === undefined) return undefined;

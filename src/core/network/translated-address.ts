@@ -8,11 +8,8 @@ export const TRANSLATOR_PREFIX = '64:ff9b::';
 const TRANSLATED = new CidrSet([`${TRANSLATOR_PREFIX}/96`]);
 const IPV4_BYTES = 4;
 
-/**
- * The prefix must not stand for these addresses (RFC 6052, 3.1). A client could otherwise pose as
- * an internal host, which operators often exempt.
- */
-const NOT_PUBLIC = new CidrSet([
+/** The private, loopback and reserved networks of IPv4. */
+export const NOT_PUBLIC_IPV4 = [
   '0.0.0.0/8',
   '10.0.0.0/8',
   '100.64.0.0/10',
@@ -23,7 +20,13 @@ const NOT_PUBLIC = new CidrSet([
   '192.168.0.0/16',
   '198.18.0.0/15',
   '224.0.0.0/3',
-]);
+];
+
+/**
+ * The prefix must not stand for these addresses (RFC 6052, 3.1). A client could otherwise pose as
+ * an internal host, which operators often exempt.
+ */
+const NEVER_TRANSLATED = new CidrSet(NOT_PUBLIC_IPV4);
 
 /**
  * Returns the public IPv4 address that a translated address stands for, and any other address
@@ -35,5 +38,5 @@ export function untranslated(address: string): string {
   if (!address.startsWith(TRANSLATOR_PREFIX) || !TRANSLATED.contains(address)) return address;
 
   const ipv4 = ipaddr.IPv6.parse(address).toByteArray().slice(-IPV4_BYTES).join('.');
-  return NOT_PUBLIC.contains(ipv4) ? address : ipv4;
+  return NEVER_TRANSLATED.contains(ipv4) ? address : ipv4;
 }

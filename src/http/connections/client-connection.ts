@@ -110,9 +110,9 @@ export class ClientConnection {
     socket.on('error', () => {});
   }
 
-  /** Whether the peer is a trusted proxy; cached for each set. */
+  /** Whether the peer is a trusted proxy; cached for each set that cannot change. */
   trustedBy(trusted: CidrSet): boolean {
-    if (this.#trustedIn !== trusted) {
+    if (this.#trustedIn !== trusted || trusted.canChange) {
       this.#trustedIn = trusted;
       this.#isTrusted = trusted.contains(this.peer);
     }

@@ -1,4 +1,5 @@
 /** Limits the requests of an Express application: `app.use(limiter.express())`. */
+import { hasTrustedProxies } from '../../config/config.ts';
 import type { AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, ExpressRequest } from '../types/index.d.ts';
@@ -10,7 +11,7 @@ import { asError, nodeExchange } from './node-exchange.ts';
  */
 export function expressAdapter(context: AdapterContext): Adapters['express'] {
   const { config, logger } = context.settings;
-  const usesAddressOfExpress = config.trustedProxies.length === 0;
+  const usesAddressOfExpress = !hasTrustedProxies(config);
   let hasWarned = false;
 
   function warnIfAllProxiesAreTrusted({ app }: ExpressRequest): void {

@@ -34,6 +34,16 @@ export interface LimitNumbers {
   readonly deny?: boolean;
 }
 
+/** A file with one IP address or network in each line. Changes of it are reloaded. */
+interface AddressFile {
+  readonly file: string;
+}
+
+/** The patterns for each field of a request. Only the field `ip` takes files. */
+type ConditionFields = Readonly<
+  Record<string, string | AddressFile | readonly (string | AddressFile)[]>
+>;
+
 /** The settings of a limit, with the names and defaults of the configuration file. */
 export interface LimitOptions {
   /**
@@ -53,9 +63,7 @@ export interface LimitOptions {
    * Adapters: the limit applies only to requests for which each field matches one of its patterns,
    * such as `{ 'header:user-agent': '*bot*' }`. Of a list, one entry is enough. Case is ignored.
    */
-  readonly match?:
-    | Readonly<Record<string, string | readonly string[]>>
-    | readonly Readonly<Record<string, string | readonly string[]>>[];
+  readonly match?: ConditionFields | readonly ConditionFields[];
   /** Adapters: like `match`, for requests to which the limit does not apply. Case matters. */
   readonly except?: NonNullable<LimitOptions['match']>;
   /** Default: `sliding-window` */
@@ -226,7 +234,7 @@ export interface LimiterOptions extends LimitOptions {
    * Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the
    * framework
    */
-  readonly trustedProxies?: readonly string[];
+  readonly trustedProxies?: readonly (string | AddressFile)[];
   /** MaxMind DB files for the key parts `asn` and `country`. Changes of them are reloaded. */
   readonly geoip?: string | readonly string[];
   /** Bits of an IPv6 address that identify a client. Default: 56 */

@@ -6,7 +6,7 @@ import type { Caller } from '../../customers/callers.ts';
 import { isCredential } from '../../request/credential-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { EntryTest } from './entry-tests.ts';
-import { exceptTest, matchTest } from './entry-tests.ts';
+import { exceptTest, matchTest, withFiles } from './entry-tests.ts';
 
 /** What a condition reads. Keys and plans that an application gives do not matter to it. */
 export interface ConditionSubject {
@@ -159,7 +159,7 @@ function compileEntries(
 ): readonly Entry[] {
   const compiled = entries.map((entry) => ({
     ...entry,
-    test: compile(entry),
+    test: withFiles(entry, compile(entry)),
     readsBody: entry.part.some(({ kind }) => kind === 'body'),
     readsToken: entry.part.some(({ kind }) => kind === 'jwt'),
     describesSender: entry.part.every((each) => isCredential(each) || !TARGET_KINDS.has(each.kind)),

@@ -63,6 +63,13 @@ export function matchTest({ part, patterns }: ConditionEntry, isDeny: boolean): 
     tests.some((test) => unlessAmbiguous(test, request, identity) ?? true);
 }
 
+/** Extends the test of an entry's patterns to the IP addresses in its files. */
+export function withFiles({ files }: ConditionEntry, test: EntryTest): EntryTest {
+  if (files.length === 0) return test;
+  return (request, identity) =>
+    request.addressFiles?.contains(files, request.clientIp) === true || test(request, identity);
+}
+
 /** Compiles an entry of `except`, which respects case. */
 export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
   const [source] = part;

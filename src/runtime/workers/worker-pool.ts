@@ -432,6 +432,7 @@ export class WorkerPool {
       ticketKeys: this.#ticketKeys.toString('hex'),
       sharings: [...this.#strategies.keys()],
       records: [...records.replica.versions()],
+      addressFileTexts: dataPlane.addressFiles.texts,
       awaitsRecords: records.awaitsFirstSync,
     };
   }

@@ -12,6 +12,7 @@ import type { Address, Config, LogConfig, RedisConfig } from '../../config/confi
 import { systemClock } from '../../core/clock.ts';
 import { describeCrash, EXIT_CODE_OF_BUG } from '../../core/errors.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import type { AddressFileText } from '../../core/network/address-files.ts';
 import { systemRandom } from '../../core/random.ts';
 import type { UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
@@ -38,6 +39,8 @@ export interface WorkerSettings {
   readonly config: SentConfig;
   /** The credentials that work for Redis, because those in `config` may have been rejected. */
   readonly inheritedCredentials: RedisConfig | undefined;
+  /** The last valid content of the files of IP addresses, which may be invalid by now. */
+  readonly addressFileTexts: readonly AddressFileText[];
   readonly version: string;
   readonly logLevel: LogConfig['level'];
   /** Number of processes of the instance, including the supervisor. */

@@ -24,6 +24,7 @@ function checkOf({ plane, clock }: TestInstance, names: readonly string[]): Requ
     limiter: { decide } as KeyLimiter,
     settings: { config, names, shared: undefined, logger: silentLogger },
     geoIp: GeoIp.read(config.geoip),
+    addressFiles: gateway.router.addressFiles,
     trustedProxies: gateway.router.trustedProxies,
     untrustedProxies: new UntrustedProxies(clock, silentLogger),
     checked: new WeakMap(),

@@ -1,0 +1,253 @@
+/**
+ * Holds the files of IP addresses that a configuration names with `{ file: PATH }`, and reloads
+ * each of them when it changes. Lookups always use the last valid content, so callers must not
+ * cache their results.
+ */
+import assert from 'node:assert/strict';
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import type { Clock } from '../clock.ts';
+import { sleep } from '../clock.ts';
+import { reasonOf, SluiceError } from '../errors.ts';
+import { describeFile, FileWatcher } from '../file-watcher.ts';
+import type { Logger } from '../logger.ts';
+import { runAtOnce } from '../steps.ts';
+import { formatSize } from '../units.ts';
+import { AddressList, NOT_PUBLIC } from './address-list.ts';
+
+/** The absolute paths of the files, by the setting that names them. */
+export type AddressFilePaths = Readonly<
+  Record<'trustedProxies' | 'block' | 'exempt' | 'conditions', readonly string[]>
+>;
+
+/** The part of a configuration that {@link AddressFiles} reads. */
+interface AddressSettings {
+  readonly addressFiles: AddressFilePaths;
+  /** The trusted proxies that are not in a file. */
+  readonly trustedProxies: readonly string[];
+}
+
+/** The last valid content of a file. */
+export interface AddressFileText {
+  readonly path: string;
+  /** Describes the file before it was read, so that a change during the reading is noticed. */
+  version: string;
+  text: string;
+}
+
+/** A file in memory. Successive configurations share it. */
+interface LoadedList extends AddressFileText {
+  list: AddressList;
+  /** Whether the log has reported that some of its addresses are never blocked. */
+  hasWarned?: boolean;
+}
+
+/** Enough for 500,000 IPv4 addresses. */
+const MAX_BYTES = 8 * 1024 * 1024;
+/** The first half of a download is a valid list, so a file must stay unchanged for this long. */
+const SETTLE_MS = 500;
+
+/** Finds client addresses in the files of one configuration. */
+export class AddressFiles {
+  readonly #paths: AddressFilePaths;
+  readonly #writtenProxies: AddressList;
+  readonly #files: ReadonlyMap<string, LoadedList>;
+  #watchers: readonly FileWatcher[] = [];
+
+  /**
+   * Reads files synchronously, for programs that serve no requests yet.
+   *
+   * @param inherited the {@link texts} of a supervisor, whose files may have become invalid
+   * @throws SluiceError SLUICE_CONFIG_INVALID if a file is unreadable or invalid
+   */
+  static read(settings: AddressSettings, inherited?: readonly AddressFileText[]): AddressFiles {
+    const files = new Map<string, LoadedList>();
+    for (const path of distinctPaths(settings.addressFiles)) {
+      try {
+        files.set(
+          path,
+          loadSync(
+            path,
+            inherited?.find((each) => each.path === path),
+          ),
+        );
+      } catch (error) {
+        throw unusable(path, reasonOf(error));
+      }
+    }
+    return new AddressFiles(settings, files);
+  }
+
+  private constructor(settings: AddressSettings, files: ReadonlyMap<string, LoadedList>) {
+    this.#paths = settings.addressFiles;
+    this.#writtenProxies = AddressList.of(settings.trustedProxies);
+    this.#files = files;
+    for (const [path, { list }] of files) this.#requireEntries(path, list);
+  }
+
+  /**
+   * Returns an instance for a new configuration, without blocking requests. Files that are in
+   * memory are not read again, so that a bad download does not prevent the reload.
+   *
+   * @throws SluiceError SLUICE_CONFIG_INVALID if a new file is unreadable or invalid
+   */
+  async withSettings(settings: AddressSettings, clock: Clock): Promise<AddressFiles> {
+    const files = new Map<string, LoadedList>();
+    for (const path of distinctPaths(settings.addressFiles)) {
+      files.set(path, this.#files.get(path) ?? (await load(path, clock)));
+    }
+    return new AddressFiles(settings, files);
+  }
+
+  /** The last valid content of all files. */
+  get texts(): readonly AddressFileText[] {
+    return Array.from(this.#files.values(), ({ path, version, text }) => ({ path, version, text }));
+  }
+
+  /** Whether `trustedProxies` names a file. */
+  get hasProxies(): boolean {
+    return this.#paths.trustedProxies.length > 0;
+  }
+
+  /** Whether one of these files contains an address in canonical form. */
+  contains(paths: readonly string[], ip: string): boolean {
+    return paths.some((path) => this.#listAt(path).contains(ip));
+  }
+
+  /** Whether a file in `trustedProxies` contains the address. */
+  isProxy(ip: string): boolean {
+    return this.contains(this.#paths.trustedProxies, ip);
+  }
+
+  /** Whether a file in `exempt` contains the address. */
+  isExempt(ip: string): boolean {
+    return this.contains(this.#paths.exempt, ip);
+  }
+
+  /**
+   * Returns the path of a file that blocks the address. Real blocklists contain private networks,
+   * so files never block those or trusted proxies, whose health checks would fail.
+   *
+   * @param receivedIp the address as `trustedProxies` compares it
+   */
+  blockingFile(ip: string, receivedIp = ip): string | undefined {
+    const path = this.#paths.block.find((each) => this.#listAt(each).contains(ip));
+    if (path === undefined || NOT_PUBLIC.contains(ip)) return undefined;
+    return this.#writtenProxies.contains(receivedIp) || this.isProxy(receivedIp) ? undefined : path;
+  }
+
+  /** Reloads files when they change. If one is invalid, its previous content stays in use. */
+  watch(clock: Clock, logger: Logger): void {
+    this.#warnOfIgnoredBlocks(logger);
+    this.#watchers = Array.from(this.#files, ([path, file]) => {
+      const onChange = async (version: string): Promise<void> => {
+        // If the file changes again in the meantime, the watcher calls this function again.
+        const isCurrent = (): boolean => existsSync(path) && describeFile(path) === version;
+        await sleep(clock, SETTLE_MS);
+        if (!isCurrent()) return;
+
+        const loaded = await load(path, clock);
+        if (!isCurrent()) return;
+
+        this.#requireEntries(path, loaded.list);
+        Object.assign(file, loaded);
+        logger.info({ file: path }, 'address file reloaded');
+        this.#warnOfIgnoredBlocks(logger);
+      };
+      return new FileWatcher({
+        file: path,
+        subject: 'address file',
+        text: file.version,
+        isLarge: true,
+        clock,
+        logger,
+        onChange,
+      });
+    });
+    for (const watcher of this.#watchers) void watcher.start();
+  }
+
+  /** Stops watching. Lookups still work. */
+  async close(): Promise<void> {
+    await Promise.all(this.#watchers.map((watcher) => watcher.close()));
+  }
+
+  #listAt(path: string): AddressList {
+    const file = this.#files.get(path);
+    assert(file !== undefined, 'all files of the configuration are in memory');
+    return file.list;
+  }
+
+  #requireEntries(path: string, list: AddressList): void {
+    const { trustedProxies, exempt, conditions } = this.#paths;
+    const needsEntries = [...trustedProxies, ...exempt, ...conditions].includes(path);
+    if (needsEntries && list.isEmpty) throw unusable(path, EMPTY_FILE);
+  }
+
+  #warnOfIgnoredBlocks(logger: Logger): void {
+    const proxies = this.#paths.trustedProxies.map((path) => this.#listAt(path));
+    const spared = [NOT_PUBLIC, this.#writtenProxies, ...proxies];
+    for (const [path, file] of this.#files) {
+      if (file.hasWarned || !this.#paths.block.includes(path)) continue;
+      if (!spared.some((list) => file.list.overlaps(list))) continue;
+
+      file.hasWarned = true;
+      const message =
+        'private and reserved addresses and trusted proxies in a file are not blocked';
+      logger.warn({ file: path }, message);
+    }
+  }
+}
+
+/** The reason why a file without entries is invalid. */
+export const EMPTY_FILE = 'it has no addresses, which only block allows';
+
+/**
+ * Reads a file synchronously.
+ *
+ * @throws an error of the file system, or a SluiceError with a reason that does not name the file
+ */
+export function readAddressFile(path: string): AddressList {
+  return loadSync(path).list;
+}
+
+function loadSync(path: string, content = readText(path)): LoadedList {
+  return { ...content, list: runAtOnce(AddressList.parse(content.text)) };
+}
+
+function readText(path: string): AddressFileText {
+  requireReadable(path);
+  return { path, version: describeFile(path), text: readFileSync(path, 'utf8') };
+}
+
+async function load(path: string, clock: Clock): Promise<LoadedList> {
+  try {
+    const version = describeFile(path);
+    requireReadable(path);
+    const text = await readFile(path, 'utf8');
+    const steps = AddressList.parse(text);
+    for (let step = steps.next(); ; step = steps.next()) {
+      if (step.done) return { path, version, text, list: step.value };
+      await sleep(clock, 1);
+    }
+  } catch (error) {
+    throw unusable(path, reasonOf(error));
+  }
+}
+
+function requireReadable(path: string): void {
+  const found = statSync(path);
+  // Reading a pipe or a device might never end.
+  if (found.isFile() && found.size <= MAX_BYTES) return;
+
+  const reason = `it is not a regular file of at most ${formatSize(MAX_BYTES)}`;
+  throw new SluiceError('SLUICE_CONFIG_INVALID', reason);
+}
+
+function distinctPaths(paths: AddressFilePaths): ReadonlySet<string> {
+  return new Set(Object.values(paths).flat());
+}
+
+function unusable(path: string, reason: string): SluiceError {
+  return new SluiceError('SLUICE_CONFIG_INVALID', `cannot use ${path}: ${reason}`);
+}

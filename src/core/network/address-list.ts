@@ -1,0 +1,163 @@
+/**
+ * Holds many IP addresses and networks as sorted ranges. A lookup is a binary search, so its cost
+ * hardly depends on the number of entries.
+ */
+import assert from 'node:assert/strict';
+import ipaddr from 'ipaddr.js';
+import { SluiceError } from '../errors.ts';
+import type { Steps } from '../steps.ts';
+import { IPV4_BITS, IPV6_BITS, ipv4Bits, parseBlock, UNIX_PEER } from './ip-address.ts';
+import { NOT_PUBLIC_IPV4 } from './translated-address.ts';
+
+/** Consecutive addresses, by the numbers that {@link numberOf} gives them. */
+interface AddressRange {
+  readonly first: bigint;
+  readonly last: bigint;
+}
+
+/** IPv4 addresses are numbered after all IPv6 addresses, so that no IPv6 network contains them. */
+const FIRST_IPV4 = 1n << BigInt(IPV6_BITS);
+
+/** A public network with more addresses is probably an error of the download. */
+const WIDEST_IPV4_PREFIX = 8;
+const WIDEST_IPV6_PREFIX = 16;
+
+/** Parsing this number of IPv6 networks takes about 10 ms. */
+const STEP_LINES = 1_000;
+/** Sorting this number of ranges takes about 5 ms. */
+const STEP_RANGES = 8_000;
+
+/** An immutable set of IP addresses. */
+export class AddressList {
+  /** The ranges are in ascending order, and do not overlap. */
+  readonly #ranges: AddressRange[] = [];
+
+  /** Creates a list from a few valid networks, and ignores `unix`. */
+  static of(networks: readonly string[]): AddressList {
+    const blocks = networks.filter((text) => text !== UNIX_PEER).map(parseBlock);
+    const ranges = blocks.map((block) => {
+      assert(block !== undefined, 'the networks have been validated');
+      return rangeOf(block.base, block.prefixLength);
+    });
+    return new AddressList(ranges.sort(byFirst));
+  }
+
+  /**
+   * Parses a text with one address or network in each line. `#` and `;` start comments.
+   *
+   * @throws SluiceError SLUICE_CONFIG_INVALID with the number of the first invalid line
+   */
+  static *parse(text: string): Steps<AddressList> {
+    const ranges: AddressRange[] = [];
+    let line = 0;
+    for (const [, content = ''] of text.matchAll(/([^#;\r\n]*)[^\r\n]*(?:\r\n?|\n|$)/g)) {
+      line++;
+      const entry = content.trim();
+      if (entry !== '') ranges.push(parseEntry(entry, line));
+      if (line % STEP_LINES === 0) yield;
+    }
+    return new AddressList(yield* sortInSteps(ranges));
+  }
+
+  private constructor(sorted: readonly AddressRange[]) {
+    for (const range of sorted) {
+      const previous = this.#ranges.at(-1);
+      if (previous === undefined || range.first > previous.last + 1n) {
+        this.#ranges.push(range);
+      } else if (range.last > previous.last) {
+        this.#ranges[this.#ranges.length - 1] = { first: previous.first, last: range.last };
+      }
+    }
+  }
+
+  get isEmpty(): boolean {
+    return this.#ranges.length === 0;
+  }
+
+  /** Whether the list contains an address in canonical form. Any other text is in no list. */
+  contains(ip: string): boolean {
+    const number = numberOf(ip);
+    return number !== undefined && this.covers({ first: number, last: number });
+  }
+
+  /** Whether the list contains all addresses of a range. */
+  covers({ first, last }: AddressRange): boolean {
+    const range = this.#lastRangeFrom(first);
+    return range !== undefined && range.last >= last;
+  }
+
+  /** Whether an address is in both lists. The cost grows with the size of `other`. */
+  overlaps(other: AddressList): boolean {
+    return other.#ranges.some(({ first, last }) => {
+      const range = this.#lastRangeFrom(last);
+      return range !== undefined && range.last >= first;
+    });
+  }
+
+  /** Returns the last range that starts at or before an address. */
+  #lastRangeFrom(number: bigint): AddressRange | undefined {
+    let low = 0;
+    let high = this.#ranges.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const range = this.#ranges[middle];
+      if (range !== undefined && range.first <= number) low = middle + 1;
+      else high = middle;
+    }
+    return low === 0 ? undefined : this.#ranges[low - 1];
+  }
+}
+
+/** Private, loopback and reserved addresses. All public IPv6 addresses are in `2000::/3`. */
+export const NOT_PUBLIC = AddressList.of([...NOT_PUBLIC_IPV4, '::/3', '4000::/2', '8000::/1']);
+
+/** Errors do not quote the entry, because a wrong path could name a file with secrets. */
+function parseEntry(entry: string, line: number): AddressRange {
+  const block = parseBlock(entry);
+  if (block === undefined || block.base === UNIX_PEER) {
+    throw new SluiceError('SLUICE_CONFIG_INVALID', `line ${line} is not an IP address or network`);
+  }
+
+  const range = rangeOf(block.base, block.prefixLength);
+  const widest = range.first >= FIRST_IPV4 ? WIDEST_IPV4_PREFIX : WIDEST_IPV6_PREFIX;
+  if (block.prefixLength < widest && !NOT_PUBLIC.covers(range)) {
+    const message = `line ${line} is a public network that is wider than /${widest}`;
+    throw new SluiceError('SLUICE_CONFIG_INVALID', message);
+  }
+  return range;
+}
+
+function rangeOf(base: string, prefixLength: number): AddressRange {
+  const number = numberOf(base);
+  assert(number !== undefined, 'the base of a network is an address');
+
+  const bits = number >= FIRST_IPV4 ? IPV4_BITS : IPV6_BITS;
+  const hostMask = (1n << BigInt(bits - prefixLength)) - 1n;
+  return { first: number & ~hostMask, last: number | hostMask };
+}
+
+/** Returns the number of an address in canonical form, or `undefined` for `unix` and ''. */
+function numberOf(ip: string): bigint | undefined {
+  const bits = ipv4Bits(ip);
+  if (bits >= 0) return FIRST_IPV4 + BigInt(bits);
+  if (!ip.includes(':')) return undefined;
+
+  return ipaddr.IPv6.parse(ip).parts.reduce((high, part) => (high << 16n) | BigInt(part), 0n);
+}
+
+/** A merge sort. `sort` finds the two sorted halves, and merges them in linear time. */
+function* sortInSteps(ranges: AddressRange[]): Steps<AddressRange[]> {
+  if (ranges.length <= STEP_RANGES) return ranges.sort(byFirst);
+
+  const middle = ranges.length >>> 1;
+  const left = yield* sortInSteps(ranges.slice(0, middle));
+  yield;
+  const right = yield* sortInSteps(ranges.slice(middle));
+  yield;
+  return left.concat(right).sort(byFirst);
+}
+
+function byFirst(a: AddressRange, b: AddressRange): number {
+  if (a.first === b.first) return 0;
+  return a.first < b.first ? -1 : 1;
+}

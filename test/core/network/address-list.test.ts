@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { AddressList } from '../../../src/core/network/address-list.ts';
+import { runAtOnce } from '../../../src/core/steps.ts';
+
+const parse = (text: string): AddressList => runAtOnce(AddressList.parse(text));
+
+test('a list has addresses and networks, in any order, between comments', () => {
+  const list = parse(
+    '\uFEFF# Ranges\r\n9.9.9.9\r\n\r\n1.2.3.0/24 ; SBL1\n1.2.0.0/16\n 2A00:1450::/32#x\n::ffff:5.5.5.5',
+  );
+
+  for (const ip of ['9.9.9.9', '1.2.0.0', '1.2.255.255', '2a00:1450:ffff::1', '5.5.5.5']) {
+    assert.ok(list.contains(ip), ip);
+  }
+  for (const ip of ['9.9.9.8', '9.9.9.10', '1.1.255.255', '1.3.0.0', '2a00:1451::', 'unix', '']) {
+    assert.ok(!list.contains(ip), ip);
+  }
+});
+
+test('an invalid line is reported with its number', () => {
+  for (const entry of ['<html>', 'unix', '1.2.3', '1.2.3.4/33', '1.2.3.4 5.6.7.8']) {
+    assert.throws(() => parse(`# Ranges\r\n\n${entry}\n`), /line 3 is not an IP address/, entry);
+  }
+});
+
+test('only private and reserved networks can be wider than /8 or /16', () => {
+  for (const entry of [
+    '0.0.0.0/0',
+    '8.0.0.0/7',
+    '10.0.0.0/7',
+    '::ffff:0:0/96',
+    '::/0',
+    '2a00::/15',
+  ]) {
+    assert.throws(() => parse(entry), /line 1 is a public network that is wider/, entry);
+  }
+
+  const list = parse('8.0.0.0/8\n2a00::/16\n224.0.0.0/3\nfc00::/7\n::/8');
+  assert.ok(list.contains('8.1.1.1') && list.contains('fd00::1'));
+  assert.ok(!list.contains('9.1.1.1'), 'an IPv6 network contains no IPv4 address');
+});
+
+test('a long list is parsed in many steps, and loses no entry', () => {
+  // The factor shuffles the addresses.
+  const networks = Array.from({ length: 20_000 }, (_, i) => (i * 7919) % 65_536).map(
+    (n) => `11.${n >> 8}.${n & 255}`,
+  );
+  const steps = AddressList.parse(networks.map((each) => `${each}.1`).join('\n'));
+  for (let i = 0; i < 20; i++) assert.ok(!steps.next().done);
+
+  const list = runAtOnce(steps);
+  assert.ok(networks.every((each) => list.contains(`${each}.1`) && !list.contains(`${each}.2`)));
+});
