@@ -40,9 +40,9 @@ interface AddressFile {
 }
 
 /** The patterns for each field of a request. Only the field `ip` takes files. */
-type ConditionFields = Readonly<
-  Record<string, string | AddressFile | readonly (string | AddressFile)[]>
->;
+interface ConditionFields {
+  readonly [field: string]: string | AddressFile | readonly (string | AddressFile)[];
+}
 
 /** The settings of a limit, with the names and defaults of the configuration file. */
 export interface LimitOptions {
