@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import ipaddr from 'ipaddr.js';
 import { SluiceError } from '../errors.ts';
 import type { Steps } from '../steps.ts';
+import { runAtOnce } from '../steps.ts';
 import { IPV4_BITS, IPV6_BITS, ipv4Bits, parseBlock, UNIX_PEER } from './ip-address.ts';
 import { NOT_PUBLIC_IPV4 } from './translated-address.ts';
 
@@ -25,12 +26,12 @@ const WIDEST_IPV6_PREFIX = 16;
 /** Parsing this number of IPv6 networks takes about 10 ms. */
 const STEP_LINES = 1_000;
 /** Sorting this number of ranges takes about 5 ms. */
-const STEP_RANGES = 8_000;
+const STEP_RANGES = 4_000;
 
 /** An immutable set of IP addresses. */
 export class AddressList {
   /** The ranges are in ascending order, and do not overlap. */
-  readonly #ranges: AddressRange[] = [];
+  readonly #ranges: readonly AddressRange[];
 
   /** Creates a list from a few valid networks, and ignores `unix`. */
   static of(networks: readonly string[]): AddressList {
@@ -39,7 +40,7 @@ export class AddressList {
       assert(block !== undefined, 'the networks have been validated');
       return rangeOf(block.base, block.prefixLength);
     });
-    return new AddressList(ranges.sort(byFirst));
+    return new AddressList(runAtOnce(sortAndJoin(ranges)));
   }
 
   /**
@@ -56,18 +57,11 @@ export class AddressList {
       if (entry !== '') ranges.push(parseEntry(entry, line));
       if (line % STEP_LINES === 0) yield;
     }
-    return new AddressList(yield* sortInSteps(ranges));
+    return new AddressList(yield* sortAndJoin(ranges));
   }
 
-  private constructor(sorted: readonly AddressRange[]) {
-    for (const range of sorted) {
-      const previous = this.#ranges.at(-1);
-      if (previous === undefined || range.first > previous.last + 1n) {
-        this.#ranges.push(range);
-      } else if (range.last > previous.last) {
-        this.#ranges[this.#ranges.length - 1] = { first: previous.first, last: range.last };
-      }
-    }
+  private constructor(ranges: readonly AddressRange[]) {
+    this.#ranges = ranges;
   }
 
   get isEmpty(): boolean {
@@ -145,16 +139,36 @@ function numberOf(ip: string): bigint | undefined {
   return ipaddr.IPv6.parse(ip).parts.reduce((high, part) => (high << 16n) | BigInt(part), 0n);
 }
 
-/** A merge sort. `sort` finds the two sorted halves, and merges them in linear time. */
-function* sortInSteps(ranges: AddressRange[]): Steps<AddressRange[]> {
-  if (ranges.length <= STEP_RANGES) return ranges.sort(byFirst);
+/** A merge sort that also joins ranges that overlap or touch. */
+function* sortAndJoin(ranges: AddressRange[]): Steps<AddressRange[]> {
+  if (ranges.length <= STEP_RANGES) return yield* merge(ranges.sort(byFirst), []);
 
   const middle = ranges.length >>> 1;
-  const left = yield* sortInSteps(ranges.slice(0, middle));
-  yield;
-  const right = yield* sortInSteps(ranges.slice(middle));
-  yield;
-  return left.concat(right).sort(byFirst);
+  const left = yield* sortAndJoin(ranges.slice(0, middle));
+  const right = yield* sortAndJoin(ranges.slice(middle));
+  return yield* merge(left, right);
+}
+
+function* merge(left: AddressRange[], right: AddressRange[]): Steps<AddressRange[]> {
+  const joined: AddressRange[] = [];
+  let inLeft = 0;
+  let inRight = 0;
+  for (;;) {
+    if ((inLeft + inRight) % STEP_RANGES === 0) yield;
+
+    const a = left[inLeft];
+    const b = right[inRight];
+    const isLeftNext = b === undefined || (a !== undefined && a.first <= b.first);
+    const range = isLeftNext ? left[inLeft++] : right[inRight++];
+    if (range === undefined) return joined;
+
+    const previous = joined.at(-1);
+    if (previous === undefined || range.first > previous.last + 1n) {
+      joined.push(range);
+    } else if (range.last > previous.last) {
+      joined[joined.length - 1] = { first: previous.first, last: range.last };
+    }
+  }
 }
 
 function byFirst(a: AddressRange, b: AddressRange): number {
