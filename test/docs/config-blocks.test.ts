@@ -7,6 +7,7 @@
  * - `other`: configuration of other software
  */
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
@@ -14,7 +15,7 @@ import type { Certificates } from '../support/certificates.ts';
 import { createCertificates, withFiles } from '../support/certificates.ts';
 import { COUNTRIES } from '../support/mmdb.ts';
 import type { Block } from './markdown.ts';
-import { allPages } from './markdown.ts';
+import { allPages, ROOT } from './markdown.ts';
 import { completed } from './partial-config.ts';
 
 const ENV = {
@@ -26,6 +27,9 @@ const ENV = {
   SLUICE_REDIS_URL: 'redis://127.0.0.1:6379',
 };
 
+/** Samples of the lists of IP addresses that the documentation names. */
+const ADDRESSES = join(ROOT, 'test/docs/addresses');
+
 let files: Certificates;
 before(async () => {
   files = await createCertificates();
@@ -34,7 +38,9 @@ after(() => files.remove());
 
 function errorsOf(block: Block, name: string): readonly string[] {
   const complete = block.info === 'yaml partial' ? completed(block.text) : block.text;
-  const text = withFiles(complete, files).replace('country.mmdb', COUNTRIES);
+  const text = withFiles(complete, files)
+    .replace('country.mmdb', COUNTRIES)
+    .replaceAll(/\{ file: ([\w-]+\.txt) \}/g, `{ file: ${ADDRESSES}/$1 }`);
   const result = loadConfig(text, name, ENV);
   if ('errors' in result) return result.errors.map(formatConfigError);
   if (block.info === 'yaml') return result.warnings.map(formatConfigError);

@@ -1,6 +1,7 @@
 /** Runs each recipe on an instance, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Client } from '@modelcontextprotocol/sdk/client/index.js';
 import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/streamableHttp.js';
@@ -13,7 +14,7 @@ import { startApp } from '../../support/app.ts';
 import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startTokenServer } from '../../support/token-server.ts';
-import { readPage, readRecipe } from '../markdown.ts';
+import { ROOT, readPage, readRecipe } from '../markdown.ts';
 import { configOf } from './guide.ts';
 
 const PAGE = readPage('docs/guides/recipes.md');
@@ -112,6 +113,23 @@ describe('the recipe for blocked and exempt clients', () => {
 
     await request({ port: app.adminPort, method: 'DELETE', path });
     assert.equal(await policyOf(app, { from: '192.0.2.20' }), PER_CLIENT);
+  });
+});
+
+describe('the recipe with downloaded lists', () => {
+  const TITLE = 'Download the addresses of Cloudflare and search engines';
+
+  it('limits visitors behind Cloudflare, but not search engines', async () => {
+    await using app = await start(TITLE, {
+      'file: ': `file: ${join(ROOT, 'test/docs/addresses')}/`,
+    });
+    const policyBehindCloudflare = (client: string) =>
+      policyOf(app, { from: `${client}, 104.16.0.1` });
+
+    assert.equal(await policyBehindCloudflare('66.249.66.1'), undefined);
+    assert.equal(await policyBehindCloudflare('157.55.39.1'), undefined);
+    assert.equal(await policyBehindCloudflare('192.0.2.1'), PER_CLIENT);
+    assert.equal(await policyBehindCloudflare('66.249.66.1, 192.0.2.1'), PER_CLIENT);
   });
 });
 
