@@ -5,6 +5,7 @@
  */
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
+import type { AddressFiles } from '../core/network/address-files.ts';
 import { CidrSet } from '../core/network/ip-address.ts';
 import { isPatternId, kindOfClient } from '../customers/client-id.ts';
 import { clientRankOf } from '../limiter/client-rank.ts';
@@ -25,8 +26,14 @@ const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|jwt(?:@[^:]+)?:sub)$/;
  *
  * @param client the canonical ID, such as `ip=203.0.113.0/24`, and not the text of a request
  */
-export function whyBlockIsWide(client: string, config: Config): string | undefined {
-  if (client.startsWith('ip=')) return whyNetworkIsWide(client.slice('ip='.length), config);
+export function whyBlockIsWide(
+  client: string,
+  config: Config,
+  files: AddressFiles,
+): string | undefined {
+  if (client.startsWith('ip=')) {
+    return whyNetworkIsWide(client.slice('ip='.length), config, files);
+  }
   if (isPatternId(client)) return 'a pattern can fit many clients';
 
   // All requests can have the same value in a field, as in `header:x-forwarded-proto=https`.
@@ -41,7 +48,11 @@ export function whyBlockIsWide(client: string, config: Config): string | undefin
  *
  * @param client the canonical ID, as for {@link whyBlockIsWide}
  */
-export function whyBlockNeedsConfirmation(client: string, config: Config): string | undefined {
+export function whyBlockNeedsConfirmation(
+  client: string,
+  config: Config,
+  files: AddressFiles,
+): string | undefined {
   if (!client.startsWith('ip=')) return undefined;
 
   const network = client.slice('ip='.length);
@@ -50,23 +61,33 @@ export function whyBlockNeedsConfirmation(client: string, config: Config): strin
 
   const huge = address.includes(':') ? HUGE_IPV6_PREFIX : HUGE_IPV4_PREFIX;
   if (Number(prefix) <= huge) return `the network is a /${huge} or wider`;
-  return whyProxyIsBlocked(network, config);
+  return whyProxyIsBlocked(network, config, files);
 }
 
-function whyNetworkIsWide(network: string, config: Config): string | undefined {
+function whyNetworkIsWide(
+  network: string,
+  config: Config,
+  files: AddressFiles,
+): string | undefined {
   const [address = '', prefix] = network.split('/');
   // No scope can block an address that is a trusted proxy (`record-checks.ts`).
   if (prefix === undefined) return undefined;
 
   const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;
   if (Number(prefix) < widest) return `the network is wider than /${widest}`;
-  return whyProxyIsBlocked(network, config);
+  return whyProxyIsBlocked(network, config, files);
 }
 
-function whyProxyIsBlocked(network: string, { trustedProxies }: Config): string | undefined {
+function whyProxyIsBlocked(
+  network: string,
+  { trustedProxies }: Config,
+  files: AddressFiles,
+): string | undefined {
   // A load balancer whose health checks are blocked sends no more requests to any instance.
   const blocked = new CidrSet([network]);
-  const hasProxy = trustedProxies.some((proxies) => blocked.contains(proxies.replace(/\/.*/, '')));
+  const hasProxy =
+    files.hasProxyIn(network) ||
+    trustedProxies.some((proxies) => blocked.contains(proxies.replace(/\/.*/, '')));
   return hasProxy ? 'the network contains a trusted proxy' : undefined;
 }
 

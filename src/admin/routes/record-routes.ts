@@ -253,7 +253,8 @@ function readers(scope: AdminScope): readonly AdminScope[] {
 
 /** @throws ProblemError 403 if the record is a block that the scope `block` does not cover */
 function requireAllForWideBlock(request: FastifyRequest, id: RecordId, deps: AdminDeps): void {
-  const reason = id.kind === 'block' ? whyBlockIsWide(id.client, deps.config()) : undefined;
+  const reason =
+    id.kind === 'block' ? whyBlockIsWide(id.client, deps.config(), deps.addressFiles()) : undefined;
   if (reason !== undefined) requireScope(request, ['all'], deps.logger, reason);
 }
 
@@ -262,7 +263,7 @@ function requireConfirmation({ query }: FastifyRequest, id: RecordId, deps: Admi
   const { confirmed } = query as Static<typeof BlockQuery>;
   if (id.kind !== 'block' || confirmed !== 'false') return;
 
-  const reason = whyBlockNeedsConfirmation(id.client, deps.config());
+  const reason = whyBlockNeedsConfirmation(id.client, deps.config(), deps.addressFiles());
   if (reason === undefined) return;
   throw new ProblemError({
     status: 409,
@@ -291,7 +292,7 @@ function addList(app: AdminApp, deps: AdminDeps, list: ClientList): void {
     const page = await deps.records.list(kind, after, PAGE_SIZE);
     const config = deps.config();
     const isWide = (client: string) =>
-      kind === 'block' && whyBlockIsWide(client, config) !== undefined;
+      kind === 'block' && whyBlockIsWide(client, config, deps.addressFiles()) !== undefined;
     const namesOf = (files: readonly string[]) => files.map((file) => `file:${file}`);
     const configured = {
       customer: [],

@@ -119,6 +119,12 @@ export class AddressFiles {
     return this.contains(this.#paths.trustedProxies, ip);
   }
 
+  /** Whether a file in `trustedProxies` contains an address of a valid network. */
+  hasProxyIn(network: string): boolean {
+    const addresses = AddressList.of([network]);
+    return this.#paths.trustedProxies.some((path) => this.#listAt(path).overlaps(addresses));
+  }
+
   /** Whether a file in `exempt` contains the address. */
   isExempt(ip: string): boolean {
     return this.contains(this.#paths.exempt, ip);

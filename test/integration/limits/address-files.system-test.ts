@@ -110,6 +110,8 @@ test('the admin API names a file, and knows the addresses in it', async (t) => {
 
   assert.match(await (await admin('blocked')).text(), /"client":"file:[^"]*block\.txt"/);
   assert.match(await (await admin(`blocked/${PROXY}`, 'PUT')).text(), /this is a trusted proxy/);
+  const aroundProxy = await admin('blocked/198.51.100.0%2F24?confirmed=false', 'PUT');
+  assert.match(await aroundProxy.text(), /the network contains a trusted proxy/);
 
   await admin(`blocked/${VISITOR}`, 'PUT');
   const removed = await admin(`blocked/${VISITOR}`, 'DELETE');
