@@ -65,6 +65,21 @@ describe('the conclusion of the lab', () => {
     assert.match(conclusion, /With 64 instances, choose gossip: .*\n {2}Not mesh \(sends 40k msg/);
   });
 
+  it('weighs bytes as well as messages', () => {
+    const mesh = row('mesh', { messagesPerSecond: 2_000, bytesPerSecond: 500_000 });
+    const gossip = (bytesPerSecond: number) =>
+      row('gossip', { messagesPerSecond: 1_000, bytesPerSecond });
+
+    assert.match(formatConclusion([mesh, gossip(600_000)]), /Not mesh \(more messages\)/);
+    assert.match(formatConclusion([mesh, gossip(2_000_000)]), /Not gossip \(more bytes\)/);
+    assert.match(formatConclusion([mesh, gossip(8_000_000)]), /Not gossip \(sends 8 MB\/s\)/);
+  });
+
+  it('does not take the unknown bytes of Redis for none', () => {
+    const leaders = row('random-leaders', { messagesPerSecond: 1_000, bytesPerSecond: 500_000 });
+    assert.match(formatConclusion([row('redis', {}), leaders]), /Not redis \(more messages\)/);
+  });
+
   it('calls close results a tie', () => {
     const rows = [row('redis', {}), row('random-leaders', { messagesPerSecond: 2_050 })];
     assert.match(formatConclusion(rows), /choose redis: .*\n {2}A tie with random-leaders\./);

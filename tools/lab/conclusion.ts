@@ -8,12 +8,14 @@ import type { Result } from './threads.ts';
 const MAX_P99_MS = 5;
 /** All instances together may send this many. A mesh of over 32 instances sends more. */
 const MAX_MESSAGES_PER_SECOND = 10_000;
+/** All instances together may send this many. Gossip about thousands of clients sends more. */
+const MAX_BYTES_PER_SECOND = 5_000_000;
 /** With more timeouts, the errors and the p99 of a row describe `onFailure`, not the strategy. */
 const MAX_TIMED_OUT_SHARE = 0.01;
 /** Errors within 0.1 percentage points count as equal, because another seed changes as much. */
 const SAME_ERROR = 0.001;
-/** Numbers of messages within this factor count as equal. */
-const SAME_MESSAGES = 1.05;
+/** Amounts of traffic within this factor count as equal. */
+const SAME_TRAFFIC = 1.05;
 
 /** A restriction that rules out some strategies. */
 interface Situation {
@@ -64,7 +66,7 @@ function conclude(instances: number, rows: readonly Result[]): string[] {
 
 /**
  * Returns the most accurate strategy among the affordable ones, or among all if none is affordable.
- * Between equally accurate strategies, fewer dependencies decide, and then fewer messages. A
+ * Between equally accurate strategies, fewer dependencies decide, and then less traffic. A
  * strategy that times out is never chosen.
  */
 function choose(rows: readonly Result[]): Result | undefined {
@@ -78,7 +80,7 @@ function choose(rows: readonly Result[]): Result | undefined {
 
   const mostAccurate = candidates.filter((row) => isAsAccurate(row, best));
   mostAccurate.sort((a, b) => {
-    return needsOf(a).length - needsOf(b).length || messagesOf(a) - messagesOf(b);
+    return needsOf(a).length - needsOf(b).length || trafficOf(a, b) - trafficOf(b, a);
   });
   return mostAccurate[0];
 }
@@ -106,16 +108,31 @@ function messagesOf({ measures }: Result): number {
   return measures.messagesPerSecond;
 }
 
+/**
+ * Returns the traffic of a row for a comparison with another row. It is the product of messages and
+ * bytes, so half the messages make up for twice the bytes. The bytes of Redis are not simulated, so
+ * a comparison with Redis uses only the messages.
+ */
+function trafficOf(row: Result, other: Result): number {
+  const bytes = row.measures.bytesPerSecond;
+  if (bytes === null || other.measures.bytesPerSecond === null) return messagesOf(row);
+  return messagesOf(row) * bytes;
+}
+
 /** Returns the sum of excess and false denials, as a fraction. */
 function errorOf({ measures }: Result): number {
   return measures.excess + measures.falseDenials;
 }
 
 /** Names the cost that makes a strategy unaffordable, if it has one. */
-function drawbackOf({ measures: { p99Ms, messagesPerSecond } }: Result): string | undefined {
+function drawbackOf({ measures }: Result): string | undefined {
+  const { p99Ms, messagesPerSecond, bytesPerSecond } = measures;
   if (p99Ms > MAX_P99_MS) return `adds ${showMs(p99Ms)}`;
   if (messagesPerSecond > MAX_MESSAGES_PER_SECOND) {
     return `sends ${showCount(messagesPerSecond)} msg/s`;
+  }
+  if (bytesPerSecond !== null && bytesPerSecond > MAX_BYTES_PER_SECOND) {
+    return `sends ${showCount(bytesPerSecond / 1_000_000)} MB/s`;
   }
   return undefined;
 }
@@ -147,7 +164,9 @@ function objectionTo(rival: Result, choice: Result): string | undefined {
   if (needsOf(rival).length > needsOf(choice).length) {
     return `needs ${needsOf(rival).filter(isStore).join(' and ')}`;
   }
-  if (messagesOf(rival) > messagesOf(choice) * SAME_MESSAGES) return 'more messages';
+  if (trafficOf(rival, choice) > trafficOf(choice, rival) * SAME_TRAFFIC) {
+    return messagesOf(rival) > messagesOf(choice) ? 'more messages' : 'more bytes';
+  }
   return undefined;
 }
 

@@ -4,13 +4,19 @@ import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { parseRate } from '../../src/core/units.ts';
 import type { Disturbance, History, HistoryEvent } from './simulation/history.ts';
+import { KEY_HEADER } from './simulation/history.ts';
 import type { Workload, WorkloadOptions } from './workload.ts';
 
 /** Times are in milliseconds since the first request. */
 interface Scenario {
   readonly description: string;
   /** As in the configuration file. */
-  readonly limit: { readonly rate: string; readonly onFailure?: 'allow' | 'deny' };
+  readonly limit: {
+    readonly rate: string;
+    /** Default: `ip`. */
+    readonly key?: string;
+    readonly onFailure?: 'allow' | 'deny';
+  };
   readonly clients: number;
   /** Requests of all clients together. */
   readonly perSecond: (at: number) => number;
@@ -34,6 +40,9 @@ const DEFAULTS: Omit<Scenario, 'description'> = {
   disturbances: () => [],
 };
 
+/** Peers exchange an API key as a hash, which takes more bytes than an IP address. */
+const PER_API_KEY = { rate: '100/1m', key: `header:${KEY_HEADER}` };
+
 function scenario(description: string, changes: Partial<Scenario> = {}): Scenario {
   return { ...DEFAULTS, description, ...changes };
 }
@@ -52,6 +61,13 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     perSecond: () => 33,
     durationMs: 120_000,
   }),
+  many: scenario('10,000 clients with API keys, each well within the limit.', {
+    limit: PER_API_KEY,
+    clients: 10_000,
+    // Mesh and gossip run a full sync every 10 seconds, so a shorter run would miss some of them.
+    durationMs: 10_000,
+  }),
+  flood: scenario('A client with an API key, who floods a small limit.', { limit: PER_API_KEY }),
   sticky: scenario('All requests of a client at 95 % of the limit reach the same instance.', {
     perSecond: () => 950,
     instanceOf: () => 0,
@@ -93,12 +109,12 @@ export function scenarioWorkload(name: string, options: WorkloadOptions): Worklo
   const rate = parseRate(limit.rate);
   assert(rate !== undefined, `the scenario ${name} has no valid rate`);
 
-  const { instances, seed } = options;
+  const { instances, seed, precedingMs = 0 } = options;
   const durationMs = options.durationMs ?? found.durationMs ?? (instances > 100 ? 2_000 : 5_000);
   const random = seededRandom(seed);
   const events: HistoryEvent[] = [...disturbances(instances)];
-  for (let at = 0; ; ) {
-    at -= (1_000 / perSecond(at)) * Math.log(1 - random.next());
+  for (let at = -precedingMs; ; ) {
+    at -= (1_000 / (options.perSecond ?? perSecond(at))) * Math.log(1 - random.next());
     if (at >= durationMs) break;
     const client = random.below(clients);
     events.push({ at, do: 'request', on: instanceOf(at, instances, random), client });

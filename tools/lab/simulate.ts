@@ -1,25 +1,19 @@
 /** Plays a workload with one sharing strategy and measures its cost and accuracy. */
 import { isReplicated, usesPeers } from '../../src/core/sharings.ts';
-import type { SharingName } from '../../src/core/types.ts';
 import { accuracyOf, isAllowed } from './accuracy.ts';
 import { scenarioWorkload } from './scenarios.ts';
 import type { History, HistoryEvent } from './simulation/history.ts';
 import type { PlayedHistory } from './simulation/play-history.ts';
 import { playHistory } from './simulation/play-history.ts';
-import type { LoggedTraffic, Workload } from './workload.ts';
+import type { LoggedTraffic, Workload, WorkloadOptions } from './workload.ts';
 import { loggedWorkload, settingsOf } from './workload.ts';
 
 /** Plain data, because it is sent to another thread. */
-export interface Run {
+export interface Run extends WorkloadOptions {
   /** The name of a scenario, or traffic from a log. */
   readonly scenario: string | LoggedTraffic;
-  readonly sharing: SharingName;
-  readonly instances: number;
   /** `peers.interval` */
   readonly interval: string;
-  readonly seed: number;
-  /** Default: that of the scenario. */
-  readonly durationMs?: number | undefined;
 }
 
 /** What the lab measures in one simulated run. */
@@ -99,10 +93,11 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
     events.push({ ...skip, do: 'set redis clock', node: 0 });
     for (let on = 0; on < instances; on++) events.push({ ...skip, do: 'set clock', on });
   }
+  const client = workload.events.findLast((event) => event.do === 'request')?.client ?? 0;
   for (let ms = 0; isReplicated(sharing) && ms <= MAX_AGREEMENT_MS; ms += AGREEMENT_STEP_MS) {
     const at = fromMs + durationMs + ms;
     for (let on = 0; on < instances; on++)
-      events.push({ at, do: 'read', on, limit: 'limit', client: 0 });
+      events.push({ at, do: 'read', on, limit: 'limit', client });
   }
   return {
     seed,
@@ -117,6 +112,8 @@ function historyOf({ sharing, instances, interval, seed }: Run, workload: Worklo
         // An undefined timeout selects the default of Sluice instead of the simulator's.
         settings: { interval, ...(timeouts && { timeout: timeouts.peers.timeout }) },
         loss,
+        // TCP is the default of Sluice, but it would turn every lost message into a late one.
+        ...(loss === 0 && { transport: 'tcp' }),
         counted: [fromMs, fromMs + durationMs],
       },
     }),

@@ -38,6 +38,10 @@ export interface WorkloadOptions {
   readonly seed: number;
   /** Replaces the duration of a scenario. */
   readonly durationMs?: number | undefined;
+  /** Replaces the request rate of a scenario, which is that of all its clients together. */
+  readonly perSecond?: number | undefined;
+  /** The clients of a scenario send requests for this long before the measurement. Default: 0. */
+  readonly precedingMs?: number | undefined;
 }
 
 /** The requests of an access log that one rate has checked. Clients are numbers, not keys. */

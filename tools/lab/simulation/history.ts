@@ -29,6 +29,8 @@ export interface History {
     readonly settings: object;
     /** The part of the datagrams that are lost. */
     readonly loss: number;
+    /** Default: TCP if a limit has leaders, and otherwise UDP. */
+    readonly transport?: 'tcp' | 'udp';
     /** The time in which messages are counted. */
     readonly counted?: readonly [from: number, until: number];
   };
@@ -117,6 +119,9 @@ export type Disturbance = { readonly at: number } & (
   /** An operator reads the counters. */
   | { readonly do: 'read'; readonly on: number; readonly limit: string; readonly client: number }
 );
+
+/** The header in which each simulated client sends an API key, which is its address. */
+export const KEY_HEADER = 'x-api-key';
 
 /** How long a simulated instance waits for Redis or a leader. */
 export const TIMEOUT_MS = 50;

@@ -11,6 +11,7 @@ import type { LimitSet, RequestDecision } from '../../../src/limiter/request-dec
 import type { ManagedConnection } from '../../../src/redis/connections/connect.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import type { Disks } from './disks.ts';
+import { KEY_HEADER } from './history.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
 import { connectSimulatedPeers, peerModules } from './instance-peers.ts';
@@ -135,6 +136,7 @@ export class Instance {
     trace: DecisionTrace,
     signal: AbortSignal,
   ): RequestDecision | Promise<RequestDecision> {
+    const headers: Record<string, string> = { 'x-cost': String(cost), [KEY_HEADER]: clientIp };
     const request = {
       method: 'GET',
       path: '/',
@@ -144,7 +146,7 @@ export class Instance {
       clientIp,
       peerIp: clientIp,
       isPeerTrusted: true,
-      header: (name: string) => (name === 'x-cost' ? String(cost) : undefined),
+      header: (name: string) => headers[name],
       cookie: () => undefined,
       query: () => undefined,
       paramValues: () => [],

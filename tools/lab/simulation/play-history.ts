@@ -135,7 +135,7 @@ function newcomersOf({ events }: History): readonly number[] {
   return events.flatMap((event) => (event.do === 'grow' ? event.all : []));
 }
 
-/** Leaders require TCP. The replicated strategies are played with UDP, which loses messages. */
+/** Leaders require TCP. The replicated strategies meet more faults with UDP, which loses messages. */
 function transportOf({ limits }: Config): 'tcp' | 'udp' {
   const hasLeaders = limits
     .values()
@@ -178,7 +178,7 @@ class Player {
         ...history.peers,
         instances: history.instances,
         unlisted: newcomersOf(history),
-        transport: transportOf(config),
+        transport: history.peers.transport ?? transportOf(config),
       }),
       registry: new PeerRegistry(this.#world),
       canFail: history.events.some((event) => event.do !== 'request' && event.do !== 'read'),
