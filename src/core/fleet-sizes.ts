@@ -15,7 +15,10 @@ interface FleetSize {
 
 /** The sizes by strategy. `local` has no entry, because its instances share nothing. */
 export const FLEET_SIZES: Readonly<Partial<Record<SharingName, FleetSize>>> = {
-  redis: { maxInstances: 10_000, nextStep: 'split the fleet, with a Redis for each part' },
+  redis: {
+    maxInstances: 10_000,
+    nextStep: 'let the hosts ask a few instances through forward auth',
+  },
   mesh: { maxInstances: 32, nextStep: 'use sharing: gossip, random-leaders or redis' },
   gossip: { maxInstances: 256, nextStep: 'use sharing: redis' },
   leader: { maxInstances: 128, nextStep: 'use sharing: redis' },

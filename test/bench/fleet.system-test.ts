@@ -51,6 +51,15 @@ test('a fleet gets through the restart of the node with its heartbeats', () => {
   assert.deepEqual(folders, []);
 });
 
+test('hosts that ask three instances through forward auth get exactly their quotas', () => {
+  requireServer(REDIS_SERVER);
+
+  const { status, stdout, stderr } = runBenchmark(['--hosts=400', `--timeout=${TIMEOUT_MS}`]);
+
+  assert.equal(status, 0, stdout + stderr);
+  assert.partialDeepStrictEqual(JSON.parse(stdout), { checks: 1_200, allowed: 600, fallbacks: 0 });
+});
+
 test('an invalid option is named', () => {
   const { status, stderr } = runBenchmark(['--sizes=100,many']);
 

@@ -100,6 +100,13 @@ export class Connection implements AsyncDisposable {
     return new Connection(socket, readTimeoutMs);
   }
 
+  /** Connects from another loopback address, which Linux has without any setup. */
+  static async openFrom(localAddress: string, port: number): Promise<Connection> {
+    const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
+    await once(socket, 'connect');
+    return new Connection(socket, PATIENCE_MS);
+  }
+
   /** True after the server has closed or reset the connection. */
   get ended(): boolean {
     return this.#ended;

@@ -75,7 +75,7 @@ export function cpuMicroseconds(pid: number): number {
 }
 
 /** Returns the sum of the resident set sizes of a proxy's processes, in MB of 2^20 bytes. */
-export function residentMegabytes(proxy: Running): number {
+export function residentMegabytes(proxy: Pick<Running, 'pids'>): number {
   let kilobytes = 0;
   for (const pid of proxy.pids.flatMap(processTree)) {
     const status = readFileSync(`/proc/${pid}/status`, 'latin1');

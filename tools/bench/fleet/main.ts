@@ -8,6 +8,7 @@
 import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { reasonOf } from '../../../src/core/errors.ts';
+import { HOSTS_PER_KEY, measureHosts } from './hosts.ts';
 import { describeCommit, describeMachine } from './machine.ts';
 import type { FleetResult, FleetSettings } from './measure-fleet.ts';
 import { measureFleet } from './measure-fleet.ts';
@@ -33,6 +34,7 @@ const OPTIONS = {
   restart: { type: 'string', default: 'heartbeat' },
   snapshot: { type: 'boolean', default: false },
   usage: { type: 'boolean', default: false },
+  hosts: { type: 'string', default: '0' },
   json: { type: 'string' },
 } as const;
 
@@ -63,6 +65,11 @@ function readOptions() {
       throw new Error(`--rate: expected a number above 0, got ${values.rate}`);
     }
 
+    const hosts = wholeNumber('hosts', values.hosts, 0);
+    if (hosts % HOSTS_PER_KEY !== 0) {
+      throw new Error(`--hosts: expected a multiple of ${HOSTS_PER_KEY}, got ${hosts}`);
+    }
+
     const sizesOf = (name: 'sizes' | 'idle-sizes' | 'extrapolate'): Set<number> => {
       const texts = values[name] === '' ? [] : values[name].split(',');
       return new Set(texts.map((size) => wholeNumber(name, size, MIN_INSTANCES)));
@@ -72,6 +79,7 @@ function readOptions() {
       measured: sizesOf('sizes'),
       measuredIdle: sizesOf('idle-sizes'),
       extrapolated: sizesOf('extrapolate'),
+      hosts,
       json: values.json,
     };
   } catch (error) {
@@ -97,12 +105,20 @@ function hasPassed(
   return Math.max(...Object.values(restart.excess)) <= restart.excessBound;
 }
 
-const { settings, measured, measuredIdle, extrapolated, json } = readOptions();
+const { settings, measured, measuredIdle, extrapolated, hosts, json } = readOptions();
 const machine = describeMachine();
 
 // An interrupted run still removes the folders of Redis, and prints what it has measured.
 const interruption = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => interruption.abort());
+
+if (hosts > 0) {
+  const result = await measureHosts(hosts, settings.timeoutMs, interruption.signal);
+  const text = `${JSON.stringify({ machine, commit: describeCommit(), ...result })}\n`;
+  process.stdout.write(text);
+  if (json !== undefined) writeFileSync(json, text);
+  process.exit(result.allowed === result.quota && result.fallbacks === 0 ? 0 : 1);
+}
 
 const fleets: FleetResult[] = [];
 const sizes = [...new Set([...measured, ...measuredIdle, ...extrapolated])].sort((a, b) => a - b);
