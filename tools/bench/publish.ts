@@ -11,6 +11,7 @@ import { PUBLISHED_FILES, pageWith, readmeWith, readPublished } from './publishe
 import type { Report, Results } from './results.ts';
 import { LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import { SCENARIOS } from './scenarios.ts';
+import { publishSharings } from './sharing/published-sharings.ts';
 
 /** @throws Error if a round has failed, or if the run lacks the baseline of a scenario. */
 function readRun(file: string): Report[] {
@@ -42,13 +43,16 @@ function publish(files: readonly string[]): void {
   writeFileSync(PUBLISHED_FILES.chart, formatPlot(stored));
 }
 
-const files = new Command('bench:publish')
+const command = new Command('bench:publish')
   .description('Puts the results of runs into the table and the chart of the documentation.')
   .argument('[files...]', 'JSON files of runs (default: the latest run)')
-  .parse().args;
+  .option('--sharing', 'publish a run of npm run bench -- --sharing')
+  .parse();
+const files = command.args;
 
 try {
-  publish(files.length > 0 ? files : [LATEST_RESULTS]);
+  if (command.opts<{ sharing?: true }>().sharing) await publishSharings(files[0] ?? LATEST_RESULTS);
+  else publish(files.length > 0 ? files : [LATEST_RESULTS]);
   process.stdout.write('Published. Check the figures in the text of the page and in README.md.\n');
 } catch (error) {
   process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`);

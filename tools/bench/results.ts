@@ -164,7 +164,7 @@ export function formatLoads(reports: readonly Report[]): string {
 }
 
 /** Writes samples or reports as JSON, with four significant digits. */
-export function writeResults(file: string, results: Results | readonly Report[]): void {
+export function writeResults(file: string, results: object): void {
   const rounded = (_key: string, value: unknown): unknown =>
     typeof value === 'number' ? Number(value.toPrecision(4)) : value;
   writeFileSync(file, `${JSON.stringify(results, rounded, 2)}\n`);

@@ -24,6 +24,7 @@ import type { Results, ScenarioResult } from './results.ts';
 import { formatTable, LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import type { Scenario } from './scenarios.ts';
 import { SCENARIOS } from './scenarios.ts';
+import { measureSharings } from './sharing/measure-sharings.ts';
 
 const HERE = import.meta.dirname;
 
@@ -34,6 +35,7 @@ interface Options {
   readonly before?: string;
   readonly json: string;
   readonly plot?: string;
+  readonly sharing?: true;
 }
 
 const options = new Command('bench')
@@ -44,6 +46,7 @@ const options = new Command('bench')
   .option('--before <folder>', 'compare only Sluice, with another checkout')
   .option('--json <file>', 'a file for all samples', LATEST_RESULTS)
   .option('--plot <file>', 'draw the table as an SVG image')
+  .option('--sharing', 'compare the sharing strategies instead; takes --rounds and --json')
   .parse()
   .opts<Options>();
 
@@ -182,7 +185,8 @@ async function main(): Promise<void> {
 }
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
-await main().catch((error: unknown) => {
+const run = options.sharing ? measureSharings(options.rounds, options.json) : main();
+await run.catch((error: unknown) => {
   say(error instanceof Error ? error.message : String(error));
   process.exitCode = 1;
 });

@@ -5,6 +5,12 @@ import type { TokenBucketPolicy } from '../../src/algorithms/token-bucket.ts';
 import type { PlayedRequest } from './simulation/play-history.ts';
 import type { LabPolicy } from './workload.ts';
 
+/** A request to a simulated or a real fleet. Its decision has a response if it was denied. */
+export interface JudgedRequest
+  extends Pick<PlayedRequest, 'client' | 'units' | 'sentAt' | 'decidedAt'> {
+  readonly decision: { readonly response?: unknown } | undefined;
+}
+
 interface Reference {
   readonly policy: LabPolicy;
   /** Added to a time of the simulation, it gives the time by which windows are aligned. */
@@ -14,7 +20,7 @@ interface Reference {
 }
 
 /** Whether a request was decided, and has passed. */
-export function isAllowed({ decision }: PlayedRequest): boolean {
+export function isAllowed({ decision }: JudgedRequest): boolean {
   return decision !== undefined && decision.response === undefined;
 }
 
@@ -23,7 +29,7 @@ export function isAllowed({ decision }: PlayedRequest): boolean {
  * limiter would have allowed in addition.
  */
 export function accuracyOf(
-  requests: readonly PlayedRequest[],
+  requests: readonly JudgedRequest[],
   reference: Reference,
 ): { excess: number; missing: number } {
   const { policy, epoch, fromMs } = reference;
@@ -46,7 +52,7 @@ export function accuracyOf(
  * Returns the most units that were in use at once. A store charges a request at some time between
  * its arrival and its decision, so only what was certainly charged together counts.
  */
-function peakOf(allowed: readonly PlayedRequest[], { policy, epoch }: Reference): number {
+function peakOf(allowed: readonly JudgedRequest[], { policy, epoch }: Reference): number {
   switch (policy.algorithm) {
     case 'sliding-window':
       return peakOfIntervals(allowed, policy.windowMs);
@@ -57,7 +63,7 @@ function peakOf(allowed: readonly PlayedRequest[], { policy, epoch }: Reference)
   }
 }
 
-function peakOfIntervals(allowed: readonly PlayedRequest[], windowMs: number): number {
+function peakOfIntervals(allowed: readonly JudgedRequest[], windowMs: number): number {
   const unexpired = allowed.toSorted((a, b) => a.sentAt - b.sentAt).values();
   let oldest = unexpired.next().value;
   let used = 0;
@@ -74,7 +80,7 @@ function peakOfIntervals(allowed: readonly PlayedRequest[], windowMs: number): n
 }
 
 function peakOfWindows(
-  allowed: readonly PlayedRequest[],
+  allowed: readonly JudgedRequest[],
   windowAt: (at: number) => number,
 ): number {
   const usedIn = new Map<number, number>();
@@ -90,7 +96,7 @@ function peakOfWindows(
   return peak;
 }
 
-function peakOfBucket(allowed: readonly PlayedRequest[], policy: TokenBucketPolicy): number {
+function peakOfBucket(allowed: readonly JudgedRequest[], policy: TokenBucketPolicy): number {
   const msPerUnit = policy.windowMs / policy.limit;
   let fullAt = Number.NEGATIVE_INFINITY;
   let lastDecidedAt = Number.NEGATIVE_INFINITY;

@@ -105,7 +105,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
 export function scenarioWorkload(name: string, options: WorkloadOptions): Workload {
   const found = SCENARIOS[name];
   assert(found !== undefined, `no scenario ${name}`);
-  const { limit, clients, perSecond, instanceOf, delays, loss, disturbances } = found;
+  const { clients, perSecond, instanceOf, delays, loss, disturbances } = found;
+  const limit = { ...found.limit, rate: options.rate ?? found.limit.rate };
   const rate = parseRate(limit.rate);
   assert(rate !== undefined, `the scenario ${name} has no valid rate`);
 

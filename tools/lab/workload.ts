@@ -38,6 +38,8 @@ export interface WorkloadOptions {
   readonly seed: number;
   /** Replaces the duration of a scenario. */
   readonly durationMs?: number | undefined;
+  /** Replaces the rate of the limit of a scenario, such as `100/1m`. */
+  readonly rate?: string | undefined;
   /** Replaces the request rate of a scenario, which is that of all its clients together. */
   readonly perSecond?: number | undefined;
   /** The clients of a scenario send requests for this long before the measurement. Default: 0. */

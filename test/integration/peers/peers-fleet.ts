@@ -28,7 +28,7 @@ export interface PeerFleetOptions {
   readonly peers?: object;
   /** The same for one instance, by its index. */
   readonly peersOf?: (instance: number) => object;
-  /** More top-level settings: `redis`, `etcd`. */
+  /** More top-level settings: `redis`, `etcd`. The value `undefined` removes a setting. */
   readonly more?: object;
   /** The same for one instance, by its index. */
   readonly moreOf?: (instance: number) => object;
@@ -36,6 +36,8 @@ export interface PeerFleetOptions {
   readonly network?: Network;
   /** Milliseconds to wait until an instance listens. Default 30,000. */
   readonly readyWithin?: number;
+  /** The command that starts Sluice. Default: that of `startGateway`. */
+  readonly program?: readonly string[];
 }
 
 export interface PeerInstance {
@@ -137,7 +139,8 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
     };
     const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> =>
       startGateway({
-        config: { ...config, peers: { ...config.peers, ...peers }, ...more },
+        config: { ...config, peers: config.peers && { ...config.peers, ...peers }, ...more },
+        ...(options.program && { program: options.program }),
         readyWithin: options.readyWithin ?? PATIENCE_MS,
         ...(place === undefined ? {} : { netns: place.netns }),
       });
