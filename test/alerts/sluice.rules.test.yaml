@@ -1,4 +1,4 @@
-# Run by test/rules/rules.system-test.ts with `promtool test rules`.
+# Run by test/alerts/alerts.system-test.ts with `promtool test rules`.
 rule_files: [../../helm/sluice/rules/sluice.rules.yaml]
 evaluation_interval: 1m
 tests:

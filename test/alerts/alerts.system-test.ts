@@ -12,7 +12,7 @@ import { requireServer } from '../support/servers.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const RULES = 'helm/sluice/rules/sluice.rules.yaml';
-const TESTS = 'test/rules/sluice.rules.test.yaml';
+const TESTS = 'test/alerts/sluice.rules.test.yaml';
 
 interface Rule {
   readonly alert?: string;
