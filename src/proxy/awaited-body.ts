@@ -1,5 +1,5 @@
 /**
- * The phase "receive body" of an exchange: the decision waits, because a limit reads the body, or
+ * The step "receive body" of an exchange: the decision waits, because a limit reads the body, or
  * because a limit has `fair`, whose capacity a client must not hold while it is still sending.
  *
  * A request whose body takes longer than one turn of the event loop is first checked by the limits

@@ -1,4 +1,4 @@
-/** The side of an exchange that faces the client. All phases of the exchange work on it. */
+/** The side of an exchange that faces the client. All steps of the exchange work on it. */
 import type { RequestTrace } from '../core/telemetry.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection } from '../http/connections/client-connection.ts';

@@ -1,5 +1,5 @@
 /**
- * The phase "wait" of an exchange: a limit with `wait` keeps the request in a queue.
+ * The step "wait" of an exchange: a limit with `wait` keeps the request in a queue.
  *
  * The limiter owns the queue. This file makes sure that a request does not stay in it after its
  * client has left. HTTP/2 resets the stream, but an HTTP/1.x client only closes its connection,

@@ -1,4 +1,4 @@
-/** How the phases of an exchange continue after a wait, when no caller can catch their errors. */
+/** How the steps of an exchange continue after a wait, when no caller can catch their errors. */
 
 /**
  * Runs the next step of a request. If the step has a bug, the stack is logged, the request gets a

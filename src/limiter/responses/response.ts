@@ -1,4 +1,4 @@
-/** The third phase of a decision turns its outcome into HTTP: a status, headers and a body. */
+/** Step 7 of a request, "decide", turns the evaluation into HTTP: a status, headers and a body. */
 import assert from 'node:assert/strict';
 import type { HeaderStyle } from '../../config/config.ts';
 import type { DeniedKey } from '../../core/telemetry.ts';
