@@ -24,41 +24,53 @@ export interface MarksOptions extends ProcessMarkOptions {
   readonly telemetry: Pick<Telemetry, 'storeRollback'>;
 }
 
-/** Renewals that are sent together, and yield one verdict unless a later reply shows more loss. */
+/**
+ * The renewals that are sent to a node together. Listeners get one verdict for the round, and
+ * another one only if a later reply shows that the loss began earlier.
+ */
 interface Round {
   readonly node: string;
-  /** The number of marks that have not replied. */
+  /** The number of renewals that the node has not answered yet. */
   awaited: number;
-  /** The earliest `since` that was delivered, if any. */
+  /** The earliest start of a loss that the listeners have been told in this round. */
   since: number | undefined;
 }
 
 const TICK_MS = 1_000;
 /** The marks on an unused node are renewed this often, so that they do not expire. */
 const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
-/** With four shards behind one address, a given shard has none of these marks in 1% of setups. */
+/**
+ * The number of marks for a service that hides several shards behind one address. With four shards,
+ * the chance that a given shard has none of the marks is 1%.
+ */
 const SHARD_MARKS = 16;
 /**
- * A node without the mark has a snapshot from before the start of this process, or is empty. Old
- * counts only return to an empty node from instances that have not heard of a reset yet.
+ * Tells the operator which resets to repeat if a node has no mark at all. Such a node is empty, or
+ * has loaded a snapshot from before the start of this process. On an empty node, a reset is only
+ * undone if an instance has not heard of it yet, and restores the old count.
  */
 const RESETS_WITHOUT_MARK =
   'since the snapshot that Redis has loaded, ' +
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Leaves a mark with the time on each node, and concludes a {@link MarkVerdict} from the mark that
- * the node still has. Each process has its own marks, because others would renew a shared mark and
- * hide a loss.
+ * Writes a timestamp, the mark, to each node, and renews it regularly. Each renewal returns the
+ * mark that the node had. If that mark is older than the last one that the node has confirmed, the
+ * node has lost data, and the listeners get a {@link MarkVerdict} that says since when. Each
+ * process has its own marks, because other processes would renew a shared mark and hide a loss.
  *
  * The **main mark** of a node is renewed before the first write after a pause, and in each
- * heartbeat interval with writes. On the node of `{fleet}`, it is in that slot, and heartbeats
- * carry it. **Further marks** sample the shards behind one address, or were left by a resharding.
- * They are renewed in turn, and are too old to say anything about the latest writes.
+ * heartbeat interval with writes. On the node that has the slot of `{fleet}`, the main mark is in
+ * that slot, and is renewed with the heartbeats.
+ *
+ * A node has **further marks** if it hides several shards behind one address, or if a resharding
+ * has moved marks to it. These marks take turns in being renewed, so they are too old to show
+ * whether the latest writes were lost.
  *
  * Invariants:
  * 1. Listeners get a verdict before the reply to any later call is handled.
- * 2. A mark that differs from the confirmed one is only renewed after its reply has arrived.
+ * 2. If a node has another mark than it has confirmed, that mark stays until this process has
+ *    received it. A reply that gets lost therefore cannot hide a loss.
  */
 export class Marks {
   readonly #options: MarksOptions;
@@ -68,9 +80,9 @@ export class Marks {
   readonly #marks = new Map<string, ProcessMark>();
   /** The names of the nodes that this process has used, and that may still serve slots. */
   readonly #nodes = new Set<string>();
-  /** The nodes whose main mark knows of a write since its last renewal. */
+  /** The nodes to which this process has written since it last renewed their main mark. */
   readonly #written = new Set<string>();
-  /** The nodes that have lacked a counter since the last tick. */
+  /** The nodes on which a counter was missing since the last tick. The next tick checks them. */
   readonly #suspected = new Set<string>();
   readonly #verdictListeners: ((node: string, verdict: MarkVerdict) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
@@ -102,14 +114,14 @@ export class Marks {
     });
   }
 
-  /** Ends the regular renewals. Checks still work. */
+  /** Ends the regular renewals. Callers can still use `check`. */
   stop(): void {
     this.#timer?.cancel();
   }
 
   /**
-   * Renews all marks on a node. Resolves within one timeout, with whether the node has replied, in
-   * which case the listeners have got what it has lost.
+   * Renews all marks on a node, and resolves within one timeout with whether the node has replied.
+   * If a reply shows a loss, the listeners get the verdict before the promise resolves.
    */
   async check(node: string): Promise<boolean> {
     const results = await Promise.allSettled(this.#renew(node, this.#marksOn(node)));
@@ -122,8 +134,8 @@ export class Marks {
   }
 
   /**
-   * Checks the node of a missing key within a second, because its shard may be empty. A node that
-   * evicts keys thus gets few further calls.
+   * Checks the node of a missing key at the next tick, because the shard of the key may be empty.
+   * A node that evicts many keys is therefore checked only once per second.
    */
   suspect(key: string): void {
     const node = this.#nodeOf(key);
@@ -137,20 +149,27 @@ export class Marks {
     return this.#callFor(mark, { node, awaited: 1, since: undefined });
   }
 
-  /** Must be called before a script uses the counters with these keys, which share a slot. */
+  /**
+   * Notes a write to the node of these keys, which share a slot. Call it before a script uses their
+   * counters.
+   */
   announceWrite([key]: readonly string[]): void {
     const node = key === undefined ? undefined : this.#nodeOf(key);
     if (node === undefined || this.#written.has(node)) return;
     const mark = this.#mainMarkOn(node);
     if (mark === undefined) return;
 
-    // After a pause, the mark goes first, so that no reply of an outdated node lowers an account.
+    // The node may have lost data during a pause. The renewal is sent before the write, so that the
+    // loss is known before a reply with an outdated count can lower an account.
     if (mark.ageMs > this.#intervalMs()) this.#renewInBackground(node, [mark]);
     mark.announceWrite();
     this.#written.add(node);
   }
 
-  /** Includes the successors of nodes, of which an idle process learns from no write. */
+  /**
+   * Returns the nodes whose marks are renewed. After a failover or a resharding, a mark is on
+   * another node. This method adds that node, because an idle process sends no write that would.
+   */
   #watchedNodes(): readonly string[] {
     for (const key of this.#marks.keys()) {
       const node = this.#nodeOf(key);
@@ -164,7 +183,7 @@ export class Marks {
     if (main === undefined) return;
 
     const isSettled = main.isSettledOn(node) && !this.#written.has(node);
-    // The next tick would be too late.
+    // The main mark is renewed now if its interval would be over at the next tick.
     const isMainDue = main.ageMs + TICK_MS >= (isSettled ? IDLE_INTERVAL_MS : this.#intervalMs());
     const due = isMainDue ? [main] : [];
 
@@ -178,7 +197,7 @@ export class Marks {
     return heartbeatIntervalMs(this.#options.liveInstances());
   }
 
-  /** Ignores errors, because the runner reports them. */
+  /** Renews marks without waiting for the replies. The runner reports the calls that fail. */
   #renewInBackground(node: string, marks: readonly ProcessMark[]): void {
     void Promise.allSettled(this.#renew(node, marks));
   }
@@ -202,7 +221,7 @@ export class Marks {
       try {
         this.#judge(mark, round, evidence);
       } catch (error) {
-        // The callers of a renewal would take the error for a failure of the node.
+        // The caller of the renewal would mistake a thrown error for a failure of the node.
         this.#errors.reportIfBug('redis', error);
       }
     });
@@ -212,14 +231,15 @@ export class Marks {
     // The call may have been redirected to a node that has taken over the slot.
     const node = this.#nodeOf(mark.key) ?? round.node;
     const verdict = verdictOf(evidence);
-    // The new mark precedes the restores, so that their loss would be noticed, too.
+    // A new mark is written before the listeners restore counters, so that a second loss is
+    // noticed, too.
     if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [mark]);
 
     this.#deliver(round, node, verdict);
     if (mark.key !== this.#options.keys.fleetMarks) return;
 
     for (const listener of this.#fleetListeners) listener(evidence);
-    // Reports of losses on other nodes were lost as well.
+    // This slot also had the reports of losses on other nodes, so those nodes are checked again.
     if (verdict.kind === 'lost') this.checkAll();
   }
 
