@@ -32,7 +32,7 @@ interface Round {
   readonly node: string;
   /** The number of renewals that the node has not answered yet. */
   awaited: number;
-  /** The earliest start of a loss that the listeners have been told in this round. */
+  /** The earliest start of a loss that this round has reported to the listeners. */
   since: number | undefined;
 }
 
@@ -45,7 +45,7 @@ const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
  */
 const SHARD_MARKS = 16;
 /**
- * Tells the operator which resets to repeat if a node has no mark at all. Such a node is empty, or
+ * The hint on which resets to repeat if a node has no mark at all. Such a node is empty, or
  * has loaded a snapshot from before the start of this process. On an empty node, a reset is only
  * undone if an instance has not heard of it yet, and restores the old count.
  */
