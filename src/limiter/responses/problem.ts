@@ -29,11 +29,22 @@ type RetryResponse = (policies: readonly string[], retryAfter: number) => Proble
 /** Returns the 429 for an exceeded limit. */
 export const quotaExceeded = retryResponse(RATE_LIMIT_EXCEEDED);
 
+/**
+ * Returns the 429 for an exceeded limit that clients share. Its page does not blame the visitor,
+ * who may have sent only this request.
+ */
+export const sharedQuotaExceeded = retryResponse(RATE_LIMIT_EXCEEDED, 'This site is busy');
+
 /** Returns the 429 for a banned key. */
 export const keyBanned = retryResponse('This client is banned for exceeding a rate limit');
 
-/** @param cause the first sentence of the detail, without its period */
-function retryResponse(cause: string): RetryResponse {
+/**
+ * Creates a function that returns the 429s for one cause, and caches them.
+ *
+ * @param cause the first sentence of the detail, without its period
+ * @param heading the heading of the page for browsers
+ */
+function retryResponse(cause: string, heading = cause): RetryResponse {
   // By policies and wait. A flood needs few responses, again and again.
   const cache = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
     MAX_POLICY_COMBINATIONS,
@@ -61,7 +72,7 @@ function retryResponse(cause: string): RetryResponse {
     const members = { 'violated-policies': policies };
     const response = {
       ...problem(429, PROBLEMS.quotaExceeded, `${cause}. ${advice}`, members),
-      page: () => htmlPage(cause, advice),
+      page: () => htmlPage(heading, advice),
     };
     responses.set(wait, response);
     return response;

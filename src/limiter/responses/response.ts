@@ -24,6 +24,7 @@ import {
   quotaExceeded,
   reducedCapacity,
   requestRefused,
+  sharedQuotaExceeded,
   tooManyTokens,
   unknownCustomer,
   withStatusOf,
@@ -126,16 +127,21 @@ function responseToDenial(evaluation: Evaluation, style: HeaderStyle): RequestDe
   else if (configured.problem !== undefined) response = configured.problem(retryAfter);
   else if (!canRetry) response = costTooHigh(fields.violated);
   else if (limits.some(isEnforcedBan)) response = keyBanned(fields.violated, retryAfter);
-  else response = exceeded(fields, retryAfter);
+  else response = exceeded(limits, fields, retryAfter);
   if (configured?.status !== undefined) response = withStatusOf(configured, response);
 
   const keys = deniedKeysOf(evaluation);
   return { kind: 'stop', response, headers, denied, shadowDenied, keys };
 }
 
-function exceeded({ violated, budget }: RateLimitFields, retryAfter: number): ProblemResponse {
-  if (budget === undefined) return quotaExceeded(violated, retryAfter);
-  return budgetExceeded(violated, retryAfter, budget);
+function exceeded(
+  limits: readonly AppliedLimit[],
+  { violated, budget }: RateLimitFields,
+  retryAfter: number,
+): ProblemResponse {
+  if (budget !== undefined) return budgetExceeded(violated, retryAfter, budget);
+  if (limits.some(isThrottlingOneClient)) return quotaExceeded(violated, retryAfter);
+  return sharedQuotaExceeded(violated, retryAfter);
 }
 
 function fieldsOf({ limits, clock }: Evaluation, style: HeaderStyle): RateLimitFields {
@@ -179,6 +185,10 @@ function longestReportedWaitMs(limits: readonly AppliedLimit[]): number {
 
 function isThrottling(applied: AppliedLimit): boolean {
   return throttles(applied) && !applied.demand.limit.shadow;
+}
+
+function isThrottlingOneClient(applied: AppliedLimit): boolean {
+  return isThrottling(applied) && !applied.demand.limit.isSharedByClients;
 }
 
 function deniedKeysOf({ limits }: Evaluation): DeniedKey[] {

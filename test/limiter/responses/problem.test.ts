@@ -27,6 +27,31 @@ describe('the response to a request over the limit', () => {
     assert.match(page, /<h1>Rate limit exceeded<\/h1>\n<p>Retry in 13 seconds\.<\/p>/);
   });
 
+  const GLOBAL = [{ kind: 'global' }] as const;
+  const ROUTE = [{ kind: 'route' }] as const;
+  const IP = [{ kind: 'ip' }] as const;
+
+  it('says on the page that the site is busy, if all clients share the limit', async () => {
+    const own = await denied(limit());
+    for (const key of [[GLOBAL], [ROUTE]]) {
+      const { response } = await denied(limit({ key }));
+      const page = response?.page?.() ?? '';
+      assert.match(page, /<h1>This site is busy<\/h1>\n<p>Retry in 13 seconds\.<\/p>/);
+      assert.equal(response?.body, own.response?.body);
+    }
+  });
+
+  it('does not blame the site if a limit of the client denies', async () => {
+    for (const limits of [
+      [limit({ key: [IP, ROUTE] })],
+      [limit({ key: [[...IP, ...GLOBAL]] })],
+      [limit({ name: 'all', key: [GLOBAL] }), limit({ name: 'own', key: [IP] })],
+    ]) {
+      const { response } = await denied(...limits);
+      assert.match(response?.page?.() ?? '', /<h1>Rate limit exceeded<\/h1>/);
+    }
+  });
+
   it('names long times in larger units', async () => {
     for (const [ms, time] of [
       [1_000, '1 second'],
