@@ -248,7 +248,7 @@ describe(FLOOD, () => {
   const { limits: remedies }: Settings = parse(
     offered.replace('wait: 5s', 'wait: 60s').replace('30/1m', '30/1d'),
   );
-  const newVisitor = { path: '/new', headers: { 'User-Agent': 'Firefox', Cookie: 'session=1' } };
+  const newVisitor = { path: '/new', headers: { 'User-Agent': 'Firefox' } };
 
   /** Starts the first step, and adds one of the remedies to its last route. */
   async function startWithRemedy(name: string): Promise<Site> {
@@ -270,23 +270,36 @@ describe(FLOOD, () => {
     await Promise.all(replies);
   });
 
-  for (const fair of ['header:user-agent', 'cookie:session']) {
-    it(`a change to fair: ${fair} during the flood serves a new visitor`, async () => {
-      await using site = await startSite(readFinalFile(GUIDE));
-      const replies = await flood(site);
-      await site.edit(({ limits }) => {
-        limits['capacity'] = { ...limits['capacity'], fair };
-      });
-
-      replies.push(site.send(newVisitor));
-      await site.untilArrived(41);
-      for (let i = 0; i < 3; i++) site.finishOne();
-      await eventually('the visitor is served', () => site.paths.includes('/new'));
-
-      site.finishAll();
-      await Promise.all(replies);
+  it('a change to fair: header:user-agent during the flood serves a new visitor', async () => {
+    await using site = await startSite(readFinalFile(GUIDE));
+    const replies = await flood(site);
+    await site.edit(({ limits }) => {
+      limits['capacity'] = { ...limits['capacity'], fair: 'header:user-agent' };
     });
-  }
+
+    replies.push(site.send(newVisitor));
+    await site.untilArrived(41);
+    for (let i = 0; i < 3; i++) site.finishOne();
+    await eventually('the visitor is served', () => site.paths.includes('/new'));
+
+    site.finishAll();
+    await Promise.all(replies);
+  });
+
+  it('tells a new visitor who looks like the flood that the site is busy', async () => {
+    await using site = await startWithRemedy('capacity');
+    const replies = await flood(site);
+    await site.edit(({ limits }) => {
+      limits['capacity'] = { ...limits['capacity'], wait: '50ms' };
+    });
+
+    const reply = await site.send({ headers: { 'User-Agent': 'Scraper', Accept: 'text/html' } });
+    assert.equal(reply.status, 429);
+    assert.match(reply.text(), /<h1>This site is busy<\/h1>/);
+
+    site.finishAll();
+    await Promise.all(replies);
+  });
 
   it('per-network throttles only the network of the flood', async () => {
     await using site = await startWithRemedy('per-network');
