@@ -216,10 +216,10 @@ it('an operator of an application sees what a tenant sees', async () => {
   for (let i = 0; i < 4; i++) await request({ port: app.port, headers });
   const reply = await request({ port: app.port, headers });
 
-  const key = hashText('acme');
+  const tenant = { key: hashText('acme'), name: 'acme' };
   const requests = quotaInHeaders(reply, 'requests');
   assert.deepEqual(requests, { limit: 600, remaining: 595 });
-  await assertLookedUp(app, 'requests', [key, 'acme'], requests);
+  await assertLookedUp(app, 'requests', [tenant.key, tenant.name], requests);
   await assertLookedUp(app, 'per-address', ['127.0.0.1'], quotaInHeaders(reply, 'per-address'));
-  await assertListed(app, { requests: { key }, 'per-tenant': { key, name: 'acme' } });
+  await assertListed(app, { requests: tenant, 'per-tenant': tenant });
 });
