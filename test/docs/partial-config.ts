@@ -8,7 +8,8 @@ export function completed(text: string): string {
   const limits = 'limits' in given ? names('limits') : ['some'];
   const upstream = names('upstreams')[0] ?? 'app';
   const more = [text];
-  if (!('limits' in given)) more.push('limits: { some: { key: ip, rate: 100/1m } }');
+  if (!('limits' in given || 'routes' in given))
+    more.push('limits: { some: { key: ip, rate: 100/1m } }');
   if (!('upstreams' in given))
     more.push('upstreams: { app: { servers: [http://127.0.0.1:3000] } }');
   if (!('routes' in given))

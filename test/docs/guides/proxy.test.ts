@@ -1,8 +1,9 @@
 /** Starts each complete configuration in the guides below, and checks what it promises. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import type { IncomingHttpHeaders } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
+import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
@@ -26,6 +27,7 @@ interface Received {
 const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
+const INSTALL = 'docs/guides/install.md';
 const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
 
 const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
@@ -34,13 +36,29 @@ const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
   .map(({ text }) => text);
 const untested = new Set(CONFIGURATIONS);
 
+/** Returns the file of the service after a reader has followed the guide on HTTPS. */
+function addHttpsToService(): string {
+  const https = readRecipe('Set up HTTPS', HTTPS, 'yaml partial');
+  const renewal = readRecipe('Renew a certificate', HTTPS, 'yaml partial');
+  const [upstream, route] = renewal.split(/^(?=routes:)/m);
+  assert.ok(upstream && route);
+
+  return readRecipe('Run as a service', INSTALL)
+    .replace(/^data:.*/m, '')
+    .replace(/^listen:.*/m, https)
+    .replace('upstreams:', upstream.trimEnd())
+    .replace('routes:', route.trimEnd());
+}
+const SERVICE_WITH_HTTPS = addHttpsToService();
+
 // One test at a time: an instance that starts blocks the others, whose timeouts then expire.
 describe('the guides to proxying, routes, HTTPS and the client address', () => {
   const upstreams = new Map<string, AsyncDisposable & { readonly url: string }>();
   let files: Certificates;
   before(async () => {
     files = await createCertificates();
-    for (const [server] of CONFIGURATIONS.join('').matchAll(/http:\/\/[\d.]+:\d+/g)) {
+    const recipes = [...CONFIGURATIONS, SERVICE_WITH_HTTPS];
+    for (const [server] of recipes.join('').matchAll(/http:\/\/[\d.]+:\d+/g)) {
       if (upstreams.has(server)) continue;
       const upstream = await startUpstream(({ url, headers }, response) => {
         if (url === '/healthz' && server === 'http://10.0.0.1:3000') response.statusCode = 503;
@@ -136,23 +154,21 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
     );
   });
 
-  it('HTTPS: accepts HTTPS, and redirects plain HTTP', async () => {
+  it('HTTPS: adds HTTPS, a redirect and the renewal to the file of the service', async () => {
     const port = await freePort();
-    const withoutData = (text: string): string => text.replace(/^data:.*/m, '');
-    const recipe = readRecipe('Set up HTTPS', HTTPS);
-    await using app = await start(recipe, `127.0.0.1:${port}`, withoutData);
+    await using app = await start(SERVICE_WITH_HTTPS, `127.0.0.1:${port}`);
     const ca = readFileSync(files.ca);
-    const status = await new Promise((resolve, reject) => {
-      const sent = httpsRequest(
-        { host: '127.0.0.1', port: app.port, ca, agent: false },
-        (response) => {
-          response.resume();
-          resolve(response.statusCode);
-        },
-      );
-      sent.on('error', reject).end();
-    });
-    assert.equal(status, 200);
+    const serverOf = async (path: string): Promise<string> => {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        const options = { host: '127.0.0.1', port: app.port, path, ca, agent: false };
+        httpsRequest(options, resolve).on('error', reject).end();
+      });
+      assert.equal(response.statusCode, 200);
+      return ((await json(response)) as Received).server;
+    };
+    assert.equal(await serverOf('/'), 'http://127.0.0.1:3000');
+    assert.equal(await serverOf('/.well-known/acme-challenge/a'), 'http://127.0.0.1:8089');
+
     const plain = await request({ port, path: '/a?b=c', headers: { Host: 'example.com' } });
     assert.deepEqual([plain.status, plain.header('location')], [308, 'https://example.com/a?b=c']);
   });
