@@ -3,6 +3,9 @@
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
+import { NO_ROUTE_FOR_LLM_CLIENTS } from '../limiter/responses/llm-errors.ts';
 import type { Route } from './router.ts';
 import { Router } from './router.ts';
 import { Upstream } from './upstreams/upstream.ts';
@@ -35,6 +38,8 @@ export interface ProxySnapshot {
  */
 export class RoutingSnapshot {
   readonly router: Router;
+  /** The 404 for a request without a route. LLM clients can read it if any route serves them. */
+  readonly noRouteError: HttpError;
   readonly ipv6Prefix: number;
   readonly requestIdHeader: string | undefined;
   /** Port for redirects to HTTPS. */
@@ -48,6 +53,8 @@ export class RoutingSnapshot {
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
     const { routes, trustedProxies, clientIpHeader, geoIp, addressFiles } = options;
     this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp, addressFiles);
+    const hasLlmClients = routes.some(({ limits }) => limits.hasLlmClients);
+    this.noRouteError = hasLlmClients ? NO_ROUTE_FOR_LLM_CLIENTS : HTTP_ERRORS.noRoute;
     this.ipv6Prefix = options.ipv6Prefix;
     this.requestIdHeader = options.requestIdHeader;
     this.publicPort = options.tls?.publicPort ?? HTTPS_PORT;

@@ -1,6 +1,7 @@
 /** The official clients of OpenAI and Anthropic understand the refusals of LLM limits. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
@@ -190,5 +191,51 @@ describe('the refusals of a route with an LLM limit', () => {
       assert.equal(other.headers.get('x-should-retry'), null);
       assert.doesNotMatch(await other.text(), /"error"/);
     }
+  });
+});
+
+describe('a call without a route', () => {
+  const configWith = (limit: object): object => ({
+    upstreams: { llm: { servers: ['http://127.0.0.1:9'] } },
+    routes: [{ match: { path: '/v1/chat/completions' }, upstream: 'llm', limits: ['tokens'] }],
+    limits: { tokens: limit },
+  });
+
+  function embed({ url }: RunningApp): Promise<unknown> {
+    const client = new OpenAI({ apiKey: 'key', baseURL: `${url}/v1` });
+    return client.embeddings.create({ model: 'm', input: 'Hello' });
+  }
+
+  it('gets a message that both clients show, if the file counts LLM costs', async () => {
+    await using app = await startApp(configWith(TOKENS));
+
+    await assert.rejects(embed(app), {
+      constructor: OpenAI.NotFoundError,
+      message: /^404 No route matches the request\. Check the base URL/,
+      type: 'not_found_error',
+      code: 'no_route',
+    });
+    await assert.rejects(new Anthropic({ apiKey: 'key', baseURL: app.url }).models.list(), {
+      constructor: Anthropic.NotFoundError,
+      message: /No route matches the request\. Check the base URL/,
+      type: 'not_found_error',
+    });
+
+    const ambiguous = await fetch(`${app.url}/v1/chat%2Fcompletions`);
+    assert.match(await ambiguous.text(), /"status":400,.*"code":"ambiguous_path"/);
+  });
+
+  it('gets plain problem details until a reload enforces an LLM limit', async () => {
+    await using app = await startApp(configWith({ ...TOKENS, mode: 'shadow' }));
+    const plain = await fetch(`${app.url}/v1/embeddings`);
+    assert.equal(plain.status, 404);
+    assert.doesNotMatch(await plain.text(), /"error"/);
+
+    const file = await readFile(app.configFile, 'utf8');
+    await writeFile(app.configFile, file.replace('shadow', 'enforce'));
+    const reload = await fetch(`${app.adminUrl}/v1/reload`, { method: 'POST' });
+    assert.equal(reload.status, 200, await reload.text());
+
+    await assert.rejects(embed(app), { status: 404, code: 'no_route' });
   });
 });

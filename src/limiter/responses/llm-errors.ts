@@ -4,6 +4,8 @@
  * even for days, unless `x-should-retry` is `false`.
  */
 import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
+import type { HttpError } from '../../http/problems/http-errors.ts';
+import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { AppliedRate } from '../applied-limit.ts';
 import type { RequestDecision } from '../request-decision.ts';
@@ -35,6 +37,15 @@ const KINDS_BY_STATUS: ReadonlyMap<number, ErrorKind> = new Map([
 ]);
 const QUOTA_USED_UP: ErrorKind = { type: 'rate_limit_error', code: 'insufficient_quota' };
 const UNAVAILABLE: ErrorKind = { type: 'api_error', code: 'unavailable' };
+const NOT_FOUND: ErrorKind = { type: 'not_found_error', code: HTTP_ERRORS.noRoute.code };
+const NO_ROUTE_HINT = 'Check the base URL, or ask the operator of the gateway to add a route.';
+
+/** The 404 for a request without a route, with the member `error`. */
+export const NO_ROUTE_FOR_LLM_CLIENTS: HttpError = withError(
+  HTTP_ERRORS.noRoute,
+  NOT_FOUND,
+  `${HTTP_ERRORS.noRoute.detail} ${NO_ROUTE_HINT}`,
+);
 
 /**
  * Adds `error` to the problem details of a refusal, and `x-should-retry: false` to a 429 that is
@@ -81,7 +92,11 @@ function headerValue(headers: readonly string[], name: string): string | undefin
   return undefined;
 }
 
-function withError(response: ProblemResponse, kind: ErrorKind, message: string): ProblemResponse {
+function withError<Problem extends ProblemResponse>(
+  response: Problem,
+  kind: ErrorKind,
+  message: string,
+): Problem {
   const { contentType, body, code = kind.code } = response;
   const isProblemDetails = contentType === undefined;
   if (!isProblemDetails) return response;

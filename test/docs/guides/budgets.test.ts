@@ -130,7 +130,10 @@ for (const { title, text } of readSteps(GUIDE)) {
       await assert.rejects(team.chat('sk-invented'), AuthenticationError);
       await assert.rejects(team.chat('sk-provider'), AuthenticationError);
       await assert.rejects(team.chat('sk-ada', 'unheard-of'), { code: 'model_without_price' });
-      await assert.rejects(team.clientOf('sk-ada').files.list(), NotFoundError);
+      await assert.rejects(team.clientOf('sk-ada').files.list(), {
+        constructor: NotFoundError,
+        message: /No route matches the request/,
+      });
       await assert.rejects(team.clientOf('sk-ada').responses.retrieve('resp_1'), NotFoundError);
       assert.deepEqual(team.provider.calls, []);
     });
