@@ -55,7 +55,7 @@ for (const { title, text } of readSteps(GUIDE)) {
 
       const ms = await timeOf(50, () => request({ port: app.port, headers }));
 
-      assert(ms >= 990, '45 calls after the burst need a second');
+      assert(ms >= 1_100, '45 calls after the burst need over a second');
       const expected = { host: new URL(app.provider.url).host, authorization: 'Bearer a' };
       for (const { connection: _, ...received } of app.calls) assert.deepEqual(received, expected);
     });
@@ -87,7 +87,7 @@ for (const { title, text } of readStepsFrom('Share the limit between instances',
         request({ port: (index % 2 === 0 ? first : second).port, headers }),
       );
 
-      assert(ms >= 2_000, '95 calls after the burst need over two seconds');
+      assert(ms >= 2_250, '95 calls after the burst need over two seconds');
     });
   });
 }
