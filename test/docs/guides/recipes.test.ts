@@ -212,13 +212,22 @@ describe('the recipe for MCP', () => {
   const call = (id: number, more = ''): string =>
     `{"jsonrpc":"2.0","id":${id},${more}"method":"tools/call","params":{"name":"search"}}`;
 
-  it('rejects batches and ambiguous bodies', async () => {
+  it('rejects batches', async () => {
     await using session = await openMcpSession();
 
     assert.equal(await session.post(call(100)), 200);
     assert.equal(await session.post(`[${call(101)},${call(102)}]`), 400);
-    assert.equal(await session.post(call(103, '"url":"/?a&method=b&",')), 400);
     assert.deepEqual(session.calls, ['search']);
+  });
+
+  it('allows and counts calls with `&method=` in an argument', async () => {
+    await using session = await openMcpSession();
+    const search = { name: 'search', arguments: { url: '/?a&method=b&' } };
+
+    for (let i = 0; i < 5; i++) await session.client.callTool(search);
+
+    await assert.rejects(session.client.callTool(search), { code: 429 });
+    assert.equal(session.calls.length, 5);
   });
 
   it('counts a call that also names another method', async () => {
