@@ -15,6 +15,7 @@ const LOG_FORMAT = JSON.stringify({
   time: '$time_iso8601',
   route: '$proxy_host',
   method: '$request_method',
+  host: '$host',
   path: '$uri',
   status: '$status',
   outcome: '$limit_req_status',
