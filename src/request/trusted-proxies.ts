@@ -15,6 +15,7 @@ import { joinedValues } from './flat-fields.ts';
 export class TrustedProxies extends CidrSet {
   /** The name of the header, in lower case. */
   readonly header: string;
+  override readonly canChange: boolean;
   readonly #files: AddressFiles | undefined;
 
   /** Trusts the addresses in the CIDR `blocks` and in `files` to name the client in `header`. */
@@ -22,10 +23,7 @@ export class TrustedProxies extends CidrSet {
     super(blocks);
     this.header = header;
     this.#files = files?.hasProxies ? files : undefined;
-  }
-
-  override get canChange(): boolean {
-    return this.#files !== undefined;
+    this.canChange = this.#files !== undefined;
   }
 
   override contains(ip: string): boolean {

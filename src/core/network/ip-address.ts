@@ -68,6 +68,8 @@ export const UNIX_PEER = 'unix';
 
 /** A set of address blocks, such as `10.0.0.0/8`, single addresses, and `unix`. */
 export class CidrSet {
+  /** Whether {@link contains} can answer differently later, so that it must not be cached. */
+  readonly canChange: boolean = false;
   /** An address is in a block if it divided by `size`, rounded down, is `network`. */
   readonly #v4: { readonly network: number; readonly size: number }[] = [];
   #v6: BlockList | undefined;
@@ -77,11 +79,6 @@ export class CidrSet {
   constructor(blocks: readonly string[]) {
     this.#hasUnix = blocks.includes(UNIX_PEER);
     for (const block of blocks) if (block !== UNIX_PEER) this.#add(block);
-  }
-
-  /** Whether {@link contains} can answer differently later, so that it must not be cached. */
-  get canChange(): boolean {
-    return false;
   }
 
   /** Whether a block contains the address, which must be in the form of {@link canonicalIp}. */
