@@ -1,8 +1,8 @@
 /**
  * Random histories with the replicated strategies. Instances may exceed the limit by what
- * docs/concepts/sharing.md permits, and agree in the end.
+ * docs/concepts/sharing.md permits, and agree in the end. To start with a given history:
  *
- *     SLUICE_SEED=17 npx node --test test/lab/peers.system-test.ts     starts with this history
+ *     SLUICE_SEED=17 npm run test:files -- test/lab/peers.system-test.ts
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

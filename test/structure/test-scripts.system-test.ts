@@ -29,15 +29,17 @@ const IMPORTS = `
 async function run(
   source: string,
   env: NodeJS.ProcessEnv = {},
+  script: string = scripts.test,
 ): Promise<{ status: number; output: string; failedTests: string }> {
-  using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-test-scripts-'));
+  using project = mkdtempDisposableSync(join(tmpdir(), 'sluice test scripts '));
   mkdirSync(join(project.path, 'test'));
   symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
-  writeFileSync(join(project.path, 'package.json'), '{ "type": "module" }');
+  writeFileSync(join(project.path, 'package.json'), JSON.stringify({ type: 'module', scripts }));
   writeFileSync(join(project.path, 'test/example.test.ts'), IMPORTS + source);
   writeGroups(project.path);
+  writeFileSync(join(project.path, '.cache/failed-tests.txt'), '');
 
-  const command = scripts.test
+  const command = script
     .replace(/--test-timeout=\d+/, '--test-timeout=5000')
     // Other tests are using the bundle.
     .replace(/--test-global-setup=\S+/, '');
@@ -88,6 +90,9 @@ const NEEDS_REDIS = `
   it('needs nothing', () => {});
 `;
 
+const ENDS_WITH_REDIS =
+  /\nskipped 2 tests: redis-server is not installed\n.*install with: .*redis.*\n$/;
+
 describe('npm test', { concurrency: 2 }, () => {
   for (const [name, [source, expected]] of Object.entries(FAILURES)) {
     it(`ends with a failure and a summary if ${name}`, async () => {
@@ -127,14 +132,46 @@ describe('npm test', { concurrency: 2 }, () => {
     const { status, output, failedTests } = await run(`it('a', () => {});`);
     assert.equal(status, 0, output);
     assert.equal(failedTests, '');
-    assert.match(output, /^✔ test \([\d.]+ s\)\nℹ tests 1\n/);
+    assert.match(output, /^finished test \([\d.]+ s\)\nℹ tests 1\n/);
   });
 
   it('skips only the tests that need a missing server, and says how to install it', async () => {
     const { status, output } = await run(NEEDS_REDIS);
     assert.equal(status, 0, output);
     assert.match(output, /pass 1\n.*fail 0\n.*cancelled 0\n.*skipped 2\n/);
-    assert.match(output, /install with: .*redis-server/);
+    assert.match(output, ENDS_WITH_REDIS);
+    assert.equal(output.match(/install with/g)?.length, 1, output);
+  });
+
+  it('skips in the same way in a single file, and ticks only suites that have run', async () => {
+    const source = `describe('a mixed suite', () => { ${NEEDS_REDIS} });`;
+    const script = 'node --run test:files -- test/example.test.ts';
+    const { status, output } = await run(source, {}, script);
+    assert.equal(status, 0, output);
+    assert.match(output, ENDS_WITH_REDIS);
+    assert.deepEqual(output.match(/(?<=✔ ).*(?= \()/g), ['needs nothing', 'a mixed suite']);
+  });
+
+  it('prints one line for each reason to skip, and no tick', async () => {
+    const { output } = await run(`
+      for (let i = 0; i < 3; i++) it('test ' + i, { skip: 'needs Linux' });
+      describe('a suite', { skip: 'needs Linux' });
+      it('has no reason', { skip: true });
+    `);
+    assert.deepEqual(output.trimEnd().split('\n').slice(-2), [
+      'skipped 3 tests and 1 suite: needs Linux',
+      'skipped 1 test: has no reason',
+    ]);
+    assert.doesNotMatch(output, /✔|test 0/);
+  });
+
+  it('suggests Homebrew on macOS', async () => {
+    const { output } = await run(`
+      import { installHint } from './support/servers.ts';
+      Object.defineProperty(process, 'platform', { value: 'darwin' });
+      console.log(installHint(['redis-server', 'redis-cli', 'openssl', 'etcd', 'etcdctl']));
+    `);
+    assert.match(output, /install with: brew install redis openssl etcd\n/);
   });
 
   it('reports a failure next to skipped tests', async () => {

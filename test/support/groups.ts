@@ -12,7 +12,7 @@ import { join, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 /** The folder of the generated files, which the script `test` of package.json runs. */
-const GROUPS = '.cache/test-groups';
+export const GROUPS = '.cache/test-groups';
 
 /** These folders would keep one core busy long after the others, so each subfolder is a group. */
 const LARGE_FOLDERS = ['integration', 'sharing'];

@@ -1,20 +1,52 @@
 /**
- * The output of `npm test`: Node's reporter `spec`, with a line for each finished folder instead of
- * the tests that pass. Its reporter `dot` has no summary, and hides what a file prints, such as the
- * reason why it has crashed.
+ * The output of the test scripts: Node's reporter `spec`, followed by the reasons for skips.
+ *
+ * `npm test` gets a line for each finished folder instead of the tests that pass or are skipped.
+ * Node's reporter `dot` has no summary, and hides what a file prints, such as why it has crashed.
  */
 import { Readable } from 'node:stream';
 import type { TestEvent } from 'node:test/reporters';
 import { spec } from 'node:test/reporters';
+import { GROUPS } from './groups.ts';
+import { Skips } from './skips.ts';
 
 // biome-ignore lint/style/noDefaultExport: `--test-reporter` requires it.
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
-  yield* Readable.from(events).map(showProgress).filter(needsAttention).compose(new spec());
+  const skips = new Skips();
+  const all = Readable.from(trackSkips(events, skips));
+  const runsGroups = process.argv.some((argument) => argument.startsWith(GROUPS));
+  const shown = runsGroups ? all.map(showProgress).filter(needsAttention) : all;
+
+  yield* shown.compose(new spec());
+  yield* skips.lines();
+}
+
+/** Adds skipped tests to `skips`, and marks a suite as skipped if none of its tests has run. */
+async function* trackSkips(
+  events: AsyncIterable<TestEvent>,
+  skips: Skips,
+): AsyncGenerator<TestEvent> {
+  // The index is the nesting of an open suite. These events arrive in the order of declaration.
+  const hasRunTest: boolean[] = [];
+
+  for await (const event of events) {
+    if (event.type === 'test:start') hasRunTest[event.data.nesting] = false;
+    if (event.type !== 'test:pass') {
+      yield event;
+      continue;
+    }
+
+    const { details, nesting, skip } = event.data;
+    skips.add(event.data);
+    if (details.type !== 'suite' && skip === undefined) hasRunTest.fill(true);
+    yield hasRunTest[nesting] ? event : { ...event, data: { ...event.data, skip: skip ?? true } };
+  }
 }
 
 /**
  * Turns the end of a group of `groups.ts` into a line of output. Only `test:complete` arrives at
- * once: the runner holds back other events until the groups before this one have ended.
+ * once: the runner holds back other events until the groups before this one have ended. The line
+ * has no tick, because this event does not tell whether all tests of the group were skipped.
  */
 function showProgress(event: TestEvent): TestEvent {
   if (event.type !== 'test:complete') return event;
@@ -23,7 +55,7 @@ function showProgress(event: TestEvent): TestEvent {
   if (nesting > 0 || details.type !== 'suite') return event;
 
   const seconds = (details.duration_ms / 1000).toFixed(1);
-  const message = `${details.passed ? '✔' : '✖'} ${name} (${seconds} s)\n`;
+  const message = `${details.passed ? 'finished' : '✖'} ${name} (${seconds} s)\n`;
   return { type: 'test:stdout', data: { file, message } };
 }
 
@@ -32,7 +64,7 @@ function needsAttention(event: TestEvent): boolean {
     case 'test:start':
       return false;
     case 'test:pass':
-      return event.data.skip !== undefined || event.data.todo !== undefined;
+      return event.data.todo !== undefined;
     case 'test:diagnostic':
       // The lines of the summary belong to no file. An uncaught error after the end of its test
       // has the level `info`.

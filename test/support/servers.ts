@@ -7,6 +7,8 @@ import { fileURLToPath } from 'node:url';
 interface Server {
   /** None: `install-servers.ts` downloads it, on some platforms. */
   readonly debianPackages: readonly string[];
+  /** The formula of Homebrew, for the servers of `npm test` and the demo. */
+  readonly formula?: string;
   /** Path of the file if it is not a program that is found by its name. */
   readonly file?: string;
 }
@@ -16,16 +18,16 @@ export const REDIS_6 = fileURLToPath(new URL('../../.cache/redis-6.2', import.me
 export const VALKEY = fileURLToPath(new URL('../../.cache/valkey-9.1', import.meta.url));
 
 const SERVERS = {
-  'redis-server': { debianPackages: ['redis-server'] },
-  'redis-cli': { debianPackages: ['redis-tools'] },
-  openssl: { debianPackages: ['openssl'] },
+  'redis-server': { debianPackages: ['redis-server'], formula: 'redis' },
+  'redis-cli': { debianPackages: ['redis-tools'], formula: 'redis' },
+  openssl: { debianPackages: ['openssl'], formula: 'openssl' },
   nginx: { debianPackages: ['nginx-light'] },
-  prometheus: { debianPackages: ['prometheus'] },
-  promtool: { debianPackages: ['prometheus'] },
+  prometheus: { debianPackages: ['prometheus'], formula: 'prometheus' },
+  promtool: { debianPackages: ['prometheus'], formula: 'prometheus' },
   faketime: { debianPackages: ['faketime'] },
-  etcd: { debianPackages: ['etcd-server'] },
+  etcd: { debianPackages: ['etcd-server'], formula: 'etcd' },
   chromium: { debianPackages: ['chromium'] },
-  etcdctl: { debianPackages: ['etcd-client'] },
+  etcdctl: { debianPackages: ['etcd-client'], formula: 'etcd' },
   nft: { debianPackages: ['nftables'] },
   ip: { debianPackages: ['iproute2'] },
   buildah: { debianPackages: ['buildah'] },
@@ -221,6 +223,9 @@ export function findServer(name: ServerName): string | undefined {
   );
 }
 
+/** Follows the name of a server in the reason for a skip. */
+export const NOT_INSTALLED = ' is not installed';
+
 /** A server is not installed. `skip-without-servers.ts` skips the test that throws this error. */
 export class MissingServerError extends Error {
   readonly server: ServerName;
@@ -254,12 +259,8 @@ export function debianPackages(names: readonly ServerName[]): readonly string[] 
 
 /** An error message with the commands that install `names`. */
 export function installHint(names: readonly ServerName[]): string {
-  const packages = debianPackages(names).join(' ');
   const commands = [
-    packages !== '' &&
-      (hasApt()
-        ? `apt-get install --no-install-recommends ${packages}`
-        : `the equivalents of Debian's ${packages}`),
+    packageCommand(names),
     names.includes('helm') &&
       'node test/support/install-servers.ts helm, or https://helm.sh/docs/intro/install',
     names.includes('llama-server') &&
@@ -274,6 +275,22 @@ export function installHint(names: readonly ServerName[]): string {
   ];
   const installation = commands.filter(Boolean).join('; ');
   return `missing on this machine: ${names.join(', ')}; install with: ${installation}`;
+}
+
+/** Returns how to install the packages of `names` on this system, if they have any. */
+function packageCommand(names: readonly ServerName[]): string | undefined {
+  const packages = debianPackages(names).join(' ');
+  if (packages === '') return undefined;
+
+  const servers: readonly Server[] = names.map((name) => SERVERS[name]);
+  const formulas = new Set(servers.map(({ formula }) => formula));
+  if (process.platform === 'darwin' && !formulas.has(undefined)) {
+    return `brew install ${[...formulas].join(' ')}`;
+  }
+  if (!hasApt()) return `the equivalents of Debian's ${packages}`;
+
+  const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
+  return `${sudo}apt-get install --no-install-recommends ${packages}`;
 }
 
 /** Whether this is Debian, or a distribution based on it. */
