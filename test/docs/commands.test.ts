@@ -42,9 +42,7 @@ function commandsIn(info: string, text: string): string[] {
   const joined = text.replaceAll(/\\\n\s*/g, ' ').split('\n');
   const lines =
     info === 'console' ? joined.flatMap((line) => /^\$ (.*)$/.exec(line)?.[1] ?? []) : joined;
-  return lines
-    .flatMap((line) => line.split(/ && | \| |; /))
-    .map((line) => line.replace(/\s+#.*$/, '').trim());
+  return lines.flatMap((line) => line.split(/ && | \| |; /)).map((line) => line.trim());
 }
 
 /** The arguments that a command passes to Sluice; undefined for other programs. */
@@ -55,6 +53,11 @@ function argumentsOf(command: string): string[] | undefined {
   const [text, program] = start;
   const words = bare.slice(text.length).matchAll(/'([^']*)'|"([^"]*)"|(\S+)/g);
   return [...program, ...[...words].map((m) => m[1] ?? m[2] ?? m[3] ?? '')];
+}
+
+/** Whether a word of a command starts with `#`, outside of quotes. */
+function hasComment(command: string): boolean {
+  return /(^|\s)#/.test(command.replaceAll(/'[^']*'|"[^"]*"/g, "''"));
 }
 
 describe('commands in the documentation', () => {
@@ -97,6 +100,18 @@ describe('commands in the documentation', () => {
         .map((f) => `${where}: ${f}`);
     });
     assert.deepEqual(errors, []);
+  });
+
+  it('have no comments, which an interactive zsh treats as arguments', () => {
+    const commented = allPages().flatMap(({ path, blocks }) =>
+      blocks
+        .filter(({ info }) => ['sh', 'bash', 'zsh', 'shell', 'console'].includes(info))
+        // Readers save a script as a file instead of pasting it.
+        .filter(({ text }) => !text.startsWith('#!'))
+        .filter(({ info, text }) => commandsIn(info, text).some(hasComment))
+        .map(({ line }) => `${path}:${line}`),
+    );
+    assert.deepEqual(commented, []);
   });
 
   it('name example files that exist', () => {
