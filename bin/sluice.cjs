@@ -16,7 +16,9 @@ const oldest = isCheckout ? [22, 18] : [22, 13];
 
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
-  const fix = isCheckout ? 'run npm ci, which installs one for npm start' : 'install a newer one';
+  const fix = isCheckout
+    ? 'run npm ci --ignore-scripts=false, which installs one for npm start'
+    : 'install a newer one';
   fail(
     `Node.js ${process.versions.node} is too old, ` +
       `${oldest.join('.')} or later is required (${fix})`,

@@ -1,5 +1,6 @@
-/** Formats what the demo prints, apart from the story. Lines fit into 80 columns. */
+/** Formats what the demo prints, apart from the story. Tables fit into 80 columns. */
 
+import { installHint } from '../../test/support/servers.ts';
 import { GREEDY_CLIENT, LOGIN_BOT } from './clients.ts';
 import type { Grafana } from './grafana.ts';
 import { QUOTA } from './shop.ts';
@@ -9,7 +10,10 @@ import type { LimitResult, Reply, Round } from './traffic.ts';
 const NAME_WIDTH = 12;
 const COLUMN_WIDTHS = [10, 16, 29];
 
-/** Returns one line for each server: its address, or why it is left out. */
+/**
+ * Returns one line for each server: its address, or why it is left out. If Redis is missing, the
+ * command that installs it follows.
+ */
 export function addressLines(stack: Stack, grafana: Grafana | undefined): string[] {
   const { instances, applicationUrl, redis, etcdUrl, prometheus } = stack;
   const line = (name: string, text: string): string => `${name.padEnd(NAME_WIDTH)}${text}`;
@@ -25,6 +29,7 @@ export function addressLines(stack: Stack, grafana: Grafana | undefined): string
     line('etcd', etcdUrl ?? 'not installed (etcd, etcdctl): checkout shares by random-leaders'),
     line('Prometheus', prometheus?.url ?? 'not installed (prometheus): left out, and Grafana too'),
     ...(prometheus === undefined ? [] : [line('Grafana', grafanaText)]),
+    ...(redis === undefined ? ['', installHint(['redis-server'])] : []),
   ];
 }
 

@@ -197,6 +197,7 @@ describe('npm run demo', () => {
     await untilPrinted(demo, /^Your turn$/m);
 
     assert.match(demo.output(), /^Redis +not installed .*random-leaders$/m);
+    assert.match(demo.output(), /\binstall .*redis/);
     assert.match(demo.output(), /^etcd +not installed .*random-leaders$/m);
     assert.match(demo.output(), /^Prometheus +not installed /m);
     assert.doesNotMatch(demo.output(), /Redis is stopped/);
