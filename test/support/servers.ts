@@ -111,12 +111,6 @@ const TEST_SERVERS: readonly ServerName[] = [
   'redis-server',
   'redis-cli',
   'openssl',
-  'nginx',
-  'haproxy',
-  'gunicorn',
-  'prometheus',
-  'promtool',
-  'faketime',
   'etcd',
   'etcdctl',
 ];
@@ -126,6 +120,12 @@ const NETWORK_TOOLS: readonly ServerName[] = ['nft', 'ip'];
 
 /** Additional servers for `npm run test:system` and `npm run test:serial`. */
 const SYSTEM_SERVERS: readonly ServerName[] = [
+  'nginx',
+  'haproxy',
+  'gunicorn',
+  'prometheus',
+  'promtool',
+  'faketime',
   'chromium',
   'helm',
   'caddy',

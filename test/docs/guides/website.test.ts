@@ -1,9 +1,7 @@
 /** Runs each step of the guide to a website, and checks what it and all earlier steps promise. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
-import { get } from 'node:http';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { RunningApp } from '../../support/app.ts';
@@ -13,8 +11,6 @@ import { runSluice } from '../../support/gateway-process.ts';
 import type { Reply, RequestOptions } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
-import type { Nginx } from '../../support/nginx.ts';
-import { startNginx } from '../../support/nginx.ts';
 import { readPage, readRecipe } from '../markdown.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from './guide.ts';
 
@@ -111,12 +107,6 @@ async function limitOf(site: Site, visit: Visit): Promise<string | undefined> {
   return /"([^"]+)"/.exec(policy)?.[1];
 }
 
-/** Starts nginx with the `location` of the guide in front of an instance. */
-function startNginxBefore(app: RunningApp): Promise<Nginx> {
-  const location = readRecipe(`1. ${SHADOW}`, GUIDE, 'nginx');
-  return startNginx(`server { listen 80; ${location.replace('http://127.0.0.1:8080', app.url)} }`);
-}
-
 describe(SHADOW, () => {
   const file = readRecipe(`1. ${SHADOW}`, GUIDE);
 
@@ -129,21 +119,6 @@ describe(SHADOW, () => {
         return line['outcome'] === 'shadow_denied' && line['client'] === VISITOR;
       }),
     );
-  });
-
-  it('finds the IP address of a visitor behind nginx, whatever it forges', async () => {
-    await using site = await startSite(file);
-    await using nginx = await startNginxBefore(site.app);
-
-    const headers = { 'X-Forwarded-For': OTHER_VISITOR };
-    const target = { host: '127.0.0.1', port: nginx.port, localAddress: '127.0.0.7', headers };
-    const [response] = await once(get({ ...target, agent: false }), 'response');
-    assert.equal(response.resume().statusCode, 200);
-
-    const admin = `127.0.0.1:${site.app.adminPort}`;
-    const { stdout } = await runSluice(['top', '--once', '--limit', 'pages', '--admin', admin]);
-    assert.match(stdout, /127\.0\.0\.7/);
-    assert.ok(!stdout.includes(OTHER_VISITOR), stdout);
   });
 });
 

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { afterEach, describe, it } from 'node:test';
 import fc from 'fast-check';
 import { systemClock } from '../../../src/core/clock.ts';
@@ -7,7 +6,6 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ServiceMetrics } from '../../../src/envoy/service-metrics.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { scrapeText } from '../../support/metrics.ts';
-import { requireServer } from '../../support/servers.ts';
 import { requestEvent } from '../events.ts';
 
 const NAMES = {
@@ -37,14 +35,6 @@ async function readValue(metrics: Metrics, series: string): Promise<number | und
   return line === undefined ? undefined : Number(line.slice(series.length + 1));
 }
 
-async function checkWithPromtool(body: string): Promise<{ status: number | null; output: string }> {
-  const { status, stdout, stderr } = spawnSync(requireServer('promtool'), ['check', 'metrics'], {
-    input: body,
-    encoding: 'utf8',
-  });
-  return { status, output: stdout + stderr };
-}
-
 describe('metrics', () => {
   it('count a request before the access log gets it', () => {
     const counted: number[] = [];
@@ -56,29 +46,6 @@ describe('metrics', () => {
     open.push(metrics);
     metrics.requestFinished(requestEvent({ outcome: 'allowed' }));
     assert.deepEqual(counted, [1]);
-  });
-
-  it('pass promtool’s check, with series in every family', async () => {
-    const metrics = started();
-    metrics.requestFinished(requestEvent());
-    metrics.decision('per-client', 'redis', 'cached_denial');
-    metrics.decisionTime('redis', 0.0003);
-    metrics.fallback('per-client', 'local');
-    metrics.storeRoundtrip(0.0004, 12);
-    metrics.storeError('timeout');
-    metrics.circuit('open');
-    metrics.configReload('failure', 'source');
-    metrics.evicted('local');
-    metrics.upstreamEjected('shop', 'http://10.0.0.1:3000');
-    metrics.upstreamRetry('shop');
-    metrics.peerMessage('gossip', 'sent', 120);
-    metrics.peerMessageRejected('clock');
-    metrics.staleness('mesh', 0.1);
-    const body = await scrapeText(metrics);
-    assert.deepEqual(await checkWithPromtool(body), { status: 0, output: '' });
-    // Proves that the check can fail: promtool rejects a counter without `_total`.
-    const broken = body.replaceAll('sluice_requests_total', 'sluice_requests');
-    assert.notEqual((await checkWithPromtool(broken)).status, 0);
   });
 
   it('start at zero for rare events, because rates omit the first value', async () => {
@@ -524,7 +491,6 @@ describe('metrics', () => {
       3,
     );
     assert.equal(await readValue(metrics, 'sluice_log_lines_dropped_total'), 6);
-    assert.deepEqual(await checkWithPromtool(await scrapeText(metrics)), { status: 0, output: '' });
   });
 });
 
@@ -578,7 +544,6 @@ describe('a scrape', () => {
     const lines = body.split('\n').filter((line) => line !== '');
     assert.equal(new Set(lines).size, lines.length);
     assert.equal(lines.filter((line) => line.includes('route="route-')).length, SERIES / 10);
-    assert.deepEqual(await checkWithPromtool(body), { status: 0, output: '' });
   });
 
   it('does not take longer turns because of another scrape', async () => {
