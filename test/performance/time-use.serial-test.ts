@@ -26,6 +26,7 @@ import { among, TICK } from '../cluster/membership/many-peers.ts';
 import type { LeaderInstance } from '../sharing/leaders/instances.ts';
 import { counterOn, startLeaders, use } from '../sharing/leaders/instances.ts';
 import { spawnOwned } from '../support/child.ts';
+import { withoutLinux } from '../support/machine.ts';
 import { scrapeText } from '../support/metrics.ts';
 
 /** Creates a folder that is removed after the test. */
@@ -142,7 +143,7 @@ test('limits use onFailure for a hanging leader, without delaying each request',
 });
 
 test('the logger does not delay the exit for long if the reader of a pipe stalls', {
-  skip: process.platform !== 'linux',
+  skip: withoutLinux,
 }, async (t) => {
   const pipe = join(temporaryFolder(t), 'pipe');
   assert.equal(spawnSync('mkfifo', [pipe]).status, 0);

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/core/telemetry.ts';
+import { withoutSecondLoopback } from '../support/machine.ts';
 import {
   echo,
   exchange,
@@ -186,7 +187,9 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     assert.deepEqual(closed, ['total_limit']);
   });
 
-  test('closes the connections of a client over its own limit, not those of others', async (t) => {
+  test('closes the connections of a client over its own limit, not those of others', {
+    skip: withoutSecondLoopback,
+  }, async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
     const { port, gateway } = await startGateway(t, {

@@ -26,6 +26,7 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';
 import { ENDLESS_MS } from '../support/endless-window.ts';
+import { withoutLinux } from '../support/machine.ts';
 
 function folder(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
@@ -141,7 +142,7 @@ test('a bug while a file is loaded is logged as one', async (t) => {
 });
 
 test('a damaged file does not stay open', {
-  skip: process.platform !== 'linux' && 'needs /proc',
+  skip: withoutLinux,
 }, async (t) => {
   const directory = folder(t);
   const path = join(directory, 'local-8080');

@@ -40,16 +40,29 @@ export function withFiles(config: string, { cert, key }: KeyPair): string {
     .replaceAll(/\bkey: [^\s,}]+\.(?:pem|key)\b/g, `key: ${key}`);
 }
 
+/**
+ * The options of `openssl req` for a new key. LibreSSL, which macOS has, may otherwise write the
+ * parameters of the curve instead of its name, and TLS rejects such a key.
+ */
+export const NEW_KEY = [
+  '-newkey',
+  'ec',
+  '-pkeyopt',
+  'ec_paramgen_curve:prime256v1',
+  '-pkeyopt',
+  'ec_param_enc:named_curve',
+  '-nodes',
+];
+
 /** Uses openssl; takes about 50 ms. */
 export async function createCertificates(): Promise<Certificates> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-certificates-'));
   const openssl = (...args: readonly string[]) =>
     promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: PATIENCE_MS });
-  const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
   await openssl(
     'req',
     '-x509',
-    ...newKey,
+    ...NEW_KEY,
     '-keyout',
     'ca.key',
     '-out',
@@ -65,7 +78,7 @@ export async function createCertificates(): Promise<Certificates> {
     const number = String(++serial);
     await openssl(
       'req',
-      ...newKey,
+      ...NEW_KEY,
       '-keyout',
       `${name}.key`,
       '-out',

@@ -18,6 +18,7 @@ import type { LogSink } from '../../src/telemetry/log.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { end, spawnOwned } from '../support/child.ts';
 import { eventually } from '../support/eventually.ts';
+import { withoutLinux } from '../support/machine.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'sluice-logger-'));
 after(() => rmSync(dir, { recursive: true, force: true }));
@@ -93,7 +94,7 @@ describe('the logger', () => {
   });
 
   it('writes to a pipe without a thread, and to others in large batches', {
-    skip: process.platform !== 'linux',
+    skip: withoutLinux,
   }, async () => {
     const pipe = join(dir, 'read-pipe');
     assert.equal(spawnSync('mkfifo', [pipe]).status, 0);
@@ -117,7 +118,7 @@ describe('the logger', () => {
   });
 
   it('continues without a log when the disk is full', {
-    skip: process.platform !== 'linux',
+    skip: withoutLinux,
   }, async () => {
     const child = script(
       `

@@ -15,16 +15,16 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { DnsServer } from '../../support/dns-server.ts';
 import { eventually } from '../../support/eventually.ts';
+import { withoutLinux, withoutRoot } from '../../support/machine.ts';
 
-const PROCESS = new URL('dns-process.ts', import.meta.url).pathname;
+const PROCESS = join(import.meta.dirname, 'dns-process.ts');
 /** Used by this test only. */
 const NAME_SERVER = '127.0.53.7';
 
-function isPossible(): string | false {
-  if (process.getuid?.() !== 0) return 'needs root';
+function withoutNamespaces(): string | false {
   return spawnSync('unshare', ['-m', 'true']).status === 0 ? false : 'needs mount namespaces';
 }
-const skip = isPossible();
+const skip = withoutLinux || withoutRoot || withoutNamespaces();
 
 /** Starts a process with DNS discovery that sees the given files in /etc. */
 function startProcess(t: TestContext, name: string, etc: Readonly<Record<string, string>>) {
@@ -34,10 +34,10 @@ function startProcess(t: TestContext, name: string, etc: Readonly<Record<string,
   const put = (file: string, text: string): void =>
     writeFileSync(join(directory, file), text.padEnd(etc[file]?.length ?? 0, '\n'), { flag: 'r+' });
   const mounts = Object.keys(etc).map(
-    (file) => `mount --bind ${join(directory, file)} /etc/${file} && `,
+    (file) => `mount --bind '${join(directory, file)}' /etc/${file} && `,
   );
-  const command = `${mounts.join('')}exec ${process.execPath} ${PROCESS} ${name} 7946`;
-  const child = spawn('unshare', ['-m', 'sh', '-c', command], {
+  const command = `${mounts.join('')}exec "$@" ${name} 7946`;
+  const child = spawn('unshare', ['-m', 'sh', '-c', command, 'sh', process.execPath, PROCESS], {
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   const output: unknown[] = [];

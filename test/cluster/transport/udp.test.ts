@@ -32,7 +32,7 @@ describe('udp', () => {
   });
 
   it('resolves host names, and reaches IPv4 addresses from a dual-stack socket', {
-    skip: !HAS_IPV6,
+    skip: !HAS_IPV6 && 'needs IPv6',
   }, async () => {
     const plain = await startInstance(network('udp'));
     const both = makeTransport('udp', { listen: { host: '::', port: 0 }, clock: systemClock });

@@ -25,6 +25,7 @@ import type { KeyPair } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
 import { EchoClient } from '../../support/grpc.ts';
 import { request } from '../../support/http.ts';
+import { withoutLinux } from '../../support/machine.ts';
 import { PATIENCE_MS } from '../../support/patience.ts';
 
 const PATH = '/test.Echo/Unary';
@@ -199,7 +200,7 @@ describe('a gRPC service', { concurrency: true }, () => {
   });
 
   test('sends keepalive probes, so that load balancers keep idle connections', {
-    skip: process.platform !== 'linux',
+    skip: withoutLinux,
   }, async (t) => {
     const port = await start(t, {});
     const client = await RawHttp2Client.connect(t, port);

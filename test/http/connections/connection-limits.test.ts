@@ -10,6 +10,7 @@ import {
   startRawUpstream,
   until,
 } from '../../proxy/helpers.ts';
+import { withoutSecondLoopback } from '../../support/machine.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;
@@ -38,11 +39,18 @@ async function setup(
   return { ...running, closed, respond };
 }
 
-const open = (t: TestContext, port: number, count: number, address: string): Promise<RawClient[]> =>
+const open = (
+  t: TestContext,
+  port: number,
+  count: number,
+  address?: string,
+): Promise<RawClient[]> =>
   Promise.all(Array.from({ length: count }, () => RawClient.open(t, port, address)));
 
 describe('when client connections exceed the memory limit', { concurrency: true }, () => {
-  test('the client that uses the most memory gets a 503 and is disconnected', async (t) => {
+  test('the client that uses the most memory gets a 503 and is disconnected', {
+    skip: withoutSecondLoopback,
+  }, async (t) => {
     const { port, closed, respond, events } = await setup(t);
     const [modest] = await open(t, port, 1, '127.0.0.1');
     const greedy = await open(t, port, 40, GREEDY);
@@ -68,12 +76,12 @@ describe('when client connections exceed the memory limit', { concurrency: true 
   test('buffered request bodies are included', async (t) => {
     const { port, closed } = await setup(t);
     const body = 'x'.repeat(16_000);
-    const clients = await open(t, port, 60, GREEDY);
+    const clients = await open(t, port, 60);
     for (const each of clients)
       each.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 16000\r\n\r\n${body}`);
     await new Promise((resolve) => setImmediate(resolve));
     assert.equal(closed.length, 0);
-    for (const each of await open(t, port, 10, GREEDY)) {
+    for (const each of await open(t, port, 10)) {
       each.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 16000\r\n\r\n${body}`);
     }
     await until(() => closed.length > 0, 'a connection to be closed');
@@ -96,7 +104,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       connectionBytes: LIMIT / 4,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
-    const clients = await open(t, port, 20, GREEDY);
+    const clients = await open(t, port, 20);
     for (const each of clients) {
       each.socket.pause();
       each.send(GET);
@@ -116,11 +124,13 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
     // 10 KB each without the buffers.
-    for (const each of await open(t, port, 30, GREEDY)) each.send(GET);
+    for (const each of await open(t, port, 30)) each.send(GET);
     await until(() => closed.length > 0, 'a connection to be closed');
   });
 
-  test('idle and upgraded connections are closed without a response', async (t) => {
+  test('idle and upgraded connections are closed without a response', {
+    skip: withoutSecondLoopback,
+  }, async (t) => {
     const upstream = await startRawUpstream(t, (socket) => {
       const response =
         'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n';

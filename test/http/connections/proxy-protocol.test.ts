@@ -18,6 +18,7 @@ import {
   until,
   values,
 } from '../../proxy/helpers.ts';
+import { withoutSecondLoopback } from '../../support/machine.ts';
 import { openSession } from '../../support/node-http2.ts';
 import { randomRuns } from '../../support/random-runs.ts';
 
@@ -204,7 +205,9 @@ describe('the PROXY protocol', () => {
     }
   });
 
-  test('is a 400 from all others, who are served without it', async (t) => {
+  test('is a 400 from all others, who are served without it', {
+    skip: withoutSecondLoopback,
+  }, async (t) => {
     const on = await setup(t);
     const off = await setup(t, { server: { proxyProtocol: false } });
     for (const [{ port, events }, address] of [

@@ -15,6 +15,7 @@ import type { GatewayOptions } from '../../proxy/helpers.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
 import type { Certificates } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
+import { withoutSecondLoopback } from '../../support/machine.ts';
 
 describe('HandshakeQueue', () => {
   /** Returns the addresses that are served in each turn, if a handshake takes 1 ms. */
@@ -143,7 +144,9 @@ describe('a burst of TLS handshakes', () => {
     assert.equal(queued().length, 1 + clients.length);
   });
 
-  it('answers more hellos of an address only as its handshakes end', async (t) => {
+  it('answers more hellos of an address only as its handshakes end', {
+    skip: withoutSecondLoopback,
+  }, async (t) => {
     const { port, queued } = await start(t);
     const stalled: Socket[] = [];
     for (let i = 0; i < MAX_UNFINISHED; i++) stalled.push(await stall(t, port));

@@ -1,7 +1,7 @@
 /** A bug after a wait ends one request and releases its permit. The instance goes on. */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { after, describe, it } from 'node:test';
+import { after, before, describe, it } from 'node:test';
 import { STEP_BYTES } from '../../../src/core/steps.ts';
 import { Http1Response } from '../../../src/http/http1/http1-response.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';
@@ -16,6 +16,7 @@ import { eventually } from '../../support/eventually.ts';
 import type { RequestOptions } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { metric } from '../../support/metrics.ts';
+import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
 
 const PERMIT = { key: 'global', algorithm: 'concurrency', max: 1 };
@@ -23,7 +24,10 @@ const USER = { key: 'body:username', rate: '100/1h', sharing: 'local' };
 const JSON_TYPE = { 'Content-Type': 'application/json' };
 const ONCE = { times: 1 };
 
-const redis = await startRedis();
+let redis: Redis;
+before(async () => {
+  redis = await startRedis();
+});
 after(() => redis[Symbol.asyncDispose]());
 
 function plantedBug(): never {

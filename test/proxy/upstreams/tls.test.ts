@@ -11,6 +11,8 @@ import type { TestContext } from 'node:test';
 import { after, before, describe, test } from 'node:test';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
+import { NEW_KEY } from '../../support/certificates.ts';
+import { findServer, mayBeMissing, requireServer } from '../../support/servers.ts';
 import type { Echoed } from '../helpers.ts';
 import { echo, exchange, startGateway, startUpstream } from '../helpers.ts';
 
@@ -31,11 +33,14 @@ interface Identity {
 /** A self-signed certificate, and its key. */
 function makeCertificate(folder: string, name: string, subject: string): Identity {
   const [key, cert] = [join(folder, `${name}.key`), join(folder, `${name}.crt`)];
-  const curve = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes'];
   const who = ['-subj', '/CN=sluice test', '-addext', `subjectAltName=${subject}`, '-days', '2'];
-  execFileSync('openssl', ['req', '-x509', ...curve, ...who, '-keyout', key, '-out', cert], {
-    stdio: 'pipe',
-  });
+  execFileSync(
+    requireServer('openssl'),
+    ['req', '-x509', ...NEW_KEY, ...who, '-keyout', key, '-out', cert],
+    {
+      stdio: 'pipe',
+    },
+  );
   return { key: readFileSync(key, 'utf8'), cert: readFileSync(cert, 'utf8') };
 }
 
@@ -44,7 +49,11 @@ function expire(key: string, folder: string): Identity {
   const args = ['x509', '-in', 'right.crt', '-signkey', 'right.key', '-days', '-1'];
   return {
     key,
-    cert: execFileSync('openssl', args, { cwd: folder, encoding: 'utf8', stdio: 'pipe' }),
+    cert: execFileSync(requireServer('openssl'), args, {
+      cwd: folder,
+      encoding: 'utf8',
+      stdio: 'pipe',
+    }),
   };
 }
 
@@ -65,7 +74,10 @@ async function startTlsUpstream(
   return { port: (server.address() as AddressInfo).port, connections: () => connections };
 }
 
-describe('an upstream over TLS', () => {
+// The suite creates its certificates before it declares its tests.
+const skip = mayBeMissing('openssl') && findServer('openssl') === undefined && 'needs openssl';
+
+describe('an upstream over TLS', { skip }, () => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-tls-'));
   const trustedBefore = getCACertificates('default');
   const right = makeCertificate(folder, 'right', 'IP:127.0.0.1,DNS:localhost');

@@ -5,6 +5,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ServiceMetrics } from '../../../src/envoy/service-metrics.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { withoutLinux } from '../../support/machine.ts';
 import { scrapeText } from '../../support/metrics.ts';
 import { requestEvent } from '../events.ts';
 
@@ -432,6 +433,10 @@ describe('metrics', () => {
     const metrics = started();
     assert.ok(((await readValue(metrics, 'process_resident_memory_bytes')) ?? 0) > 10_000_000);
     assert.ok(((await readValue(metrics, 'process_cpu_seconds_total')) ?? 0) > 0);
+  });
+
+  it('count the open files', { skip: withoutLinux }, async () => {
+    const metrics = started();
     assert.ok(((await readValue(metrics, 'process_open_fds')) ?? 0) > 2);
     assert.ok(((await readValue(metrics, 'process_max_fds')) ?? 0) > 2);
   });
