@@ -1,0 +1,48 @@
+import assert from 'node:assert/strict';
+import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { AddressFiles } from '../../../src/core/network/address-files.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { eventually } from '../../support/eventually.ts';
+
+/** A file must stay unchanged for this long before it is applied. */
+const SETTLE_MS = 500;
+
+test('a half-written address file is not applied, but the complete file is', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'sluice-addresses-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const path = join(directory, 'exempt.txt');
+  writeFileSync(path, '192.0.2.1\n');
+  const files = AddressFiles.read({
+    addressFiles: { trustedProxies: [], block: [], exempt: [path], conditions: [] },
+    trustedProxies: [],
+  });
+  const exempt = (): string[] =>
+    ['192.0.2.1', '198.51.100.1', '203.0.113.1'].filter((ip) => files.isExempt(ip));
+
+  const clock = new VirtualClock();
+  const timers = t.mock.method(clock, 'after').mock;
+  const noticedChanges = (): number =>
+    timers.calls.filter((call) => call.arguments[0] === SETTLE_MS).length;
+  const advanceUntil = (what: string, isDone: () => boolean) =>
+    eventually(what, () => {
+      clock.advance(100);
+      return isDone();
+    });
+
+  // The file is valid after each part. The second part ends in the middle of 203.0.113.10.
+  writeFileSync(path, '198.51.100.1\n');
+  files.watch(clock, silentLogger);
+  t.after(() => void files.close());
+  await advanceUntil('the first part is noticed', () => noticedChanges() === 1);
+  appendFileSync(path, '203.0.113.1');
+  await advanceUntil('the second part is noticed', () => noticedChanges() === 2);
+  assert.deepEqual(exempt(), ['192.0.2.1']);
+
+  appendFileSync(path, '0\n');
+  await advanceUntil('the file is applied', () => files.isExempt('198.51.100.1'));
+  assert.deepEqual(exempt(), ['198.51.100.1']);
+});
