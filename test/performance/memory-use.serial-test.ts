@@ -3,11 +3,16 @@
  * so they run one after the other, and apart from other tests.
  */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
+import { connect } from 'node:tls';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { PeerFrameReader } from '../../src/cluster/transport/frame.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
+import { listenerTlsSettings } from '../../src/config/schema.ts';
 import { BoundedCache } from '../../src/core/bounded-cache.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
@@ -18,7 +23,8 @@ import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 import { network } from '../cluster/transport/networks.ts';
 import { startInstance } from '../conformance/transport.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
-import { limitSet, RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+import { limitSet, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+import { createCertificates } from '../support/certificates.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 
@@ -134,10 +140,10 @@ test('messages to a peer that does not read occupy little memory', async (t) => 
   const peer = await startRawUpstream(t, (socket) => void socket.pause());
   const address = new URL(peer.origin).host;
   const before = usedMemory().arrayBuffers;
-  const block = Buffer.alloc(60_000);
   let most = 0;
   for (let i = 0; i < 2_000; i++) {
-    transport.send(address, block.subarray(i % 7));
+    // The queue does not copy messages, so each needs its own buffer to occupy memory.
+    transport.send(address, Buffer.alloc(60_000));
     // This flushes the messages of the turn.
     clock.advance(0);
     if (i % 100 !== 0) continue;
@@ -155,12 +161,25 @@ test('uploads in small chunks occupy little more memory than their content', asy
       received += chunk.length;
     });
   });
-  const { port } = await startGateway(t, { servers: [upstream.origin] });
-  const clients = await Promise.all(Array.from({ length: 30 }, () => RawClient.open(t, port)));
+  // Only with TLS does each read have its own buffer, which a small chunk could keep in memory.
+  const files = await createCertificates();
+  t.after(() => files.remove());
+  const cert = readFileSync(files.cert, 'utf8');
+  const certificates = [{ cert, key: readFileSync(files.key, 'utf8'), hosts: [] }];
+  const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
+  const { port } = await startGateway(t, { servers: [upstream.origin], tls });
+  const ca = readFileSync(files.ca);
+  const clients = Array.from({ length: 30 }, () => connect({ host: '127.0.0.1', port, ca }));
+  for (const each of clients) {
+    each.on('error', () => undefined);
+    t.after(() => each.destroy());
+  }
+  await Promise.all(clients.map((each) => once(each, 'secureConnect')));
+
   const before = usedMemory().arrayBuffers;
   const body = '1\r\nx\r\n'.repeat(50_000);
   for (const each of clients)
-    each.send(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
+    each.write(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
   await until(() => received > 30 * 50_000, 'the uploads');
   let growth = 0;
   const isLittle = (): boolean => {

@@ -97,6 +97,9 @@ describe('the local strategy', () => {
 
   it('exceeds the maximum number of counters only for requests in progress', () => {
     const { strategy } = setup(10);
+    for (let i = 0; i < 50; i++) send(strategy, check(PER_MINUTE));
+    assert.equal(strategy.size, 10);
+
     for (let i = 0; i < 50; i++)
       send(strategy, check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 1_000 }));
     assert.equal(strategy.size, 50);
