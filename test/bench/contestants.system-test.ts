@@ -16,7 +16,7 @@ import { eventually } from '../support/eventually.ts';
 import { Connection } from '../support/http.ts';
 import { startRedis } from '../support/redis.ts';
 import type { ServerName } from '../support/servers.ts';
-import { missingServers } from '../support/servers.ts';
+import { requireServer } from '../support/servers.ts';
 
 const REQUESTS = [BROWSER_REQUEST, API_REQUEST].map((shape) =>
   formatTemplate(shape, 'localhost').replace('{path}', '/').replaceAll('{client}', 'client-1'),
@@ -79,10 +79,8 @@ const WITH_REDIS: readonly { name: string; start: StartProxy; needs: ServerName[
 ];
 
 for (const { name, start, needs } of WITH_REDIS) {
-  const missing = missingServers(needs);
-  const skip = missing.length > 0 && `not installed: ${missing.join(', ')}`;
-
-  test(`two instances of ${name} share the limit of a key through Redis`, { skip }, async () => {
+  test(`two instances of ${name} share the limit of a key through Redis`, async () => {
+    for (const server of needs) requireServer(server);
     await using redis = await startRedis();
     await using cleanup = new AsyncDisposableStack();
     const setting = { redisPort: redis.port, counters: 'redis', limit: 3 } as const;

@@ -16,7 +16,7 @@ import type { Gateway } from '../support/gateway-process.ts';
 import { startGateway } from '../support/gateway-process.ts';
 import type { Reply } from '../support/http.ts';
 import { request } from '../support/http.ts';
-import { findServer, requireServer } from '../support/servers.ts';
+import { requireServer } from '../support/servers.ts';
 
 const page = readPage('docs/guides/keep-your-proxy.md');
 const RATE = 4;
@@ -274,14 +274,13 @@ describe('forward auth with the documented configuration', () => {
     assert.equal((await send(port, String(port), '/api/orders?deniedStatus=403')).status, 429);
   });
 
-  const traefik = findServer('traefik');
-  it('Traefik', { skip: traefik === undefined && 'traefik is not installed' }, async (t) => {
+  it('Traefik', async (t) => {
     const port = await freePort();
     const service = `  services: { app: { loadBalancer: { servers: [{ url: "${siteUrl()}" }] } } }`;
     const files = {
       'dynamic.yaml': `${documented('forwardAuth:\n        address', port)}${service}\n`,
     };
-    await startProxy(t, traefik ?? '', port, files, [
+    await startProxy(t, requireServer('traefik'), port, files, [
       `--entryPoints.web.address=127.0.0.1:${port}`,
       '--providers.file.filename=DIR/dynamic.yaml',
       '--global.checkNewVersion=false',

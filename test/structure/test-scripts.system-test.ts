@@ -185,4 +185,15 @@ describe('npm test', { concurrency: 2 }, () => {
     assert.equal(status, 1, output);
     assert.match(output, /skipped 0\n/);
   });
+
+  it('requires h2spec on GitHub, but not with CI alone', async () => {
+    const source = `
+      import { mayBeMissing } from './support/servers.ts';
+      console.log('optional: ' + ['h2spec', 'llama-server'].filter(mayBeMissing).join());
+    `;
+    const elsewhere = await run(source, { CI: 'true' });
+    assert.match(elsewhere.output, /optional: h2spec,llama-server\n/);
+    const onGitHub = await run(source, { CI: 'true', GITHUB_ACTIONS: 'true' });
+    assert.match(onGitHub.output, /optional: llama-server\n/);
+  });
 });

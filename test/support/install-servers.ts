@@ -1,6 +1,6 @@
 /**
  * Installs missing servers for tests, benchmarks and the demo: Debian packages as root, helm,
- * packages of conda-forge, and Envoy with its rate limit service.
+ * packages of conda-forge, h2spec, and Envoy with its rate limit service.
  *
  * Usage: node test/support/install-servers.ts [--bench | NAME...].
  *
@@ -18,6 +18,7 @@ import {
   CONDA,
   debianPackages,
   ENVOY,
+  H2SPEC,
   hasApt,
   installHint,
   isServerName,
@@ -54,22 +55,13 @@ export function installServers(names: readonly ServerName[]): readonly ServerNam
   const missing = missingServers(names);
   if (missing.includes('helm')) installHelm();
   if (missing.includes('traefik') || missing.includes('actionlint'))
-    run('micromamba', [
-      'create',
-      '-y',
-      '-q',
-      '-p',
-      CONDA,
-      '-c',
-      'conda-forge',
-      'traefik',
-      'actionlint',
-    ]);
+    fromCondaForge('traefik=3.7', 'actionlint=1.7')(CONDA);
   if (missing.includes('llama-server')) createFolder(LLAMA, installLlama);
   if (missing.includes('redis-6.2')) createFolder(REDIS_6, fromCondaForge('redis-server=6.2'));
   if (missing.includes('valkey')) createFolder(VALKEY, fromCondaForge('valkey-server=9.1'));
   if (missing.includes('envoy')) createFolder(ENVOY, installEnvoy);
   if (missing.includes('ratelimit')) createFolder(RATELIMIT, installRatelimit);
+  if (missing.includes('h2spec')) createFolder(H2SPEC, installH2spec);
   return missingServers(missing);
 }
 
@@ -105,18 +97,24 @@ function createFolder(folder: string, install: (target: string) => boolean): voi
   }
 }
 
+/** Runs an installer, and returns whether it succeeded. Prints the cause of a failure. */
 function run(
   program: string,
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
 ): boolean {
-  return spawnSync(program, args, { env: { ...process.env, ...env } }).status === 0;
+  const result = spawnSync(program, args, { env: { ...process.env, ...env }, encoding: 'utf8' });
+  if (result.status === 0) return true;
+
+  const cause = result.error?.message ?? `${result.stdout}${result.stderr}`.trim();
+  stderr.write(`${program} ${args.join(' ')} failed: ${cause}\n`);
+  return false;
 }
 
-/** Returns a function that installs a package of conda-forge in a folder. */
-function fromCondaForge(spec: string): (target: string) => boolean {
+/** Returns a function that installs packages of conda-forge in a folder. */
+function fromCondaForge(...specs: string[]): (target: string) => boolean {
   return (target) =>
-    run('micromamba', ['create', '-y', '-q', '-p', target, '-c', 'conda-forge', spec]);
+    run('micromamba', ['create', '-y', '-q', '-p', target, '-c', 'conda-forge', ...specs]);
 }
 
 /** Leaves out 700 MB of kernels for BLAS, which the small model of the tests does not use. */
@@ -147,6 +145,12 @@ function installRatelimit(target: string): boolean {
   if (!run('go', args, { GOBIN: target })) return false;
   renameSync(join(target, 'service_cmd'), join(target, 'ratelimit'));
   return true;
+}
+
+/** This version has no go.mod, so it gets the latest dependencies, which need a current Go. */
+function installH2spec(target: string): boolean {
+  const module = 'github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible';
+  return run('go', ['install', module], { GOBIN: target });
 }
 
 function installHelm(): void {

@@ -1,7 +1,7 @@
-/** h2spec checks that Sluice follows RFC 9113 and RFC 7541 at least as strictly as nginx does. */
+/** h2spec checks that Sluice follows RFC 9113 and RFC 7541, except in the cases named here. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
@@ -11,48 +11,31 @@ import { startGateway } from '../../support/gateway-process.ts';
 import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
 import { requireServer } from '../../support/servers.ts';
 
-const MODULE = 'github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible';
 const run = promisify(execFile);
-/** They run at the same time, because each case that the server fails takes a second. */
-const SECTIONS = [
-  'generic',
-  'hpack',
-  'http2/3',
-  'http2/4',
-  'http2/5',
-  'http2/6',
-  'http2/7',
-  ...['8.1/1', '8.1.2/1', '8.1.2.1', '8.1.2.2', '8.1.2.3', '8.1.2.6', '8.2'].map(
-    (section) => `http2/${section}`,
-  ),
+
+/** The number of cases in h2spec 2.2.1. */
+const CASE_COUNT = 145;
+/** How long h2spec waits for a frame. A busy machine can exceed its default of 2 s. */
+const TIMEOUT_SECONDS = 10;
+
+/** The cases that may fail, each with its section and its title. */
+const MAY_FAIL: readonly string[] = [
+  // The port also serves HTTP/1.1, so an invalid preface gets an error response in that protocol.
+  'http2/3.5: Sends invalid connection preface',
 ];
 
-/** @returns the program, or why it could not be installed */
-async function installH2spec(
-  dir: string,
-): Promise<{ readonly program: string } | { readonly reason: string }> {
-  try {
-    await run(requireServer('go'), ['install', MODULE], {
-      env: { ...process.env, GOBIN: dir },
-      timeout: 180_000,
-    });
-    return { program: join(dir, 'h2spec') };
-  } catch (error) {
-    return {
-      reason: error instanceof Error ? error.message.trim().replaceAll('\n', ' ') : String(error),
-    };
-  }
+interface CaseResult {
+  readonly name: string;
+  /** What h2spec reports about a failed or skipped case. It is empty if the case has passed. */
+  readonly problem: string;
 }
 
-/** nginx with a page, over HTTP/1.1 and HTTP/2. */
-async function startNginx(): Promise<
-  AsyncDisposable & { readonly http1: number; readonly http2: number }
-> {
+/** Starts nginx with a page, as the upstream. */
+async function startNginx(): Promise<AsyncDisposable & { readonly port: number }> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
   for (const name of ['temp', 'site']) mkdirSync(join(dir, name));
   writeFileSync(join(dir, 'site/index.html'), 'x'.repeat(1_000));
-  const http1 = await freePort();
-  const http2 = await freePort();
+  const port = await freePort();
   const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
     (n) => `${n}_temp_path ${dir}/temp/${n};`,
   );
@@ -63,8 +46,7 @@ async function startNginx(): Promise<
      http {
        access_log off; ${temp.join(' ')} root ${dir}/site;
        error_page 405 =200 $uri;
-       server { listen 127.0.0.1:${http1}; }
-       server { listen 127.0.0.1:${http2} http2; }
+       server { listen 127.0.0.1:${port}; }
      }`,
   );
   const server = await startReadyServer({
@@ -72,59 +54,51 @@ async function startNginx(): Promise<
     program: requireServer('nginx'),
     args: ['-p', dir, '-c', join(dir, 'nginx.conf'), '-e', join(dir, 'error.log')],
     dir,
-    ready: () => respondsOk(`http://127.0.0.1:${http1}/`),
+    ready: () => respondsOk(`http://127.0.0.1:${port}/`),
   });
-  return { http1, http2, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
+  return { port, [Symbol.asyncDispose]: () => server[Symbol.asyncDispose]() };
 }
 
-/**
- * Runs all cases.
- * @returns how many passed, and the failures
- */
-async function check(
-  program: string,
-  port: number,
-): Promise<{ readonly passed: number; readonly output: string }> {
-  const outputs = await Promise.all(
-    SECTIONS.map(async (section) => {
-      // It exits with 1 if a case fails.
-      const { stdout } = await run(program, [
-        section,
-        '-h',
-        '127.0.0.1',
-        '-p',
-        String(port),
-        '-o',
-        '1',
-      ]).catch((error: { readonly stdout: string }) => error);
-      return stdout;
-    }),
+/** Runs all cases against a port. h2spec writes its results to the file `report`. */
+async function runCases(program: string, port: number, report: string): Promise<CaseResult[]> {
+  const target = ['--host=127.0.0.1', `--port=${port}`];
+  try {
+    await run(program, [...target, `--timeout=${TIMEOUT_SECONDS}`, `--junit-report=${report}`]);
+  } catch (error) {
+    // h2spec exits with 1 if a case fails, but it writes the report only after a complete run.
+    if (!existsSync(report)) throw error;
+  }
+
+  const cases = readFileSync(report, 'utf8').matchAll(
+    /<testcase package="(.*?)" classname="(.*?)".*?>(.*?)<\/testcase>/gs,
   );
-  const passed = outputs.reduce((sum, output) => sum + Number(/(\d+) passed/.exec(output)?.[1]), 0);
-  return { passed, output: outputs.map((output) => output.split('Failures:')[1] ?? '').join('') };
+  return Array.from(cases, ([, section, title, problem]) => {
+    assert.ok(problem !== undefined);
+    return { name: `${section}: ${title}`, problem: problem.trim() };
+  });
 }
 
-it('h2spec finds no more errors in Sluice than in nginx', async (t) => {
+it('Sluice passes all cases of h2spec, except for the known deviations', async (t) => {
+  const program = requireServer('h2spec');
   const dir = mkdtempSync(join(tmpdir(), 'sluice-h2spec-'));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
-  const installed = await installH2spec(dir);
-  if ('reason' in installed) {
-    t.skip(`h2spec cannot be installed: ${installed.reason}`);
-    return;
-  }
   await using nginx = await startNginx();
   await using gateway = await startGateway({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
-      upstreams: { app: { servers: [`http://127.0.0.1:${nginx.http1}`] } },
+      // h2spec would take a connection that closes after a timeout for a detected error.
+      server: { headersTimeout: '1m' },
+      upstreams: { app: { servers: [`http://127.0.0.1:${nginx.port}`] } },
       routes: [{ upstream: 'app' }],
     },
   });
-  const ports = [nginx.http2, gateway.port];
-  const [expected, actual] = await Promise.all(ports.map((port) => check(installed.program, port)));
-  assert.ok(expected !== undefined && actual !== undefined);
-  t.diagnostic(`passed: Sluice ${actual.passed}, nginx ${expected.passed}`);
-  assert.ok(expected.passed > 100, expected.output);
-  assert.ok(actual.passed >= expected.passed, actual.output);
+
+  const results = await runCases(program, gateway.port, join(dir, 'report.xml'));
+
+  const failures = results.filter(({ problem }) => problem !== '');
+  t.diagnostic(`${results.length - failures.length} of ${results.length} cases passed`);
+  const unexpected = failures.filter(({ name }) => !MAY_FAIL.includes(name));
+  assert.deepEqual(unexpected, []);
+  assert.equal(results.length, CASE_COUNT);
 });
