@@ -101,7 +101,8 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     const closed: ConnectionCloseReason[] = [];
     const { port } = await startGateway(t, {
       servers: [upstream.origin],
-      connectionBytes: LIMIT / 4,
+      // The connections and their read buffers, about 85 KB each, fit without the responses.
+      connectionBytes: 2 * LIMIT,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
     const clients = await open(t, port, 20);

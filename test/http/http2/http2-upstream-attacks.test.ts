@@ -91,6 +91,25 @@ test('requests use another connection if the upstream does not read those before
   await until(() => first?.destroyed === true, 'the end of the first connection', 5_000, ping);
 });
 
+test('a few large requests do not pile up on a connection that is not read', async (t) => {
+  const upstream = await startRawUpstream(t, (socket) => void socket.pause().write(SETTINGS));
+  const { port, gateway } = await startGateway(t, {
+    servers: [upstream.origin],
+    upstream: http2,
+    server: { maxHeaderBytes: 300_000 },
+    clock: FAST,
+  });
+  // After 100 aborted requests, the gateway would replace the connection even if it were read.
+  for (let count = 0; count < 90 && upstream.sockets.size < 2; count++) {
+    const client = await RawClient.open(t, port);
+    client.send(`GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(250_000)}\r\n\r\n`);
+    await until(() => gateway.inFlight === 1, 'the request');
+    client.socket.destroy();
+    await until(() => gateway.inFlight === 0, 'its end');
+  }
+  assert.equal(upstream.sockets.size, 2);
+});
+
 test('informational responses are dropped while the client does not read them', async (t) => {
   const early = headers(1, [':status', '103', 'link', 'x'.repeat(10_000)], 0);
   let hasReplied = false;

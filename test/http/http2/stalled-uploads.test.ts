@@ -15,6 +15,8 @@ import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
 
 const GRPC = 'application/grpc';
 const FLOW_CONTROL_ERROR = 3;
+const ENHANCE_YOUR_CALM = 11;
+const NO_INITIAL_WINDOW = '\0\x04\0\0\0\0';
 const FRAME_BYTES = 16_384;
 
 /** Starts a gateway whose upstream reads and answers all requests except those for `/stalled`. */
@@ -139,9 +141,12 @@ describe('the memory of stalled gRPC uploads', () => {
   });
 
   test('costs the connection if failing all of its calls does not free enough', async (t) => {
-    const { port } = await startHolding(t, { connectionBytes: 1_000 });
-    const client = await RawHttp2Client.connect(t, port);
-    client.send(call(1, STREAM_WINDOW));
-    await client.closed();
+    const { port } = await startHolding(t, { connectionBytes: STREAM_WINDOW / 2 });
+    // Without a window, the client never accepts the error response, so its request stays.
+    const client = await RawHttp2Client.connect(t, port, NO_INITIAL_WINDOW);
+    await client.frame(FRAMES.settings);
+    const data = frame(FRAMES.data, 0, 1, 'x'.repeat(FRAME_BYTES));
+    client.send(headers(1, POST, 0) + data.repeat(STREAM_WINDOW / 2 / FRAME_BYTES));
+    assert.equal(await client.goawayError(), ENHANCE_YOUR_CALM);
   });
 });

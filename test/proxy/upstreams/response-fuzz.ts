@@ -561,9 +561,10 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
 
 // Floods
 
-const FLOOD_BYTES = 8_000_000;
 /** Most memory that a flood may use. */
 const MAX_GROWTH = 10_000_000;
+/** A gateway that keeps a flood must exceed the bound, even though the kernel holds a part. */
+const FLOOD_BYTES = 3 * MAX_GROWTH;
 
 setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
@@ -660,5 +661,7 @@ export async function fuzzFloods(
       assert.ok(grown < MAX_GROWTH, details);
     },
   );
-  await fc.assert(property, parameters);
+  // Few random floods are a valid body, which only backpressure can stop.
+  const body = { isHttp2: false, before: 'HTTP/1.1 200 OK\r\n', repeated: '\r\n' } as const;
+  await fc.assert(property, { ...parameters, examples: [[body, false]] });
 }
