@@ -12,7 +12,7 @@ import { after, before, describe, test } from 'node:test';
 import { getCACertificates, setDefaultCACertificates } from 'node:tls';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { NEW_KEY } from '../../support/certificates.ts';
-import { findServer, mayBeMissing, requireServer } from '../../support/servers.ts';
+import { findServer, mayBeMissing, NOT_INSTALLED, requireServer } from '../../support/servers.ts';
 import type { Echoed } from '../helpers.ts';
 import { echo, exchange, startGateway, startUpstream } from '../helpers.ts';
 
@@ -75,7 +75,8 @@ async function startTlsUpstream(
 }
 
 // The suite creates its certificates before it declares its tests.
-const skip = mayBeMissing('openssl') && findServer('openssl') === undefined && 'needs openssl';
+const skip =
+  mayBeMissing('openssl') && findServer('openssl') === undefined && `openssl${NOT_INSTALLED}`;
 
 describe('an upstream over TLS', { skip }, () => {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-tls-'));
