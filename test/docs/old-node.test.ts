@@ -9,7 +9,7 @@ import { ROOT } from './markdown.ts';
 const OLD_VERSION =
   "data:text/javascript,Object.defineProperty(process,'versions',{value:{node:'20.19.0'}})";
 
-for (const script of ['start', 'pretest', 'demo'] as const) {
+for (const script of ['start', 'test', 'demo'] as const) {
   it(`the script ${script} prints one line with the fix if Node.js is too old`, () => {
     const { status, stdout, stderr } = spawnSync(manifest.scripts[script], {
       shell: true,

@@ -40,6 +40,8 @@ async function run(
   writeFileSync(join(project.path, '.cache/failed-tests.txt'), '');
 
   const command = script
+    // The preparation would install the servers that PATH lacks.
+    .replace(/^.* && /, '')
     .replace(/--test-timeout=\d+/, '--test-timeout=5000')
     // Other tests are using the bundle.
     .replace(/--test-global-setup=\S+/, '');
