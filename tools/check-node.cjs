@@ -1,7 +1,7 @@
 /**
  * Stops the tests and the demo with one line if Node.js is too old for them. npm uses the Node.js
- * of the system if the one in `devDependencies` is missing, as after `npm ci --ignore-scripts`. This
- * file is JavaScript, because an old Node.js cannot load TypeScript.
+ * of the system if the one in `devDependencies` is missing, as after `npm ci --ignore-scripts`.
+ * This file is JavaScript, because an old Node.js cannot load TypeScript.
  */
 'use strict';
 
