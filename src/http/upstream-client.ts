@@ -166,6 +166,8 @@ export interface UpstreamClientOptions {
    * not all replaced at once.
    */
   readonly maxAgeMs: () => number;
+  /** If false, an HTTP/1.1 connection carries only one request, unless it has a session. */
+  readonly keepAlive: boolean;
   /** The maximum of all connections. Without it, a default applies to all but those of streams. */
   readonly maxConnections: number | undefined;
   /** The maximum connections in use by one client. Without it, a client may use half of them. */

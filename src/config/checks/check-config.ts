@@ -124,9 +124,15 @@ function checkRateLimitService(context: ValidationContext): void {
 }
 
 function checkUpstreams(context: ValidationContext): void {
-  for (const [name, { servers, weights, sticky = [] }] of context.file.upstreams) {
+  for (const [name, upstream] of context.file.upstreams) {
+    const { servers, weights, sticky = [], http2, keepAlive } = upstream;
     const path = `upstreams/${name}`;
     checkStickyKey(sticky, `${path}/sticky`, context);
+    if (http2 && !keepAlive) {
+      const message = 'keepAlive cannot be false with http2, whose requests share connections';
+      const hint = 'remove keepAlive or http2';
+      reporter(context, 'http2-keep-alive').atValue(`${path}/keepAlive`, message, hint);
+    }
     if (weights === undefined || weights.length === servers.length) continue;
 
     const counts = `weights (${weights.length}) and servers (${servers.length})`;

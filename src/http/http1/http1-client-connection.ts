@@ -437,7 +437,12 @@ export class Http1ClientConnection implements CallCarrier {
     this.#responses++;
     this.resume();
 
-    const isReusable = head.keepAlive && this.#requestSent && !announcesBody(head);
+    // Django and others send a body after HEAD, which would be read as the response to the next
+    // request. A connection with a session stays open, because its authentication would be lost.
+    const isUnsafeAfterHead =
+      call.request.method === 'HEAD' && head.length !== 0 && this.session === undefined;
+    const isReusable =
+      head.keepAlive && this.#requestSent && !announcesBody(head) && !isUnsafeAfterHead;
     if (isReusable && !this.#socket.destroyed) {
       this.#owner.released(this, head.keepAliveSeconds);
     } else this.#socket.destroy();

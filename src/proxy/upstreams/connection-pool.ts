@@ -82,9 +82,11 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     // request is being sent.
     const defaultMs = this.#origin.isSecure ? TLS_KEEP_ALIVE_MS : KEEP_ALIVE_MS;
     const keepMs = keepAliveSeconds === undefined ? defaultMs : (keepAliveSeconds - 1) * 1_000;
-    const isOld =
-      connection.session === undefined && this.clock.monotonic() >= connection.retiresAt;
-    if (this.#isClosing || isOld || (keepMs <= 0 && !this.#shares.hasWaiting)) {
+    // A connection with a session stays open, because its authentication would be lost.
+    const isRetired =
+      connection.session === undefined &&
+      (!this.#options.keepAlive || this.clock.monotonic() >= connection.retiresAt);
+    if (this.#isClosing || isRetired || (keepMs <= 0 && !this.#shares.hasWaiting)) {
       connection.close();
       return;
     }

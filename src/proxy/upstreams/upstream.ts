@@ -116,6 +116,7 @@ function sameConnections(a: UpstreamConfig, b: UpstreamConfig): boolean {
   return (
     a.connectTimeoutMs === b.connectTimeoutMs &&
     a.http2 === b.http2 &&
+    a.keepAlive === b.keepAlive &&
     a.maxConnections === b.maxConnections &&
     a.maxConnectionsPerClient === b.maxConnectionsPerClient &&
     a.ejectAfter === b.ejectAfter &&
