@@ -5,7 +5,8 @@
  * Otherwise the upstream could interpret the path differently. A path has three spellings:
  *
  * - `forward`: sent to the upstream. Unreserved characters are decoded, dot segments removed (RFC
- *   3986, 5.2.4 and 6.2.2), and invalid bytes escaped. Repeated slashes stay.
+ *   3986, 5.2.4 and 6.2.2), and invalid bytes escaped. Repeated slashes stay. The proxy restores
+ *   `%2E` and `%7E` where that is safe (`proxy/target-path.ts`).
  * - `match`: selects the route. Like `forward`, but all characters that are valid in a segment are
  *   decoded, all others escaped in upper case, and repeated slashes merged.
  * - `decoded`: the key of limits that count by path. Like `match`, but `%2F`, `%5C` and `\` are
@@ -28,6 +29,8 @@ export interface NormalPath {
   readonly loose: LoosePath | undefined;
   /** It is set only if the path has dot segments that some upstreams resolve and others do not. */
   readonly dots?: DotReadings;
+  /** `forward` with the received `%2E` and `%7E`, if it had any and no segment was removed. */
+  readonly escaped?: string;
 }
 
 /** The paths that upstreams serve if they treat dot segments differently than `decoded` does. */
@@ -71,7 +74,12 @@ const ESCAPE_LENGTH = '%2F'.length;
 const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
 const DOTS_WITH_PARAMETERS = /\/\.\.?;/;
 /** A dot segment that has parameters, or that an escaped slash delimits. */
-const HIDDEN_DOT_SEGMENT = /(?:\/|%2F|%5C)\.\.?(?:$|;|\/|%2F|%5C)/;
+export const HIDDEN_DOT_SEGMENT = /(?:\/|%2F|%5C)\.\.?(?:$|;|\/|%2F|%5C)/;
+
+const ESCAPED_DOT_OR_TILDE = /%[27]E/i;
+const UNRESERVED_WITHOUT_DOT_AND_TILDE = UNRESERVED.map((unreserved, code) =>
+  '.~'.includes(String.fromCharCode(code)) ? 0 : unreserved,
+);
 
 /** Marks the characters in {@link SPELLING} that loose mode changes: upper case and `;`. */
 const CHANGED_IF_LOOSE = 2;
@@ -97,7 +105,12 @@ export function normalizePath(path: string): NormalPath | undefined {
   if (unescaped === undefined) return undefined;
 
   const forward = removeDotSegments(unescaped);
-  return spellingsOf(forward, canonicalEscapes(forward), loosePath);
+  const normal = spellingsOf(forward, canonicalEscapes(forward), loosePath);
+  if (unescaped === path || forward !== unescaped || !ESCAPED_DOT_OR_TILDE.test(path))
+    return normal;
+
+  const escaped = decodeUnreserved(path, UNRESERVED_WITHOUT_DOT_AND_TILDE);
+  return normal && escaped ? { ...normal, escaped } : normal;
 }
 
 /**
@@ -215,14 +228,14 @@ function spellingOf(path: string): 'normal' | 'loose' | 'other' {
  *
  * @returns undefined if the path is invalid
  */
-function decodeUnreserved(path: string): string | undefined {
+function decodeUnreserved(path: string, unreserved = UNRESERVED): string | undefined {
   let out = '';
   for (let i = 0; i < path.length; i++) {
     const c = path.charCodeAt(i);
     if (c === PERCENT) {
       const byte = escapedByte(path, i);
       if (byte < 0 || byte === NUL || byte === LINE_FEED) return undefined;
-      out += UNRESERVED[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + ESCAPE_LENGTH);
+      out += unreserved[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + ESCAPE_LENGTH);
       i += ESCAPE_LENGTH - 1;
     } else if (c <= SPACE || c === DELETE || c === HASH || c > MAX_BYTE) {
       return undefined;

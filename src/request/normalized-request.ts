@@ -60,7 +60,7 @@ export class NormalizedRequest implements LimitedRequest {
   /** Whether the connection comes from a trusted proxy. */
   isPeerTrusted = false;
   peerIp = '';
-  /** The path that the upstream gets. The proxy sets it when it has found the route. */
+  /** The path that the upstream gets, without `%2E` and `%7E`. The proxy sets it. */
   upstreamPath: string | undefined = undefined;
   /** Whether the route replaces or removes `Authorization`. The proxy sets it with the path. */
   losesAuthorization = false;
@@ -200,6 +200,12 @@ export class NormalizedRequest implements LimitedRequest {
   /** The path that is forwarded to the upstream. */
   get forwardedPath(): string {
     return this.#path.forward;
+  }
+
+  /** {@link forwardedPath} with the received `%2E` and `%7E`, unless it had dot segments. */
+  get escapedPath(): string {
+    const { escaped = this.#path.forward } = this.spellings;
+    return this.#mode === 'loose' ? escaped.replace(/^\/+/, '/') : escaped;
   }
 
   /**

@@ -14,4 +14,6 @@ app.all('/credentials', (req, res) => {
   const cookies = parse(req.headers.cookie ?? '');
   res.json([req.get('x-api-key'), req.get('authorization'), cookies.sid, req.query.api_key]);
 });
+app.get('/site/robots.txt', (_req, res) => res.send('robots'));
+app.get('/site/:page', (_req, res) => res.send('page'));
 app.listen(Number(env.PORT), '127.0.0.1');

@@ -65,6 +65,7 @@ export function limitSet(
     withoutDeny() {
       return this;
     },
+    exceptsPathWith: () => false,
     explain: () => [],
     identify: () => ANONYMOUS,
     deniesWithoutBody: async () => undefined,

@@ -2,7 +2,8 @@
  * Starts the applications in test/frameworks. `/login` responds with the text `login`, and
  * `/credentials` with a JSON list of the credentials that the framework finds: the X-Api-Key and
  * Authorization headers, the cookie `sid` and the query parameter `api_key`. `/user` responds with
- * a JSON list of the `username` in the body. Other paths do not exist.
+ * a JSON list of the `username` in the body. Rails also has `/users/:id`, and Express has
+ * `/site/robots.txt` and `/site/:page`. Other paths do not exist.
  */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync } from 'node:fs';

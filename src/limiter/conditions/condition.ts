@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import type { ConditionEntry } from '../../config/conditions.ts';
 import type { KeySource, LimitConfig } from '../../config/config.ts';
+import { percentDecoded } from '../../core/text/percent-decoding.ts';
 import type { Caller } from '../../customers/callers.ts';
+import { ANONYMOUS } from '../../customers/callers.ts';
 import { isCredential } from '../../request/credential-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { EntryTest } from './entry-tests.ts';
@@ -49,6 +51,8 @@ export class Condition {
   readonly requiresBody: boolean;
   readonly #match: readonly EntryMap[];
   readonly #except: readonly EntryMap[];
+  /** The tests of {@link exceptsPathWith} by character, which are compiled on first use. */
+  readonly #pathTests = new Map<string, readonly EntryTest[]>();
   /** Whether claims match while tokens cannot be verified, because no signing key is loaded. */
   readonly #matchesUnverified: boolean;
 
@@ -75,6 +79,13 @@ export class Condition {
   /** Returns whether `except` frees a request, whether or not it fits `match`. */
   excepts(subject: ConditionSubject): boolean {
     return this.#exceptionFor(subject, isAnyEntry) !== undefined;
+  }
+
+  /** Returns whether `except` has a fitting `path` or `param` pattern with this character. */
+  exceptsPathWith(character: string, request: LimitedRequest): boolean {
+    const tests = this.#pathTests.get(character) ?? pathTestsWith(character, this.#except.flat());
+    this.#pathTests.set(character, tests);
+    return tests.some((test) => test(request, ANONYMOUS));
   }
 
   /** Returns whether the limit can apply to a request, whatever its body contains. */
@@ -165,6 +176,14 @@ function compileEntries(
     describesSender: entry.part.every((each) => isCredential(each) || !TARGET_KINDS.has(each.kind)),
   }));
   return compiled.sort((a, b) => Number(a.readsBody) - Number(b.readsBody));
+}
+
+/** Compiles the patterns of `except` that read the path and contain the character. */
+function pathTestsWith(character: string, entries: readonly ConditionEntry[]): EntryTest[] {
+  const hasCharacter = (pattern: string) => percentDecoded(pattern).includes(character);
+  return entries
+    .filter(({ part }) => part.some(({ kind }) => kind === 'path' || kind === 'param'))
+    .map((entry) => exceptTest({ ...entry, patterns: entry.patterns.filter(hasCharacter) }));
 }
 
 function isInHeader({ readsBody }: Entry): boolean {

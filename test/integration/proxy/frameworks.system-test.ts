@@ -171,3 +171,37 @@ for (const name of FRAMEWORKS) {
     for (const kind of KINDS) await t.test(`of ${kind}`, () => checkCredential(kind, gateway));
   });
 }
+
+test('Rails: an escaped dot stays a part of the ID', async () => {
+  await using app = await startFramework('Rails');
+  const routes = [
+    { match: { path: '/api/*' }, upstream: 'app', replacePrefix: '/' },
+    { upstream: 'app' },
+  ];
+  await using gateway = await startGateway({
+    config: { ...configOf(app.port), routes, limits: {} },
+  });
+  const remove = async (path: string) =>
+    (await request({ port: gateway.port, method: 'DELETE', path })).text();
+
+  assert.equal(await remove('/users/ann.lee'), 'ann');
+  for (const path of ['/users/ann%2Elee', '/users/ann%2elee.json', '/api/users/ann%2Elee'])
+    assert.equal(await remove(path), 'ann.lee', path);
+});
+
+test('Express: an escaped dot in an open path does not reach a denied handler', async () => {
+  await using app = await startFramework('Express');
+  const path = '/site/robots%2Etxt';
+  assert.equal((await request({ port: app.port, path })).text(), 'page');
+
+  const open = { path: '/site/robots.txt' };
+  const closed = { match: { path: '/site/*' }, upstream: 'app', limits: ['closed'] };
+  for (const rules of [
+    { routes: [{ match: open, upstream: 'app' }, closed], limits: { closed: { deny: true } } },
+    { routes: [closed], limits: { closed: { deny: true, except: open } } },
+  ]) {
+    await using gateway = await startGateway({ config: { ...configOf(app.port), ...rules } });
+    assert.equal((await request({ port: gateway.port, path })).text(), 'robots');
+    assert.equal((await request({ port: gateway.port, path: '/site/other' })).status, 403);
+  }
+});
