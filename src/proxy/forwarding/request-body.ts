@@ -106,13 +106,18 @@ export class RequestBody implements BodyConsumer {
     if (this.#call !== undefined) this.#request.resume();
   }
 
+  /** Drops the body, and fails the request with a 413. */
+  rejectAsTooLarge(): void {
+    this.#chunks = undefined;
+    this.#call = undefined;
+    this.#request.pause();
+    this.#user.requestFailed(HTTP_ERRORS.bodyTooLarge);
+  }
+
   /** Buffers or forwards a part of the body that has arrived. */
   bodyData(chunk: Buffer): void {
     if (this.#request.received > this.#maxBytes) {
-      this.#chunks = undefined;
-      this.#call = undefined;
-      this.#request.pause();
-      this.#user.requestFailed(HTTP_ERRORS.bodyTooLarge);
+      this.rejectAsTooLarge();
       return;
     }
 
