@@ -78,11 +78,12 @@ export class Router {
    */
   find(request: NormalizedRequest): Route | undefined {
     if (request.error !== undefined) return undefined;
+    // Forward auth also applies `block` to requests without a route.
+    request.addressFiles = this.addressFiles;
+    request.geoIp = this.#geoIp;
     let route = this.match(request.method, request.host, request.spellings);
     if (typeof route === 'object') {
       request.routeTo(route.name, route.match.paths, route.match.path);
-      request.geoIp = this.#geoIp;
-      request.addressFiles = this.addressFiles;
       const mayHaveOtherReadings = route.match.paths === 'loose' && route.upstream !== undefined;
       // Each part that frameworks ignore contains a dot.
       if (mayHaveOtherReadings && request.spellings.match.includes('.'))
