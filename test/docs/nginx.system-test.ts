@@ -43,10 +43,11 @@ before(async () => {
   sluice = await startAppWithForwardAuth({
     trustedProxies: ['127.0.0.1'],
     upstreams: { app: { servers: [application.url] } },
-    routes: [{ upstream: 'app', limits: ['per-page', 'closed'] }],
+    routes: [{ upstream: 'app', limits: ['per-page', 'closed', 'bots'] }],
     limits: {
       'per-page': { key: 'path', rate: '2/1h' },
       closed: { match: { path: '/closed' }, deny: true },
+      bots: { match: { 'header:x-bot': 'yes' }, deny: true },
     },
   });
 });
@@ -138,6 +139,36 @@ describe('forward auth on an ordinary site', () => {
     assert.equal((await request(page)).status, 401);
     const headers = { Authorization: `Basic ${btoa('ada:secret')}` };
     assert.equal((await request({ ...page, headers })).text(), 'plan');
+  });
+});
+
+describe('forward auth on a site whose directives the check could inherit', () => {
+  const directives = [
+    'proxy_cache_path cache keys_zone=site:1m; proxy_cache site; proxy_cache_valid 200 10m;',
+    'proxy_pass_request_headers off;',
+    'proxy_method POST;',
+    'proxy_hide_header Retry-After;',
+  ];
+  for (const [i, directive] of directives.entries()) {
+    it(`applies all rules despite ${directive}`, async () => {
+      await using site = await startSite(directive + forwardAuth(sluice.forwardAuthPort));
+      const page = { port: site.port, path: `/inherited/${i}` };
+
+      assert.equal((await request(page)).status, 200);
+      assert.equal((await request({ ...page, headers: { 'X-Bot': 'yes' } })).status, 429);
+      assert.equal((await request(page)).status, 200);
+      assert.ok((await request(page)).header('retry-after'));
+    });
+  }
+
+  it('leaves the size of an upload to its location', async () => {
+    const location = `location /big { client_max_body_size 4k; proxy_pass ${application.url}/; }`;
+    const recipe = forwardAuth(sluice.forwardAuthPort).replace('listen 80;', `$& ${location}`);
+    await using site = await startSite(`client_max_body_size 1k; ${recipe}`);
+    const upload = { port: site.port, method: 'POST', body: 'x'.repeat(2000) };
+
+    assert.equal((await request({ ...upload, path: '/big' })).status, 200);
+    assert.equal((await request({ ...upload, path: '/form.php' })).status, 413);
   });
 });
 
