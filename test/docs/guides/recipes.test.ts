@@ -118,18 +118,22 @@ describe('the recipe for blocked and exempt clients', () => {
 
 describe('the recipe with downloaded lists', () => {
   const TITLE = 'Download the addresses of Cloudflare and search engines';
+  const FILES = { 'file: ': `file: ${join(ROOT, 'test/docs/addresses')}/` };
+
+  it('lets no client of a local proxy claim an IP address', async () => {
+    await using app = await start(TITLE, FILES);
+    const headers = { 'CF-Connecting-IP': '66.249.66.1' };
+    assert.equal(await policyOf(app, { from: '66.249.66.1', headers }), PER_CLIENT);
+  });
 
   it('limits visitors behind Cloudflare, but not search engines', async () => {
-    await using app = await start(TITLE, {
-      'file: ': `file: ${join(ROOT, 'test/docs/addresses')}/`,
-    });
+    await using app = await start(TITLE, { '{ file: cloudflare.txt }': '127.0.0.1', ...FILES });
     const policyBehindCloudflare = (client: string) =>
-      policyOf(app, { from: `${client}, 104.16.0.1` });
+      policyOf(app, { from: '66.249.66.1', headers: { 'CF-Connecting-IP': client } });
 
     assert.equal(await policyBehindCloudflare('66.249.66.1'), undefined);
     assert.equal(await policyBehindCloudflare('157.55.39.1'), undefined);
     assert.equal(await policyBehindCloudflare('192.0.2.1'), PER_CLIENT);
-    assert.equal(await policyBehindCloudflare('66.249.66.1, 192.0.2.1'), PER_CLIENT);
   });
 });
 
