@@ -26,7 +26,10 @@ test('a route answers preflights, so that none reaches an application behind den
   const preflight = await request({ port: app.port, method: 'OPTIONS', headers });
   assert.equal(preflight.status, 204);
   assert.equal(preflight.header('access-control-allow-origin'), ORIGIN);
-  assert.equal(preflight.header('access-control-allow-headers'), 'X-Api-Key');
+  assert.equal(
+    preflight.header('access-control-allow-headers'),
+    'Authorization, Content-Type, X-Api-Key',
+  );
 
   const statusWith = async (key: string) =>
     (await request({ port: app.port, method: 'DELETE', headers: { 'x-api-key': key } })).status;

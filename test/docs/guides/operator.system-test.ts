@@ -157,7 +157,7 @@ it('an operator who sells an API sees what a paying team sees', async () => {
   await using app = await startGuide(GUIDES.selling);
   await put(app, '/v1/customers/abc', { team: 'acme', plan: 'pro', label: 'Shop' });
   await put(app, '/v1/customers/def', { team: 'acme', plan: 'pro' });
-  for (let i = 0; i < 19; i++) await request({ port: app.port, headers: { 'X-Api-Key': 'abc' } });
+  for (let i = 0; i < 19; i++) await request({ port: app.port, headers: { Authorization: 'abc' } });
   const reply = await request({ port: app.port, headers: { Authorization: 'Bearer abc' } });
 
   const team = { key: 'acme' };

@@ -67,7 +67,7 @@ async function register({ adminPort }: RunningApp, key: string, record: object):
 }
 
 function call({ port }: RunningApp, key: string, path = '/'): Promise<Reply> {
-  return request({ port, path, headers: { 'X-Api-Key': key } });
+  return request({ port, path, headers: { Authorization: `Bearer ${key}` } });
 }
 
 /** Sends one request for each key, in order. */
@@ -104,7 +104,7 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
 
       await register(app, 'abc', FREE);
       assert.deepEqual(await statusesOf(app, 'abc', 'xyz'), [200, 401]);
-      assert.equal(await statusWith({ Authorization: 'Bearer abc' }), 200);
+      assert.equal(await statusWith({ 'X-Api-Key': 'abc' }), 401);
       assert.equal(await statusWith({ Authorization: 'Bearer xyz', 'X-Api-Key': 'abc' }), 401);
       assert.match(
         (await call(app, 'abc')).header('ratelimit-policy') ?? '',
@@ -115,11 +115,22 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
       assert.deepEqual(await statusesOf(app, 'abc'), [401]);
     });
 
-    it('are not needed for the CORS preflight of a browser', async () => {
+    it('do not reach the application unchecked beside a valid one', async () => {
+      await using shop = await startShop(text, ({ headers }, response) => {
+        response.end(JSON.stringify(headers));
+      });
+      await register(shop.app, 'abc', FREE);
+      const headers = { Authorization: 'Bearer abc', 'X-Api-Key': 'revoked', X_Api_Key: 'revoked' };
+      const reply = await request({ port: shop.app.port, headers });
+      assert.equal(reply.status, 200);
+      assert.doesNotMatch(reply.text(), /revoked/);
+    });
+
+    it('are also needed for a CORS preflight, which anybody can forge', async () => {
       await using shop = await startShop(text);
       const headers = { Origin: 'https://example.com', 'Access-Control-Request-Method': 'GET' };
       const reply = await request({ port: shop.app.port, method: 'OPTIONS', headers });
-      assert.equal(reply.status, 200, reply.text());
+      assert.equal(reply.status, 401, reply.text());
     });
   });
 }
@@ -163,7 +174,7 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
       await register(app, 'abc', PRO);
       {
         await using connection = await Connection.open(app.port);
-        const headers = { 'X-Api-Key': 'abc' };
+        const headers = { Authorization: 'Bearer abc' };
         connection.write(formatRequest({ port: app.port, path: '/hang', headers }));
         await eventually('the API has the request', () => server.requests === 1);
       }
@@ -296,7 +307,11 @@ describe('LLM tokens', () => {
       port: app.port,
       method: 'POST',
       path: '/v1/chat/completions',
-      headers: { 'X-Api-Key': 'abc', 'Content-Type': 'application/json' },
+      headers: {
+        Authorization: 'Bearer abc',
+        'X-Api-Key': 'xyz',
+        'Content-Type': 'application/json',
+      },
       body: JSON.stringify(question),
     });
     for await (const _ of await stream('test')) break;

@@ -1,10 +1,12 @@
 /** Routes with `requireCustomer`, through a running gateway. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { connect } from 'node:http2';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp, startAppWithForwardAuth } from '../../support/app.ts';
+import { eventually } from '../../support/eventually.ts';
+import { startGateway } from '../../support/gateway-process.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startIssuer } from '../../support/issuer.ts';
 
@@ -34,15 +36,20 @@ test('the proxy, forward auth and explain turn away all but known customers', as
     upstreams: { api: { servers: [upstream.url] } },
     routes: [{ upstream: 'api', requireCustomer: true }],
   });
-  const answers = async (headers: Fields): Promise<unknown[]> => {
-    const original = { 'X-Original-Method': 'GET', 'X-Original-URL': 'http://a/' };
+  const answers = async (headers: Fields, method = 'GET'): Promise<unknown[]> => {
+    const original = { 'X-Original-Method': method, 'X-Original-URL': 'http://a/' };
     const checked = await request({
       port: app.forwardAuthPort,
       path: '/v1/check',
       headers: { ...headers, ...original, 'X-Forwarded-For': '203.0.113.7' },
     });
-    const explained = await admin(app, 'POST', '/v1/explain', { url: 'http://a/', headers });
-    return [await statusOf(app, headers), checked.status, explained.text().includes('"401 ')];
+    const explained = await admin(app, 'POST', '/v1/explain', {
+      url: 'http://a/',
+      method,
+      headers,
+    });
+    const proxied = await request({ port: app.port, method, headers });
+    return [proxied.status, checked.status, explained.text().includes('"401 ')];
   };
 
   assert.deepEqual(await answers({ 'x-api-key': 'abc' }), [401, 401, true]);
@@ -50,6 +57,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
   for (const headers of [{}, { 'x-api-key': 'invented' }]) {
     assert.deepEqual(await answers(headers), [401, 401, true]);
   }
+  assert.deepEqual(await answers(PREFLIGHT, 'OPTIONS'), [401, 401, true]);
   assert.equal(forwarded, 0);
   assert.deepEqual(await answers({ 'x-api-key': 'abc' }), [200, 200, false]);
 });
@@ -119,7 +127,7 @@ test('a preflight neither sends nor gets a body', async (t) => {
     customers: 'header:x-api-key',
     upstreams: { api: { servers: [upstream.url] } },
     routes: [
-      { match: { path: '/own' }, respond: { body: 'private' }, requireCustomer: true },
+      { match: { path: '/own' }, respond: { body: 'private' } },
       { match: { path: '/open' }, upstream: 'api' },
       { upstream: 'api', requireCustomer: true },
     ],
@@ -128,35 +136,55 @@ test('a preflight neither sends nor gets a body', async (t) => {
   const preflight = (path: string, more: Fields = {}) =>
     request({ port: app.port, method: 'OPTIONS', path, headers: { ...PREFLIGHT, ...more } });
 
-  const forwarded = await preflight('/');
+  const forwarded = await preflight('/open');
   assert.deepEqual([forwarded.status, forwarded.text()], [200, '']);
   assert.equal(forwarded.header('access-control-allow-origin'), '*');
   assert.equal((await preflight('/own')).text(), '');
-  assert.equal((await preflight('/open')).text(), '');
   assert.equal((await preflight('/', { 'x-api-key': 'abc' })).text(), '');
-  assert.equal((await preflight('/', { upgrade: 'websocket' })).status, 401);
+  assert.equal((await preflight('/own', { upgrade: 'websocket' })).text(), 'private');
 
   const session = connect(`http://127.0.0.1:${app.port}`);
   t.after(() => session.destroy());
-  const statuses: unknown[] = [];
+  const bodies: string[] = [];
   for (const endStream of [true, false]) {
-    const stream = session.request({ ':method': 'OPTIONS', ...PREFLIGHT }, { endStream });
+    const stream = session.request(
+      { ':method': 'OPTIONS', ':path': '/open', ...PREFLIGHT },
+      { endStream },
+    );
     if (!endStream) stream.end('{}');
-    const [fields] = await once(stream.resume(), 'response');
-    statuses.push(fields[':status']);
+    bodies.push(await text(stream));
   }
   session.close();
-  assert.deepEqual(statuses, [200, 401]);
+  assert.deepEqual(bodies, ['', 'private']);
 });
 
-test('preflights pass, and guesses use up the quota of their address', async () => {
+test('the log of a refused preflight links to the advice', async () => {
+  const listen = '127.0.0.1:0';
+  const config = { listen, admin: { listen }, customers: 'header:x-api-key', routes: [REQUIRED] };
+  await using gateway = await startGateway({ config });
+  await request({ port: gateway.port, method: 'OPTIONS', headers: PREFLIGHT });
+  await eventually('the hint is logged', () => gateway.stdout().includes('rules.md#deny'));
+});
+
+test('refused preflights start no ban', async () => {
+  await using app = await startApp({
+    customers: 'header:x-api-key',
+    limits: { address: { key: 'ip', rate: '1/1h', ban: '24h' } },
+    routes: [{ ...REQUIRED, limits: ['address'] }],
+  });
+  for (const status of [401, 429, 429]) {
+    const reply = await request({ port: app.port, method: 'OPTIONS', headers: PREFLIGHT });
+    assert.equal(reply.status, status);
+    assert.ok(Number(reply.header('retry-after') ?? 0) < 2 * 3600);
+  }
+});
+
+test('guesses use up the quota of their address', async () => {
   await using app = await startApp({
     customers: 'header:x-api-key',
     limits: { address: { key: 'ip', rate: '1/1h' } },
     routes: [{ ...REQUIRED, limits: ['address'] }],
   });
-  const preflight = await request({ port: app.port, method: 'OPTIONS', headers: PREFLIGHT });
-  assert.equal(preflight.status, 200);
   assert.equal(await statusOf(app, { 'x-api-key': 'a' }), 401);
   assert.equal(await statusOf(app, { 'x-api-key': 'b' }), 429);
 });

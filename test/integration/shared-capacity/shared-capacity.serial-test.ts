@@ -51,7 +51,7 @@ interface Recipe {
   server?: object;
   customers?: string;
   upstreams: Record<string, { servers: string[] }>;
-  routes: { limits?: string[]; requireCustomer?: boolean }[];
+  routes: { match?: object; respond?: object; limits?: string[]; requireCustomer?: boolean }[];
   limits: Record<string, object>;
 }
 
@@ -68,6 +68,12 @@ function recipeForTenants(): Recipe {
     route.limits = (route.limits ?? []).filter((name) => name in recipe.limits);
   }
   return recipe;
+}
+
+/** Requires a customer on all routes, and answers preflights on a route of their own. */
+function requireCustomers({ routes }: Recipe): void {
+  for (const route of routes) route.requireCustomer = true;
+  routes.unshift({ match: { method: 'OPTIONS' }, respond: { status: 200 } });
 }
 
 /** Adds a limit to all routes that have limits. */
@@ -236,7 +242,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
     const recipe = recipeForTenants();
     // Without verified keys, a client can have any number of identities.
     recipe.customers = 'header:x-api-key';
-    for (const route of recipe.routes) route.requireCustomer = true;
+    requireCustomers(recipe);
 
     await using site = await startSite(recipe, 'x-api-key');
     await attackCapacity(site);
@@ -256,7 +262,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: 2 }, () =
   it('does not block the queue of a short budget with calls that it only announces', async () => {
     const recipe = recipeForTenants();
     recipe.customers = 'header:authorization';
-    for (const route of recipe.routes) route.requireCustomer = true;
+    requireCustomers(recipe);
     recipe.limits['capacity'] = {
       key: 'global',
       rate: '20000/10s',
