@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { HeldWrites } from './held-writes.ts';
 import {
+  CDN_LOOP,
   CONNECTION,
   CONTENT_LENGTH,
   EXPECT,
@@ -124,6 +125,7 @@ export class RequestHead {
   te = '';
   forwardedFor: string | undefined = undefined;
   maxForwards: string | undefined = undefined;
+  cdnLoop: string | undefined = undefined;
   hasTrailer = false;
 
   constructor(raw: readonly string[]) {
@@ -163,6 +165,9 @@ export class RequestHead {
         break;
       case MAX_FORWARDS:
         this.maxForwards = value;
+        break;
+      case CDN_LOOP:
+        this.cdnLoop = joined(this.cdnLoop, value);
         break;
       case TRAILER:
         this.hasTrailer = true;

@@ -37,6 +37,8 @@ export const CLIENT_INFO = 17;
 export const CLIENT_CERTIFICATE = 19;
 /** Marks a response that pages on other origins may read. */
 export const ALLOW_ORIGIN = 18;
+/** RFC 8586: the proxies that a request has passed. */
+export const CDN_LOOP = 20;
 
 interface KnownField {
   readonly name: string;
@@ -87,6 +89,7 @@ register(FORWARDED_PROTO, 'X-Forwarded-Proto');
 register(FORWARDED_HOST, 'X-Forwarded-Host');
 register(FORWARDED, 'Forwarded');
 register(MAX_FORWARDS, 'Max-Forwards');
+register(CDN_LOOP, 'CDN-Loop');
 register(DATE, 'Date');
 register(ALLOW_ORIGIN, 'Access-Control-Allow-Origin');
 register(TRACE_CONTEXT, 'traceparent', 'tracestate');

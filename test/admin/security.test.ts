@@ -1,6 +1,8 @@
 /** Who may use the admin listener, with and without tokens, and what other sites cannot do. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { route, startGateway } from '../proxy/helpers.ts';
+import { request } from '../support/http.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
 const TOKEN = 'correct-horse-battery';
@@ -107,6 +109,7 @@ it('a proxy that asks for forward auth is denied, so that it cannot fail open', 
 describe('without a token', () => {
   const PROXY_HEADERS = [
     'via',
+    'cdn-loop',
     'forwarded',
     'x-forwarded-for',
     'x-forwarded-proto',
@@ -124,6 +127,20 @@ describe('without a token', () => {
         assert.match(problemOf(reply).hint ?? '', /admin\.token/);
       }
     }
+  });
+
+  it('a request through Sluice is rejected, even without X-Forwarded headers', async (t) => {
+    await using running = await startAdmin();
+    const names = ['x-forwarded-for', 'x-forwarded-host', 'x-forwarded-proto'];
+    const { port } = await startGateway(t, {
+      servers: [`http://127.0.0.1:${running.port}`],
+      routes: [route({ requestHeaders: { names, set: [], host: undefined } })],
+    });
+
+    const reply = await request({ port, path: '/v1/limits', headers: { connection: 'cdn-loop' } });
+
+    assert.equal(reply.status, 403);
+    assert.match(problemOf(reply).detail ?? '', /cdn-loop/);
   });
 
   it('probes and metrics accept forwarded requests', async () => {

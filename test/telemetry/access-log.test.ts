@@ -159,7 +159,7 @@ describe('the access log', () => {
     for (const { cause, hint } of out.lines) assert.ok(cause !== undefined && hint !== undefined);
   });
 
-  it('names the settings that end a timeout or the refusal of a path or a body', () => {
+  it('names the settings that end a timeout, a loop, or the refusal of a path or a body', () => {
     const hintOf = (error: string): string => {
       const out = recorder();
       createAccessLog(out.options(1))?.record(requestEvent({ outcome: 'error', error }));
@@ -169,6 +169,7 @@ describe('the access log', () => {
       assert.ok(hintOf('request_timeout').includes(`server.${setting}`), setting);
     }
     assert.match(hintOf('body_too_large'), /maxBodyBytes.*requestBufferBytes/);
+    assert.match(hintOf('loop_detected'), /preserveHost: false/);
     assert.match(hintOf('ambiguous_path'), /only for a store such as S3.*paths: exact.*evade/);
   });
 

@@ -10,6 +10,7 @@ import type { CredentialNames } from '../../http/credential-names.ts';
 import type { RequestHead, ResponseHead } from '../../http/http-message.ts';
 import {
   ALLOW_ORIGIN,
+  CDN_LOOP,
   CLIENT_CERTIFICATE,
   CLIENT_INFO,
   CONNECTION,
@@ -37,6 +38,7 @@ import {
 } from '../../http/http-syntax.ts';
 import { withoutOtherSpellings } from '../../request/credential-spellings.ts';
 import { nameAt, valueAt } from '../../request/flat-fields.ts';
+import { CDN_ID } from './cdn-loop.ts';
 import { changedFields, without } from './header-changes.ts';
 
 /** What Sluice adds about the client's connection, and which fields it removes. */
@@ -49,8 +51,6 @@ interface Hop {
   readonly isPeerTrusted: boolean;
   /** Authority that the client requested. */
   readonly authority: string;
-  /** Field value for Via: protocol version and pseudonym. */
-  readonly via: string;
   /** Whether the body is forwarded with chunked framing, so that trailers can follow. */
   readonly isChunked: boolean;
   /** Whether Sluice replaces the client's trace context with its own. */
@@ -89,7 +89,7 @@ export function forwardedRequestFields(head: RequestHead, hop: Hop): string[] {
   if (client.certificate !== undefined) out.push('Client-Cert', client.certificate.field);
   if (!hasHost && hop.authority !== '') out.push('X-Forwarded-Host', hop.authority);
   if (head.te !== '' && head.wantsTrailers) out.push('TE', 'trailers');
-  out.push('Via', hop.via);
+  out.push('CDN-Loop', appended(head.cdnLoop, CDN_ID));
   return out;
 }
 
@@ -122,6 +122,7 @@ function isForwarded(kind: number, hop: Hop): boolean {
     case UPGRADE:
     case EXPECT:
     case HOP_BY_HOP:
+    case CDN_LOOP:
     case FORWARDED_FOR:
       return false;
     case TRAILER:

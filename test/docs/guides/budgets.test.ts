@@ -169,7 +169,10 @@ for (const { title, text } of readSteps(GUIDE)) {
 function assertOnlyTeamKey({ provider: { calls } }: Team, count: number): void {
   const credentials = calls.map(({ authorization }) => authorization);
   assert.deepEqual(credentials, Array(count).fill('Bearer sk-provider'));
-  assert.doesNotMatch(calls.flatMap((headers) => Object.keys(headers)).join(), /forwarded|via/);
+  assert.doesNotMatch(
+    calls.flatMap((headers) => Object.keys(headers)).join(),
+    /forwarded|via|cdn-loop/,
+  );
 }
 
 /** Returns the names of the limits in a `RateLimit` header, separated by commas. */

@@ -124,7 +124,7 @@ describe('the limits of each model', () => {
 
     const shown = `RateLimit-Policy: ${reply.header('ratelimit-policy')}\n`;
     assert.ok(readPage(GUIDE).text.includes(shown), shown);
-    assert.doesNotMatch(Object.keys(app.calls[0] ?? {}).join(), /forwarded|via/);
+    assert.doesNotMatch(Object.keys(app.calls[0] ?? {}).join(), /forwarded|via|cdn-loop/);
   });
 
   it('do not reject file uploads', async () => {

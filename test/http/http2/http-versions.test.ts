@@ -85,12 +85,11 @@ class BothVersions {
     if (status === 200) {
       const { method, url, rawHeaders, body: content } = JSON.parse(body) as Echoed;
       const fields = rawHeaders.map((text, i) => (i % 2 === 0 ? text.toLowerCase() : text));
-      const via = fields.indexOf('via');
       request = {
         method,
         url,
         body: content,
-        rawHeaders: [...fields.slice(0, via), ...fields.slice(via + 2)],
+        rawHeaders: fields,
       };
     }
     return {

@@ -84,7 +84,7 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
       );
       assert.deepEqual(values(request.rawHeaders, 'x-name'), ['v']);
       assert.match(values(request.rawHeaders, 'host')[0] ?? '', /^127\.0\.0\.1:\d+$/);
-      assert.deepEqual(values(request.rawHeaders, 'via'), ['2 sluice']);
+      assert.deepEqual(values(request.rawHeaders, 'cdn-loop'), ['sluice']);
     }
     assert.equal((await event(49)).outcome, 'allowed');
   });

@@ -110,8 +110,8 @@ describe('a TLS listener', () => {
     const { url, rawHeaders } = JSON.parse(body) as Echoed;
     assert.equal(url, '/b');
     assert.deepEqual(
-      [values(rawHeaders, 'x-forwarded-proto'), values(rawHeaders, 'via')],
-      [['https'], ['2 sluice']],
+      [values(rawHeaders, 'x-forwarded-proto'), values(rawHeaders, 'cdn-loop')],
+      [['https'], ['sluice']],
     );
   });
 

@@ -450,7 +450,7 @@ describe('edge cases of HTTP', () => {
     assert.equal((await trusting.event(0)).clientIp, '2.2.2.2');
   });
 
-  test('Via is added in both directions, and Date only if it is missing', async (t) => {
+  test('Via is added only to responses, and Date only if it is missing', async (t) => {
     const upstream = await startRawUpstream(t, (socket) =>
       respondWith((head) => {
         const body = JSON.stringify(head);
@@ -467,10 +467,7 @@ describe('edge cases of HTTP', () => {
       port,
       'GET /dated HTTP/1.0\r\nHost: h\r\nVia: 1.1 outer\r\n\r\n',
     );
-    assert.match(
-      JSON.parse(dated.body) as string,
-      /\r\nVia: 1\.1 outer\r\n(.*\r\n)*Via: 1\.0 sluice\r\n/,
-    );
+    assert.deepEqual(JSON.parse(dated.body).match(/^Via: .*/gim), ['Via: 1.1 outer']);
     assert.deepEqual(values(dated.fields, 'via'), ['1.0 inner', '1.1 sluice']);
     assert.deepEqual(values(dated.fields, 'date'), ['Thu, 01 Jan 1970 00:00:00 GMT']);
     const undated = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
