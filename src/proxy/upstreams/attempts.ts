@@ -33,6 +33,11 @@ export class Attempts {
   readonly #trace: RequestTrace | undefined;
   /** The key that selects the server of a sticky upstream. Without it, servers take turns. */
   readonly #key: string | undefined;
+  /**
+   * Healthy servers, such as those of gRPC and Socket.IO, refuse an upgrade without a valid
+   * response. For an upgrade, only a failure to connect therefore counts against the server.
+   */
+  #isUpgrade = false;
   #hasRaced = false;
   /** The server of the last attempt. */
   server: UpstreamServer | undefined = undefined;
@@ -63,7 +68,8 @@ export class Attempts {
    * @param race the server closed an idle connection while the request was sent, which is not a
    *   failure
    */
-  next(now: number, race: boolean): UpstreamServer | undefined {
+  next(now: number, race: boolean, isUpgrade: boolean): UpstreamServer | undefined {
+    this.#isUpgrade = isUpgrade;
     this.count++;
     this.#startedAt = now;
     this.server = this.#upstream.pick(now, race ? undefined : this.server, this.#key);
@@ -113,7 +119,7 @@ export class Attempts {
         'unread',
       );
     else this.failed(`no response header within ${formatDuration(ms)}`, 'response_timeout');
-    this.#countFailure(now);
+    if (!this.#isUpgrade) this.#countFailure(now);
   }
 
   /** Records that the response body has paused for too long. */
@@ -157,7 +163,8 @@ export class Attempts {
     const willRetry = isSafe && this.#hasRetryFor(failure);
 
     if (!wasRace || !willRetry) this.failed(failure.cause, failure.code);
-    if (countsAgainstServer(failure) && !isOversized(failure)) this.#countFailure(now);
+    const mayBeProvoked = this.#isUpgrade ? failure.kind !== 'connect' : isOversized(failure);
+    if (countsAgainstServer(failure) && !mayBeProvoked) this.#countFailure(now);
     if (failure.kind === 'connect') this.server?.entry.unreachable(this.server);
     if (!willRetry) return undefined;
 

@@ -19,6 +19,8 @@ import {
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
+/** Start of a request for a WebSocket. */
+const UPGRADE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n';
 /** Start of a response after which an idle connection stays open for the whole test. */
 const KEPT = 'HTTP/1.1 200 OK\r\nKeep-Alive: timeout=60\r\n';
 /** The discard port is privileged and unused, so connections are refused. */
@@ -303,6 +305,41 @@ describe('upstream failures', () => {
     const bodies = new Set<string>();
     for (let i = 0; i < 4; i++) bodies.add((await exchange(t, port, GET)).body);
     assert.deepEqual([...bodies].sort(), ['flaky', 'steady']);
+  });
+
+  for (const [how, status, timeoutMs, refuse] of [
+    ['by closing', 502, 0, (socket: Socket) => socket.end()],
+    ['in another protocol', 502, 0, (socket: Socket) => socket.end('nonsense\r\n\r\n')],
+    ['by silence', 504, 50, () => {}],
+  ] as const) {
+    test(`a server that refuses an upgrade ${how} is not ejected`, async (t) => {
+      const listener = (socket: Socket): void => void socket.once('data', () => refuse(socket));
+      const upstreams = [await startRawUpstream(t, listener), await startRawUpstream(t, listener)];
+      const ejected: string[] = [];
+      const { port } = await startGateway(t, {
+        servers: upstreams.map(({ origin }) => origin),
+        upstream: { ejectAfter: 1, timeoutMs },
+        telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
+      });
+      for (const rest of ['\r\n', 'Content-Length: 2\r\n\r\nhi'])
+        assert.equal((await exchange(t, port, UPGRADE + rest)).status, status);
+      assert.deepEqual(ejected, []);
+
+      await exchange(t, port, GET);
+      assert.equal(ejected.length, 1, 'the same failure counts for an ordinary request');
+    });
+  }
+
+  test('a server to which an upgrade cannot connect is ejected', async (t) => {
+    const steady = await startUpstream(t, (_req, res) => res.end('steady'));
+    const ejected: string[] = [];
+    const { port } = await startGateway(t, {
+      servers: [DEAD, steady.origin],
+      upstream: { ejectAfter: 1 },
+      telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
+    });
+    for (let i = 0; i < 2; i++) await exchange(t, port, `${UPGRADE}\r\n`);
+    assert.deepEqual(ejected, [DEAD]);
   });
 
   test('the last server is never ejected', async (t) => {
