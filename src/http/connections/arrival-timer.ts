@@ -3,6 +3,11 @@ import type { ServerConfig } from '../../config/config.ts';
 import { AGE_JITTER } from './connection-age.ts';
 
 /**
+ * Maximum time for ignoring the rest of a request that was answered early. Many clients, such as
+ * httpx and that of Java 17, read the response only after a whole upload.
+ */
+export const LINGER_MS = 30_000;
+/**
  * Idle connections stay open this much longer than announced to the client, because a request may
  * be in transit.
  */

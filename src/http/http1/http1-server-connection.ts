@@ -9,7 +9,7 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { HEAD_END } from '../characters.ts';
-import { ArrivalTimer } from '../connections/arrival-timer.ts';
+import { ArrivalTimer, LINGER_MS } from '../connections/arrival-timer.ts';
 import type {
   CarrierUser,
   ClientConnection,
@@ -42,11 +42,6 @@ const HELD_BYTES = 65_536;
 const USUAL_HEAD_BYTES = 4_096;
 /** This many bytes of an invalid request are searched for its method and target, for the log. */
 const LOGGED_BYTES = 1_024;
-/**
- * Maximum time for ignoring the rest of a request. Many clients read the response only after a
- * whole upload.
- */
-const LINGER_MS = 30_000;
 
 // The first two bytes of a TLS connection (RFC 8446, 5.1).
 const TLS_HANDSHAKE = 22;

@@ -128,7 +128,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.#checkInput(now);
     if (this.owner.draining || now >= this.client.expiresAt) this.#announceEnd();
 
-    if (this.idle) {
+    if (this.idle && !this.#session.isLingering) {
       const timer = this.#timer;
       const isOverdue = timer.arriving
         ? timer.isLate(now, slackMs, true)

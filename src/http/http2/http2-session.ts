@@ -257,6 +257,11 @@ export class Http2Session implements FrameHandler {
     if (!this.#isPaused) this.#socket.resume();
   }
 
+  /** Whether the peer may still send the rest of a request that was answered. */
+  get isLingering(): boolean {
+    return this.#mux.lingering.size > 0;
+  }
+
   /** Resets streams that were answered a while ago. */
   endLingering(): void {
     for (const [stream, end] of this.#mux.lingering) {

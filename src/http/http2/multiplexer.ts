@@ -1,6 +1,7 @@
 /** What the streams of an HTTP/2 connection share with each other and with its session. */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../core/clock.ts';
+import { LINGER_MS } from '../connections/arrival-timer.ts';
 import type { FloodGuard } from './flood-guard.ts';
 import { RESET_COST, SMALL_FRAME_BYTES } from './flood-guard.ts';
 import type { FrameWriter } from './frame-writer.ts';
@@ -18,12 +19,6 @@ export const CONNECTION_WINDOW = 1_048_576;
 const MIN_FREE_WINDOW = 1 / 16;
 /** On a shared connection, a stream fills at most this many times the window that it leaves. */
 const MAX_WINDOW_RATIO = 3;
-/**
- * How long the peer may still send a message that was answered early. Some clients lose the
- * response if a reset follows at once (curl 7), or cannot read it before they have sent everything
- * (httpx).
- */
-const LINGER_MS = 1_000;
 /** How many reset streams are remembered, because frames for them may still be on their way. */
 const MAX_RESET = 1_000;
 

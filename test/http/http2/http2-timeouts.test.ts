@@ -103,10 +103,20 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     await until(() => gateway.inFlight === 1, 'the next request');
   });
 
-  test('the rest of a request that was answered may arrive for a second', async (t) => {
-    const { client, skip } = await start(t, { routes: [], server: { headersTimeoutMs: 100 } });
+  test('the rest of a request that was answered may arrive for 30 seconds', async (t) => {
+    const { client, port, skip } = await start(t, {
+      routes: [],
+      server: { headersTimeoutMs: 100, keepAliveTimeoutMs: 5_000 },
+    });
     client.send(headers(1, POST, 0) + headers(3, POST, 0));
     assert.deepEqual([await client.status(1), await client.status(3)], [404, 404]);
+
+    // The end of an unused connection shows that the timeouts were checked.
+    const unused = await RawHttp2Client.connect(t, port);
+    await unused.frame(FRAMES.settings);
+    skip(29_000);
+    await unused.goawayError();
+
     const part = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     // More than the initial windows of the stream and of the connection.
     for (let sent = 0; sent < 3_000_000; sent += 131_072) {
@@ -120,6 +130,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     skip(1_000);
     assert.equal(await client.resetError(3), NO_ERROR);
     assert.equal(client.ofType(FRAMES.reset, 1).length, 0);
+    assert.equal(await client.goawayError(), NO_ERROR);
   });
 
   test('a body that arrives slower than the minimum rate gets a 408', async (t) => {
