@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import type { Clock } from '../../core/clock.ts';
 import { HEAD_END, LF } from '../characters.ts';
 import { ChunkDecoder, lastChunkText } from '../chunked.ts';
@@ -445,8 +446,19 @@ export class Http1ClientConnection implements CallCarrier {
       head.keepAlive && this.#requestSent && !announcesBody(head) && !isUnsafeAfterHead;
     if (isReusable && !this.#socket.destroyed) {
       this.#owner.released(this, head.keepAliveSeconds);
-    } else this.#socket.destroy();
+    } else if (isUnsafeAfterHead && head.keepAlive) this.#reset();
+    else this.#socket.destroy();
     call.handler.onEnd(trailers);
+  }
+
+  /**
+   * Closes the connection and frees its port at once. After a normal close, the port stays in
+   * TIME_WAIT for a minute, so one client could use up all ports. Node.js resets only plain TCP.
+   */
+  #reset(): void {
+    const socket = this.#socket;
+    if (socket instanceof TLSSocket || socket.remotePort === undefined) socket.destroy();
+    else socket.resetAndDestroy();
   }
 
   #malformed(call: PooledCall, cause: string, code = 'protocol'): void {

@@ -51,3 +51,17 @@ test('with keepAlive: false, each request in the queue gets its own connection',
   }
   assert.equal(sockets.size, 5);
 });
+
+test('the connection of a HEAD is reset, which keeps its port out of TIME_WAIT', async (t) => {
+  const closed = Promise.withResolvers<string>();
+  const upstream = await startRawUpstream(t, (socket) => {
+    socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n'));
+    socket.on('error', (error) => closed.resolve(error.message));
+    socket.on('end', () => closed.resolve('closed normally'));
+  });
+  const { port } = await startGateway(t, { servers: [upstream.origin] });
+  const client = await RawClient.open(t, port);
+  client.send('HEAD / HTTP/1.1\r\nHost: h\r\n\r\n');
+  await client.until((text) => text.startsWith('HTTP/1.1 200'));
+  assert.match(await closed.promise, /ECONNRESET/);
+});
