@@ -25,6 +25,8 @@ export interface Caller extends Identity {
   readonly isExempt: boolean;
   /** Why the caller is turned away before any limit is asked. */
   readonly refusal: CallerRefusal | undefined;
+  /** Whether an OPTIONS request has a header of `customers`, which no browser's preflight has. */
+  readonly hasKeyInOptions?: boolean;
 }
 
 /** The reasons to turn a caller away. */
@@ -85,6 +87,8 @@ export class Callers {
    * credential for its plan.
    */
   readonly #customer: ClientReader;
+  /** The names of the headers that can identify a customer. */
+  readonly #customerHeaders: readonly string[];
   /** Whether the Authorization header can identify a customer. */
   readonly #hasCustomersInAuthorization: boolean;
   /** Whether a claim of the token can identify a customer. */
@@ -107,6 +111,9 @@ export class Callers {
     this.#deps = deps;
     this.#hasFiles = addressFiles.block.length + addressFiles.exempt.length > 0;
     const readers = customers.map((source) => clientReader(source));
+    this.#customerHeaders = customers.flatMap((source) =>
+      source.kind === 'header' ? [source.name] : [],
+    );
     this.#hasCustomersInAuthorization = customers.some(
       (source) => source.kind === 'jwt' || isAuthorization(source),
     );
@@ -213,7 +220,13 @@ export class Callers {
       files?.isExempt(request.clientIp) || this.#isListed('exemption', exempt, request, identity);
     const isStranger = needs.requiresCustomer && customer === undefined;
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
-    return { claims, customer, isUnverified, isExempt, refusal };
+    const caller = { claims, customer, isUnverified, isExempt, refusal };
+    if (request.method !== 'OPTIONS') return caller;
+    return { ...caller, hasKeyInOptions: this.#hasCustomerHeader(request) };
+  }
+
+  #hasCustomerHeader(request: LimitedRequest): boolean {
+    return this.#customerHeaders.some((name) => request.header(name));
   }
 
   /** An address and its network can both be blocked. The block that ends last counts. */

@@ -6,7 +6,7 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { parseRate } from '../core/units.ts';
 import type { Caller } from '../customers/callers.ts';
-import { customerWith } from '../customers/callers.ts';
+import { ANONYMOUS, customerWith } from '../customers/callers.ts';
 import type { OwnerLookup } from '../customers/key-owners.ts';
 import { ownerLookup } from '../customers/key-owners.ts';
 import type {
@@ -21,6 +21,7 @@ import type { KeyReader } from '../request/keys/key.ts';
 import { HASHED, hasHash, hashLong } from '../request/keys/key-hash.ts';
 import { claimsFor, readerOf } from '../request/keys/key-sources.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
+import { AmbiguousField } from '../request/limited-request.ts';
 import type { OverrideLookup } from './overrides.ts';
 import { overrideLookup } from './overrides.ts';
 import type { Plan, PlanAt, PlannedRate } from './plan.ts';
@@ -103,6 +104,25 @@ export class Plans {
       plan = this.#planNamed(customer?.plan ?? givenName ?? this.#nameIn(request, caller));
     }
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
+  }
+
+  /** Returns whether the key reads the path, and may fit an override with this character. */
+  overridesPathWith(character: string, request: LimitedRequest): boolean {
+    const { key: parts, overrides } = this.#config;
+    if (!parts.flat().some(({ kind }) => kind === 'path' || kind === 'param')) return false;
+
+    try {
+      const key = this.#key.read(request, ANONYMOUS);
+      // If the key needs the caller, any override may fit.
+      if (key === undefined) return overrides.some((override) => override.key.includes(character));
+      if (this.#recordOf(key) !== undefined) return true;
+
+      const pattern = this.#overrides(key, request.clientIp)?.().name;
+      return pattern?.includes(character) ?? false;
+    } catch (error) {
+      if (error instanceof AmbiguousField) return false;
+      throw error;
+    }
   }
 
   /** Returns the plan if only the key is known, as for an application. */

@@ -49,7 +49,7 @@ export function targetPath(
 /**
  * Restores `%2E` and `%7E`, because Rails reads `/users/ann.lee` as the user `ann` with a format.
  *
- * A character stays decoded if the request fits a route or an `except` whose pattern contains it.
+ * A character stays decoded if the request fits a route, `except` or override that contains it.
  * Express compares paths before it decodes them, so `/robots%2Etxt` would run the handler of
  * `/:page` with the limits of `/robots.txt`.
  */

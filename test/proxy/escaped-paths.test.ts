@@ -23,6 +23,7 @@ const CHANGED = {
   '/a.csv.x%2Ex%2Ex': '/a.csv.x.x.x',
   '/v1%2E0/a': '/v1.0/a',
   '/%7Ebob/a%2Eb': '/~bob/a%2Eb',
+  '/ads%2Etxt': '/ads.txt',
   '/app%2Ecss': '/app.css',
   '/files/robots%2Etxt': '/files/robots.txt',
 };
@@ -38,10 +39,11 @@ test('escaped dots and tildes are kept where that is safe', async () => {
       { match: { path: '/~bob/*' }, upstream: 'app' },
       { match: { path: '/files/{name}' }, upstream: 'app', limits: ['files'] },
       { match: { path: '/old/*' }, redirect: { to: 'https://new.test' } },
-      { upstream: 'app', limits: ['pages'] },
+      { upstream: 'app', limits: ['pages', 'paths'] },
     ],
     limits: {
       files: { key: 'ip', rate: '100/1h', except: { 'param:name': 'robots.txt' } },
+      paths: { key: 'path', rate: '9/1h', overrides: [{ key: '/ads.txt', rate: '999/1h' }] },
       pages: { key: 'ip', rate: '100/1h', except: { path: ['/*.css', '/free/*'] } },
     },
   });

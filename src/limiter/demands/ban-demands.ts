@@ -24,7 +24,7 @@ export function demandOfDenial(limit: Limit, subject: Subject): Demand | undefin
 
 /** Returns `undefined` if the request cannot be banned, or if its key is missing or ambiguous. */
 function banDemand(limit: Limit, subject: Subject): Demand | undefined {
-  if (subject.caller.isExempt || isPreflight(subject.request)) return undefined;
+  if (subject.caller.isExempt || isPreflight(subject.request, subject.caller)) return undefined;
 
   try {
     const ban = applicableBan(limit, subject);

@@ -1,6 +1,7 @@
 /** Recognizes CORS preflights, which limits count separately and more generously. */
 import type { Policy } from '../../algorithms/policy.ts';
 import { algorithmOf } from '../../algorithms/registry.ts';
+import type { Caller } from '../../customers/callers.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 
@@ -24,9 +25,11 @@ const MAX_PREFLIGHTS = 2 ** 32 - 1;
  * Whether the request is a CORS preflight (Fetch standard, 4.8). Browsers send preflights without
  * credentials, body or upgrade. A request with any of them is not treated as a preflight: otherwise
  * clients could bypass limits if an application ignores the method.
+ *
+ * @param caller reveals a credential in a header of `customers`. Whatever counts must pass it
  */
-export function isPreflight(request: LimitedRequest): boolean {
-  if (request.method !== 'OPTIONS') return false;
+export function isPreflight(request: LimitedRequest, caller?: Caller): boolean {
+  if (request.method !== 'OPTIONS' || caller?.hasKeyInOptions) return false;
 
   try {
     return (

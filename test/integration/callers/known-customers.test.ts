@@ -179,6 +179,24 @@ test('refused preflights start no ban', async () => {
   }
 });
 
+test('a forged preflight with a key counts like any request', async () => {
+  await using app = await startApp({
+    customers: 'header:x-key',
+    limits: { address: { key: 'ip', rate: '1/1h', ban: '24h' } },
+    routes: [{ ...REQUIRED, limits: ['address'] }],
+  });
+  await admin(app, 'PUT', '/v1/customers/abc', {});
+  const forge = (key: string) =>
+    request({ port: app.port, method: 'OPTIONS', headers: { ...PREFLIGHT, 'x-key': key } });
+
+  assert.equal((await forge('abc')).status, 200);
+  for (const key of ['guess', 'abc']) {
+    const reply = await forge(key);
+    assert.equal(reply.status, 429);
+    assert.ok(Number(reply.header('retry-after')) > 2 * 3600);
+  }
+});
+
 test('guesses use up the quota of their address', async () => {
   await using app = await startApp({
     customers: 'header:x-api-key',
