@@ -3,14 +3,13 @@ import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
-import { networkInterfaces } from 'node:os';
-import ipaddr from 'ipaddr.js';
 import { isLoopback } from '../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../config/config.ts';
 import { parseHostList } from '../../config/host-list.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { parseHostPort } from '../transport/peer-address.ts';
+import { machineAddresses, preferredHost } from './machine-addresses.ts';
 
 /** Maximum time for DNS lookups. */
 const LOOKUP_TIMEOUT_MS = 2_000;
@@ -25,7 +24,7 @@ const DISCARD_PORT = 9;
  * The address at which peers reach this instance: `peers.advertise`. If that is not set, the
  * address of this machine that discovery lists, otherwise the local address of the route to a
  * listed peer, otherwise a private address of this machine, preferably that of the default route.
- * Never rejects.
+ * The bridges of containers come last, even after public addresses. Never rejects.
  */
 export async function ownAddress(
   { listen, advertise, discovery }: PeersConfig,
@@ -39,9 +38,8 @@ export async function ownAddress(
   const listed = (await resultInTime(clock, addressesIn(discovery))) ?? [];
   const peers = listed.filter(({ host }) => fitsListener(host));
 
-  const interfaces = Object.values(networkInterfaces()).flatMap((addresses = []) => addresses);
-  // An IPv6 address with a scope is link-local, and has no meaning on other networks.
-  const own = interfaces.filter(({ scopeid }) => !scopeid).map(({ address }) => address);
+  const machine = machineAddresses();
+  const own = machine.map(({ host }) => host);
   const self = peers.find(
     (peer) => peer.port === port && (own.includes(peer.host) || isLoopback(peer.host)),
   );
@@ -55,7 +53,7 @@ export async function ownAddress(
   };
   const [toPeer] = await routesTo(peers.slice(0, MAX_ROUTED_PEERS).map(({ host }) => host));
   const others = [...(await routesTo(DEFAULT_ROUTE_HOSTS)), ...own.filter(isReachable)];
-  return { host: toPeer ?? others.find(isPrivate) ?? others[0] ?? '127.0.0.1', port };
+  return { host: toPeer ?? preferredHost(others, machine) ?? '127.0.0.1', port };
 }
 
 /** Returns the result of a lookup, or undefined if the lookup fails or takes too long. */
@@ -92,8 +90,4 @@ function localAddress(host: string): Promise<string> {
     socket.on('error', reject).on('connect', () => resolve(socket.address().address));
     socket.connect(DISCARD_PORT, host);
   }).finally(() => socket.close());
-}
-
-function isPrivate(host: string): boolean {
-  return ['private', 'uniqueLocal'].includes(ipaddr.parse(host).range());
 }

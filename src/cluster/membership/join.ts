@@ -2,11 +2,12 @@
 
 import type { Backoff } from '../../core/backoff.ts';
 import { backoffDelay } from '../../core/backoff.ts';
-import { PeerError } from '../../core/errors.ts';
+import { PeerError, reasonOf } from '../../core/errors.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { Peer } from '../cluster.ts';
 import type { Dissemination } from './dissemination.ts';
+import type { IsolationWarning } from './isolation-warning.ts';
 import type { MemberList } from './member-list.ts';
 import { MAX_MEMBERS, RoundRobin } from './member-list.ts';
 import type { Suspicion } from './suspicion.ts';
@@ -49,6 +50,7 @@ export interface JoinOptions {
   readonly list: MemberList;
   readonly suspicion: Suspicion;
   readonly dissemination: Dissemination;
+  readonly isolation: IsolationWarning;
   readonly random: Random;
   readonly errors: ErrorLog;
   readonly ticks: () => number;
@@ -158,6 +160,7 @@ export class Join {
 
   async #request(seed: Seed): Promise<void> {
     const { list, dissemination, ticks, random, sync, onMalformed } = this.#options;
+    const sentAt = ticks();
     seed.isPending = true;
     this.#requests++;
     try {
@@ -168,9 +171,8 @@ export class Join {
       if (this.#responded(seed, response) && kind === 'identity') sync(response.self.address);
     } catch (error) {
       this.#options.errors.reportIfBug('membership', error);
-      const isRefused = error instanceof PeerError && error.refused;
       if (!(error instanceof PeerError)) onMalformed();
-      if (this.#seeds.get(seed.address) === seed) this.#failed(seed, isRefused);
+      if (this.#seeds.get(seed.address) === seed) this.#failed(seed, sentAt, error);
     }
     this.#requests--;
     seed.isPending = false;
@@ -182,13 +184,14 @@ export class Join {
 
   /** Returns whether the response came from a peer, and not from this instance. */
   #responded(seed: Seed, response: SyncResponse): boolean {
-    const { self, onResponse } = this.#options;
+    const { self, isolation, onResponse } = this.#options;
     const { address, incarnation } = response.self;
     const isListed = this.#seeds.get(seed.address) === seed;
     this.#undecided.delete(seed);
     seed.silentSince = undefined;
     seed.isCounted = false;
     seed.retries = 0;
+    isolation.forget(seed.address);
     if (address === self.address) {
       this.#isTaken ||= incarnation !== self.incarnation;
       if (isListed) this.#unlink(seed);
@@ -207,10 +210,14 @@ export class Join {
    * A refused connection means that no instance is missing. An unreachable one may be behind a
    * network partition.
    */
-  #failed(seed: Seed, isRefused: boolean): void {
-    const { list, suspicion, ticks } = this.#options;
+  #failed(seed: Seed, sentAt: number, error: unknown): void {
+    const { list, suspicion, isolation, ticks } = this.#options;
     if (seed.isSelf) return;
     const record = list.get(seed.name);
+    // Discovery may still list a peer for a while after its goodbye.
+    if (record?.reported !== 'left') isolation.failed(seed.address, sentAt, reasonOf(error));
+
+    const isRefused = error instanceof PeerError && error.refused;
     if (isRefused || record !== undefined) this.#undecided.delete(seed);
     if (isRefused) {
       seed.silentSince = undefined;
@@ -249,6 +256,7 @@ export class Join {
 
   #remove(seed: Seed): void {
     this.#seeds.delete(seed.address);
+    this.#options.isolation.forget(seed.address);
     this.#turns.remove(seed);
     this.#undecided.delete(seed);
     this.#tried(seed);

@@ -8,6 +8,7 @@ import type { Telemetry } from '../../core/telemetry.ts';
 import type { Channel, Member, MemberState, Membership, Peer } from '../cluster.ts';
 import { Dissemination } from './dissemination.ts';
 import { FailureDetector, PERIOD_TICKS } from './failure-detector.ts';
+import { IsolationWarning } from './isolation-warning.ts';
 import { Join } from './join.ts';
 import type { MemberRecord } from './member-list.ts';
 import { MemberList } from './member-list.ts';
@@ -37,6 +38,8 @@ const FEW = 8;
 export interface SwimOptions {
   /** This instance, by the address that peers send to. */
   readonly self: Peer;
+  /** Other addresses under which discovery may list this instance, as `host:port`. */
+  readonly aliases?: readonly string[];
   /** For the subject `membership`. */
   readonly channel: Channel;
   readonly clock: Clock;
@@ -77,6 +80,7 @@ export class Swim implements Membership {
   readonly #dissemination: Dissemination;
   readonly #failureDetector: FailureDetector;
   readonly #join: Join;
+  readonly #isolation: IsolationWarning;
   readonly #log: ChangeLog;
   #timer: Timer | undefined;
   #tick = 0;
@@ -125,7 +129,13 @@ export class Swim implements Membership {
     this.#suspicion = suspicion;
     this.#failureDetector = new FailureDetector(parts);
     const onMalformed = (): void => telemetry.peerMessageRejected('malformed');
-    this.#join = new Join({ ...parts, sync: (address) => void this.#sync(address), onMalformed });
+    this.#isolation = new IsolationWarning({ list, logger, ticks, aliases: options.aliases ?? [] });
+    this.#join = new Join({
+      ...parts,
+      isolation: this.#isolation,
+      sync: (address) => void this.#sync(address),
+      onMalformed,
+    });
     this.#syncAt = 1 + random.below(SYNC_TICKS);
     channel.receive({
       message: (from, payload) => this.#receive(from, payload),
@@ -226,6 +236,7 @@ export class Swim implements Membership {
     if (!hasPaused) this.#suspicion.expire();
     this.#list.sweep();
     this.#join.tick();
+    this.#isolation.tick();
     if (this.#dissemination.hasUpdates) this.#sendUpdates();
     if (this.#tick >= this.#syncAt) this.#periodicSync();
     if (this.#tick % PERIOD_TICKS === 0) this.#log.flush();

@@ -13,6 +13,7 @@
  */
 import { hostname } from 'node:os';
 import type { Channel, Membership, Peer } from '../../cluster/cluster.ts';
+import { machineAddresses, warnOfOwnAddress } from '../../cluster/discovery/machine-addresses.ts';
 import type { RegistryStore } from '../../cluster/discovery/registry-discovery.ts';
 import { Swim } from '../../cluster/membership/swim.ts';
 import { untilReached } from '../../cluster/membership/until-reached.ts';
@@ -77,9 +78,11 @@ export class PeerSharing {
     this.leaderRegistry = connections.leaderRegistry;
 
     const channel = this.channel('membership');
+    const { port } = config.listen;
+    const aliases = machineAddresses().map(({ host }) => formatAddress({ host, port }));
     const membership =
       connections.membership ??
-      new Swim({ self, channel, clock, random, logger, telemetry, forgetAfterMs });
+      new Swim({ self, aliases, channel, clock, random, logger, telemetry, forgetAfterMs });
     // A message on any channel shows that its sender is alive.
     connections.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
     this.#membership = membership;
@@ -133,6 +136,7 @@ export class PeerSharing {
     const membership = this.#membership;
     const { discovery } = this.#connections;
     await this.#connections.listen();
+    warnOfOwnAddress(this.address.host, this.config, machineAddresses(), this.#deps.logger);
     membership.start();
     await discovery.start((addresses) => membership.discovered(addresses));
     await membership.joined(JOIN_WAIT_MS);

@@ -220,7 +220,7 @@ export class VirtualInstance {
     this.address = address;
   }
 
-  start(list: readonly string[]): Swim {
+  start(list: readonly string[], aliases: readonly string[] = []): Swim {
     const { agenda, options, random } = this.#fleet;
     this.isOn = true;
     const generation = ++this.generation;
@@ -228,6 +228,7 @@ export class VirtualInstance {
     this.clock = new InstanceClock(this.#fleet, this, generation);
     const swim = new Swim({
       self,
+      aliases,
       channel: this.channel(
         self,
         MEMBERSHIP,

@@ -8,6 +8,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import {
+  preferredHost,
+  warnOfOwnAddress,
+} from '../../../src/cluster/discovery/machine-addresses.ts';
 import { ownAddress } from '../../../src/cluster/discovery/own-address.ts';
 import type { Address, PeersConfig } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
@@ -58,6 +62,44 @@ test('otherwise, it is an address that peers may reach, even if discovery fails'
     assert.equal(port, 7946);
     assert.match(host, /^\d+\.\d+\.\d+\.\d+$/);
   }
+});
+
+test('the bridges of containers come last, and other private addresses first', () => {
+  const [open, inner] = ['198.51.100.1', '172.17.0.1'];
+  for (const device of ['docker0', 'br-0123456789ab', 'podman0', 'cni0', 'lxdbr0']) {
+    assert.equal(preferredHost([inner, open], [{ host: inner, device }]), open, device);
+    assert.equal(preferredHost([inner], [{ host: inner, device }]), inner, device);
+  }
+  for (const device of ['eth1', 'br0', 'br-ex', 'vmbr0', 'wg0']) {
+    assert.equal(preferredHost([open, inner], [{ host: inner, device }]), inner, device);
+  }
+});
+
+/** Returns the warnings of an instance that registers `host`, on a machine with one network. */
+function warningsOf(host: string, eth0 = host, advertise?: string): string {
+  const lines: string[] = [];
+  const peers = peersOf({ discovery: { dns: 'a' }, advertise });
+  const config: PeersConfig = { ...peers, discovery: { ...peers.discovery, registry: 'etcd' } };
+  warnOfOwnAddress(host, config, [{ host: eth0, device: 'eth0' }], {
+    ...silentLogger,
+    warn: (fields, message) => void lines.push(`${message} ${JSON.stringify(fields)}`),
+  });
+  return lines.join();
+}
+
+test('a public address causes a warning, unless it is configured', () => {
+  const host = '198.51.100.1';
+  assert.match(warningsOf(host), /is public.*peers\.advertise/);
+  assert.match(warningsOf('2001:db8::1'), /is public/);
+  assert.equal(warningsOf(host, host, `${host}:7946`), '');
+  for (const other of ['10.0.0.1', '100.64.0.1', 'fd00::1', '127.0.0.1', 'localhost']) {
+    assert.equal(warningsOf(other), '');
+  }
+});
+
+test('a machine that registers loopback because it has only IPv6 names peers.listen', () => {
+  assert.match(warningsOf('127.0.0.1', 'fd00::1'), /only over IPv6.*peers\.listen/);
+  assert.equal(warningsOf('10.0.0.1', 'fd00::1'), '');
 });
 
 /**
