@@ -110,7 +110,11 @@ export function drawPartition(seed: number, options: DrawOptions = {}): History 
     ...drawRequests(dice, setting, at + ms, at + ms + HEALING_MS, 0.5),
     ...lastRequests(dice, setting, at + ms + HEALING_MS),
   ];
-  return historyOf(seed, setting, { sharing: 'leader', onFailure }, { forgetAfter }, events);
+  const rejects = chance(0.5);
+  const played = events.map((event) =>
+    event.do === 'one-way partition' ? { ...event, rejects } : event,
+  );
+  return historyOf(seed, setting, { sharing: 'leader', onFailure }, { forgetAfter }, played);
 }
 
 function drawFailure(

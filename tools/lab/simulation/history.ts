@@ -87,6 +87,8 @@ export type Disturbance = { readonly at: number } & (
       readonly do: 'one-way partition';
       readonly from: readonly number[];
       readonly to: readonly number[];
+      /** Whether a firewall refuses the connections, instead of dropping their packets. */
+      readonly rejects?: boolean;
       readonly ms: number;
     }
   /** These instances reach only each other. */

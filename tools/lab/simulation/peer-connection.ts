@@ -44,6 +44,8 @@ export interface Route<Target extends Process> {
   delay(): number;
   /** Whether packets arrive now. */
   isPassable(): boolean;
+  /** Whether a firewall refuses new connections now, and resets those that are established. */
+  isRejected(): boolean;
   /** Returns the process that listens at the address. Without one, its machine refuses. */
   listener(): Target | undefined;
   /** Called when the listener has accepted the connection. */
@@ -166,10 +168,13 @@ export class PeerConnection<Target extends Process> {
     if (this.#backoff !== undefined) this.#reconnect();
   }
 
-  /** Returns the session, unless the machine of the peer has reported the end of its process. */
+  /** Returns the session, unless a firewall or the machine of a dead peer has reset it. */
   #openSession(): Session<Target> | undefined {
     const session = this.#session;
-    if (session?.target.clock.isDead === true && this.#route.isPassable()) this.#break(session);
+    if (session === undefined) return undefined;
+
+    const hasEnded = session.target.clock.isDead && this.#route.isPassable();
+    if (hasEnded || this.#route.isRejected()) this.#break(session);
     return this.#session;
   }
 
@@ -185,12 +190,12 @@ export class PeerConnection<Target extends Process> {
     const isCurrent = (): boolean => this.#attempt === attempt;
     const handshake = (): void => {
       if (!isCurrent() || route.senderClock.isDead) return;
-      if (!route.isPassable()) {
+      if (!route.isPassable() && !route.isRejected()) {
         route.clock.after(SYN_RETRANSMIT_MS, handshake);
         return;
       }
 
-      const listener = route.listener();
+      const listener = route.isRejected() ? undefined : route.listener();
       route.clock.after(route.delay(), () =>
         route.senderClock.receive(() => {
           if (!isCurrent()) return;

@@ -80,7 +80,8 @@ export class PeerNetwork {
   readonly #numbers = new Map<string, number>();
   readonly #unlisted: Set<number>;
   readonly #arrivals = new Map<number, Datagram[]>();
-  readonly #firewalls = new Set<Firewall>();
+  /** Each firewall, and whether it refuses the connections that it blocks. */
+  readonly #firewalls = new Map<Firewall, boolean>();
   /** Groups of instances that reach only each other, and not etcd. */
   readonly #islands = new Set<ReadonlySet<number>>();
 
@@ -130,10 +131,18 @@ export class PeerNetwork {
 
   /**
    * Drops the datagrams and connections from `senders` to `receivers`. Connections in the opposite
-   * direction work, including their responses. Returns what ends that.
+   * direction work, including their responses. With `rejects`, the blocked connections are
+   * refused, as by `iptables -j REJECT`. Returns what ends that.
    */
-  blockOneWay(senders: readonly number[], receivers: readonly number[]): () => void {
-    return this.#addFirewall((from, to) => !(senders.includes(from) && receivers.includes(to)));
+  blockOneWay(
+    senders: readonly number[],
+    receivers: readonly number[],
+    rejects = false,
+  ): () => void {
+    return this.#addFirewall(
+      (from, to) => !(senders.includes(from) && receivers.includes(to)),
+      rejects,
+    );
   }
 
   reachesEtcd(on: number): boolean {
@@ -157,13 +166,13 @@ export class PeerNetwork {
     };
   }
 
-  #addFirewall(firewall: Firewall): () => void {
-    this.#firewalls.add(firewall);
+  #addFirewall(firewall: Firewall, rejects = false): () => void {
+    this.#firewalls.set(firewall, rejects);
     return () => void this.#firewalls.delete(firewall);
   }
 
   #connects(from: number, to: number): boolean {
-    for (const lets of this.#firewalls) if (!lets(from, to)) return false;
+    for (const lets of this.#firewalls.keys()) if (!lets(from, to)) return false;
     return true;
   }
 
@@ -262,6 +271,8 @@ export class PeerNetwork {
       random: this.#random,
       delay: () => this.#delayOverTcp(),
       isPassable: () => this.#connects(from.on, to),
+      isRejected: () =>
+        this.#firewalls.entries().some(([lets, rejects]) => rejects && !lets(from.on, to)),
       listener: () => {
         const process = this.#processes[to];
         return process?.clock.isDead === false ? process : undefined;

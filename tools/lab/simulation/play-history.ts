@@ -392,7 +392,7 @@ class Player {
       case 'isolate':
         return this.#isolate(event.all);
       case 'one-way partition':
-        return this.#peers?.network.blockOneWay(event.from, event.to);
+        return this.#peers?.network.blockOneWay(event.from, event.to, event.rejects);
       case 'grow':
         this.#peers?.network.list(event.all);
         for (const on of event.all) this.#start(on);
