@@ -63,6 +63,8 @@ export interface Member extends Peer {
   readonly state: MemberState;
   /** Monotonic milliseconds. */
   readonly since: number;
+  /** Is set if this incarnation has said goodbye. */
+  readonly hasLeft?: true;
 }
 
 /** The peers of this instance. All strategies share one. */

@@ -206,7 +206,7 @@ const FAILURES: readonly Failure[] = [
       if (sharing === 'redis') return { excess: 0, falseDenials: IN_PROGRESS, recoveryMs: 0 };
       // Until there is a new leader, the others do not know each other's requests.
       if (sharing === 'leader')
-        return { excess: LIMIT + usual(sharing), falseDenials: OTHER_SHARES, recoveryMs: 6_000 };
+        return { excess: LIMIT + usual(sharing), falseDenials: OTHER_SHARES, recoveryMs: 7_000 };
       // Its last requests are lost, too.
       return { excess: 2 * usual(sharing), falseDenials: usual(sharing), recoveryMs: 0 };
     },

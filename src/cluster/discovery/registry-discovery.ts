@@ -135,7 +135,8 @@ function timeout(): Error {
 export class EtcdRegistryStore implements RegistryStore {
   readonly #client: EtcdClient;
   readonly #prefix: string;
-  #lease: string | undefined;
+  /** The etcd lease of each address that this process has registered. */
+  readonly #ownLeases = new Map<string, string>();
 
   constructor({ client, prefix }: { readonly client: EtcdClient; readonly prefix: string }) {
     this.#client = client;
@@ -145,15 +146,18 @@ export class EtcdRegistryStore implements RegistryStore {
   async beat(address: string, ttlMs: number): Promise<Registrations> {
     const client = this.#client;
     const key = this.#prefix + address;
-    if (this.#lease === undefined || !(await client.keepAlive(this.#lease)))
-      this.#lease = await client.grant(ttlMs);
+    let lease = this.#ownLeases.get(address);
+    if (lease === undefined || !(await client.keepAlive(lease))) {
+      lease = await client.grant(ttlMs);
+      this.#ownLeases.set(address, lease);
+    }
 
     let leases = await client.read(this.#prefix);
     // The registration is missing, or belongs to the lease of an earlier process, which will
     // expire.
-    const joined = leases.get(key) !== this.#lease;
+    const joined = leases.get(key) !== lease;
     if (joined) {
-      await client.put(key, this.#lease);
+      await client.put(key, lease);
       // Of two instances that register at the same time, at least one must see the other, or both
       // would lead all keys.
       leases = await client.read(this.#prefix);
@@ -164,8 +168,9 @@ export class EtcdRegistryStore implements RegistryStore {
     };
   }
 
-  async leave(): Promise<void> {
-    if (this.#lease !== undefined) await this.#client.revoke(this.#lease);
-    this.#lease = undefined;
+  async leave(address: string): Promise<void> {
+    const lease = this.#ownLeases.get(address);
+    this.#ownLeases.delete(address);
+    if (lease !== undefined) await this.#client.revoke(lease);
   }
 }

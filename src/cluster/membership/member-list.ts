@@ -188,8 +188,14 @@ export class MemberList {
     const members: Member[] = [];
     for (const record of this.#records.values()) {
       if (!filter(record)) continue;
-      const { address, incarnation, state, since } = record;
-      record.member ??= { address, incarnation, state, since };
+      const { address, incarnation, state, since, reported } = record;
+      record.member ??= {
+        address,
+        incarnation,
+        state,
+        since,
+        ...(reported === 'left' && { hasLeft: true }),
+      };
       members.push(record.member);
     }
     return members;

@@ -9,7 +9,7 @@ import type { LeaderContext } from './partition.ts';
 import type { ClaimAnswer, Messages, Responses, WantedPartition } from './wire/messages.ts';
 
 /**
- * Why a request has no response. `stopped`: the machine of the peer has refused the connection.
+ * Why a request has no response. `stopped`: the peer's machine or a firewall has refused it.
  * `unsent`: the transport had no room for the request, which says nothing about the peer.
  */
 export interface NoResponse {

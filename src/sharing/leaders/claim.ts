@@ -181,7 +181,7 @@ export class Claim {
 
   /** Asks one peer until it has answered, or its answer is not worth another attempt. */
   async #ask(peer: string): Promise<void> {
-    const { requests, clock } = this.#options;
+    const { requests, candidates, clock } = this.#options;
     const { number, copy, unreturnedAt } = this.#partition;
     const wanted = {
       partition: number,
@@ -204,7 +204,8 @@ export class Claim {
         if (failures === ATTEMPTS || !this.#waitsFor(peer)) break;
         await sleep(clock, RETRY_MS);
       } else {
-        await this.#note(peer, answer);
+        const mayBeFirewall = answer.result === 'stopped' && candidates.isRegistered(peer);
+        if (!mayBeFirewall) await this.#note(peer, answer);
         break;
       }
     }
@@ -299,11 +300,12 @@ export class Claim {
     return this.#isMissing(term.backup);
   }
 
-  /** Whether a peer has not answered, but is neither known to have stopped nor forgotten. */
+  /** Whether a peer has not answered, but is registered, or neither stopped nor forgotten. */
   #isMissing(peer: string): boolean {
-    if (this.#answered.has(peer)) return false;
-    const { all } = this.#options.membership;
-    return all.some(({ address, state }) => address === peer && state !== 'gone');
+    const { self, candidates, membership } = this.#options;
+    if (peer === self || this.#answered.has(peer)) return false;
+    if (candidates.isRegistered(peer)) return true;
+    return membership.all.some(({ address, state }) => address === peer && state !== 'gone');
   }
 
   /**

@@ -81,7 +81,9 @@ export class Confirmation {
     const gone = membership.all.filter(({ state }) => state === 'gone');
     const voters = new Set(candidates.addresses);
     voters.delete(self);
-    for (const { address } of gone) voters.delete(address);
+    for (const { address } of gone) {
+      if (!candidates.isRegistered(address)) voters.delete(address);
+    }
 
     // This instance has a vote, too.
     let missing = Math.ceil(voters.size / 2);
@@ -94,10 +96,11 @@ export class Confirmation {
     }
   }
 
-  /** A peer that refuses the connection has stopped, and so cannot take over either. */
+  /** An unregistered peer that refuses the connection has stopped, and cannot take over. */
   #ping(peer: string, onAnswer: () => void): void {
-    this.#context.protocol.request(peer, 'ping', {}).then(onAnswer, (error: unknown) => {
-      if (noResponseOf(error).result === 'stopped') onAnswer();
+    const { protocol, candidates } = this.#context;
+    protocol.request(peer, 'ping', {}).then(onAnswer, (error: unknown) => {
+      if (noResponseOf(error).result === 'stopped' && !candidates.isRegistered(peer)) onAnswer();
     });
   }
 

@@ -477,7 +477,7 @@ export class Leadership {
 
     const hint =
       'onFailure decides on their keys until one of them returns, is known to have stopped, ' +
-      'or peers.forgetAfter has passed';
+      'or has left etcd and peers.forgetAfter has passed';
     this.#logger.warn(
       { leader: term?.leader, backup: term?.backup, hint },
       'peers: the leader of a partition and its backup are unreachable',

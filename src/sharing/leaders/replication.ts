@@ -48,7 +48,7 @@ export class Replication {
     for (const partition of this.#options.partitions.all) {
       const { number, state } = partition;
       if (state.name !== 'leading') continue;
-      const wanted = this.#wantedBackup(number);
+      const wanted = this.#wantedBackup(number, state);
       const needsCopy = wanted !== undefined && wanted !== state.backup?.address;
 
       this.#sendToBackup(partition, state);
@@ -90,9 +90,18 @@ export class Replication {
     protocol.send(backup.address, 'replicate', message);
   }
 
-  /** Returns the highest other candidate that this instance can reach. */
-  #wantedBackup(number: number): string | undefined {
-    const { self, ranking, isCutOffFrom } = this.#options;
+  /**
+   * Returns the highest other candidate that this instance can reach. A backup that is absent, but
+   * still a registered candidate, stays: it may take over behind a firewall, while a new backup
+   * would confirm this leader.
+   */
+  #wantedBackup(number: number, { backup }: Leading): string | undefined {
+    const { self, ranking, candidates, isCutOffFrom } = this.#options;
+    const mayTakeOver = (peer: string): boolean =>
+      candidates.addresses.includes(peer) && candidates.isRegistered(peer);
+    const isAbsent = (peer: string): boolean => !ranking.isPresent(peer);
+    if (backup && isAbsent(backup.address) && mayTakeOver(backup.address)) return backup.address;
+
     const next = ranking.of(number).find((address) => address !== self);
     if (next === undefined || !isCutOffFrom(next)) return next;
     return ranking.highestOf(number, (address) => address !== self && !isCutOffFrom(address));
@@ -105,7 +114,7 @@ export class Replication {
     for (const partition of this.#options.partitions.all) {
       const { number, state } = partition;
       if (state.name !== 'leading' || state.backup?.address === peer) continue;
-      if (this.#wantedBackup(number) !== peer || !this.#options.isConfirmed(state)) continue;
+      if (this.#wantedBackup(number, state) !== peer || !this.#options.isConfirmed(state)) continue;
 
       const hasResponded = await this.#copy(partition, state, peer);
       if (!hasResponded) break;

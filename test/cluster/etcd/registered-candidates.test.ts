@@ -19,3 +19,17 @@ it('an instance that is cut off from etcd may not lead before the others replace
   b.relay.restore();
   await eventually('both are registered again', () => agree([a, b], ['a', 'b']));
 });
+
+it('an instance that withdraws is no candidate, but stays registered until it stops', async () => {
+  await using etcd = await startEtcd();
+  await using a = await startCandidate(etcd, 'a');
+  await using b = await startCandidate(etcd, 'b');
+  await eventually('both are registered', () => agree([a, b], ['a', 'b']));
+
+  b.candidates.isWithdrawn = true;
+  await eventually('it has withdrawn', () => agree([a], ['a']));
+  assert.equal(a.candidates.isRegistered('b'), true);
+
+  await b.candidates.stop();
+  await eventually('its registration has ended', () => !a.candidates.isRegistered('b'));
+});

@@ -136,6 +136,15 @@ describe('a claim without a hand-over', () => {
     assert.equal(await fleet.claim(fleet.first), 'unanswered');
   });
 
+  it('fails while a candidate that refuses connections is registered', async () => {
+    const fleet = new Fleet();
+    fleet.fourth.link = 'stopped';
+
+    assert.equal(await fleet.claim(fleet.first), 'unanswered');
+    fleet.registered = fleet.registered.slice(0, 3);
+    assert.equal(await fleet.claim(fleet.first), 'taken-over');
+  });
+
   it('fetches the counters from the backup', async () => {
     const fleet = new Fleet();
     const { first, second, third } = fleet;

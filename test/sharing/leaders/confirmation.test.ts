@@ -50,10 +50,12 @@ describe('a leader', () => {
     assert.equal(await new Fleet(2).isConfirmedByPings(CONFIRMED_MS), false);
   });
 
-  it('is confirmed by a backup that has stopped, and so cannot take over', async () => {
+  it('is confirmed by a refused connection only if its backup is not registered', async () => {
     const fleet = new Fleet(2);
     fleet.backup.link = 'stopped';
 
+    assert.equal(await fleet.isConfirmedByPings(), false);
+    fleet.registered = [fleet.leader.address];
     assert.equal(await fleet.isConfirmedByPings(), true);
   });
 });
@@ -79,13 +81,15 @@ describe('a leader that does not reach its backup', () => {
     assert.equal(await fleet.isConfirmedByPings(), false);
   });
 
-  it('leaves out candidates that are gone, but not those that only seem dead', async () => {
+  it('counts candidates that seem dead or gone for as long as they are registered', async () => {
     const fleet = new Fleet(4);
     fleet.reachOnly(1);
 
     fleet.at(2).memberState = 'dead';
     assert.equal(await fleet.isConfirmedByPings(), false);
     fleet.at(2).memberState = 'gone';
+    assert.equal(await fleet.isConfirmedByPings(), false);
+    fleet.registered = fleet.registered.toSpliced(2, 1);
     assert.equal(await fleet.isConfirmedByPings(), true);
   });
 });

@@ -352,6 +352,7 @@ it('without etcd, instances do not claim partitions that they may not hold', asy
     mayLead: true,
     mustAnswer: true,
     isWithdrawn: false,
+    isRegistered: (peer: string): boolean => etcd.addresses.includes(peer),
     renew: async () => true,
   };
   fleet.candidates = etcd;

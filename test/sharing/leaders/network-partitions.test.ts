@@ -110,6 +110,59 @@ describe('leader allows exactly the quota', () => {
   });
 });
 
+describe('leader behind firewalls that reject', () => {
+  function firewallsBetween(sides: readonly (readonly number[])[]): HistoryEvent[] {
+    return sides.map((from) => {
+      const to = sides.filter((side) => side !== from).flat();
+      return { ...SPLIT, do: 'one-way partition', from, to, rejects: true };
+    });
+  }
+
+  const splits = {
+    'two instances': [[0], [1]],
+    'all instances': [[0], [1], [2]],
+    'two instances and three': [
+      [0, 1],
+      [2, 3, 4],
+    ],
+  };
+  for (const [name, sides] of Object.entries(splits)) {
+    it(`allows exactly the quota if they separate ${name}`, async () => {
+      const all = sides.flat();
+      await assertExactQuota(all.length, [
+        ...requestsOf(3_000, QUOTA / 2, [0]),
+        ...firewallsBetween(sides),
+        ...requestsOf(SPLIT.at + 3_000, QUOTA, all),
+        ...requestsOf(25_000, 2 * QUOTA, all),
+        ...requestsOf(HEALED_AT, QUOTA, all),
+      ]);
+    });
+  }
+
+  it('leads again after it has withdrawn, if the other side crashes', async () => {
+    await assertExactQuota(2, [
+      ...firewallsBetween([[0], [1]]),
+      { at: 16_000, do: 'crash', on: 0, ms: 15_000 },
+      ...requestsOf(26_000, QUOTA + 1, [1]),
+    ]);
+  });
+});
+
+describe('leader decides on all keys', () => {
+  for (const [kind, afterMs] of [
+    ['crash', 7_000],
+    ['stop', 200],
+  ] as const) {
+    it(`${afterMs} ms after a ${kind}`, async () => {
+      await assertExactQuota(2, [
+        ...requestsOf(3_000, QUOTA / 2, [0]),
+        { at: 5_000, do: kind, on: 0, ms: 10_000 },
+        ...requestsOf(5_000 + afterMs, QUOTA, [1]),
+      ]);
+    });
+  }
+});
+
 it('leader keeps deciding within the quota if each instance has two broken links', async () => {
   const ring = [0, 1, 2, 3, 4].map((on): HistoryEvent => {
     return { ...SPLIT, do: 'one-way partition', from: [on], to: [(on + 1) % 5] };

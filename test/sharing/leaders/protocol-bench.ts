@@ -102,6 +102,7 @@ export class Instance {
       mayLead: true,
       mustAnswer: true,
       isWithdrawn: false,
+      isRegistered: (peer: string) => bench.registered.includes(peer),
       renew: async () => this.reachesEtcd,
     };
     const telemetry = silentTelemetry;

@@ -54,6 +54,10 @@ export class AnnouncedPeers implements Candidates {
     return this.#addresses;
   }
 
+  isRegistered(): boolean {
+    return false;
+  }
+
   /** There is no registration that could end. */
   async renew(): Promise<boolean> {
     return true;

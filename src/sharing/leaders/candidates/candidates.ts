@@ -20,6 +20,11 @@ export interface Candidates {
   readonly mustAnswer: boolean;
   /** Is set while peers cannot reach this instance, which is then no candidate. */
   isWithdrawn: boolean;
+  /**
+   * Whether a peer is registered in etcd, even as withdrawn, and has not said goodbye. Such a peer
+   * may be running although connections to it are refused, because firewalls refuse them, too.
+   */
+  isRegistered(peer: string): boolean;
   /** Renews the registration of this instance now, and resolves with whether that has worked. */
   renew(): Promise<boolean>;
 }

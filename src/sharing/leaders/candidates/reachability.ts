@@ -4,6 +4,8 @@
  * Candidates are the instances that may lead; one with broken links withdraws.
  */
 
+import type { MemberState } from '../../../cluster/cluster.ts';
+import { isPresent } from '../../../cluster/membership/swim-messages.ts';
 import type { LeaderContext } from '../partition.ts';
 import type { Report } from '../wire/messages.ts';
 import { REGISTRATION_MS } from './registered-candidates.ts';
@@ -86,9 +88,10 @@ export class Reachability {
 
   /** Looks at all links, and returns whether this instance should leave leading to others. */
   update(): boolean {
-    const { self, candidates, membership, clock } = this.#context;
+    const { self, candidates, clock } = this.#context;
     const now = clock.monotonic();
-    const states = new Map(membership.all.map(({ address, state }) => [address, state]));
+    const states = this.#states();
+    const present = new Map([...states].filter(([, state]) => isPresent(state)));
     const peers = candidates.addresses.filter(
       (address) => address !== self && states.get(address) !== 'gone',
     );
@@ -108,14 +111,29 @@ export class Reachability {
       if (now - heardAt >= this.#limitMs()) unheard.push(peer);
     }
     this.#unheard = unheard;
-    this.#reachesAll = !membership.peers.some(({ address }) => this.isCutOffFrom(address));
+    this.#reachesAll = !present.keys().some((address) => this.isCutOffFrom(address));
 
     const alive = peers.filter((peer) => states.get(peer) === 'alive');
     if (candidates.mustAnswer) {
-      return this.#isInMinority(peers) || this.#losesSeveralLinks() || this.#losesSingleLink(alive);
+      return (
+        this.#isInMinority(peers) ||
+        this.#losesSeveralLinks(present) ||
+        this.#losesSingleLink(alive)
+      );
     }
     // Without etcd, each side of a network partition leads, so only live peers count.
     return 2 * alive.filter((peer) => unheard.includes(peer)).length > alive.length;
+  }
+
+  /** Returns the peers' states. A registered peer that seems gone may be behind a firewall. */
+  #states(): ReadonlyMap<string, MemberState> {
+    const { membership, candidates } = this.#context;
+    return new Map(
+      membership.all.map(({ address, state }) => [
+        address,
+        state === 'gone' && candidates.isRegistered(address) ? 'alive' : state,
+      ]),
+    );
   }
 
   /** Of two equal sides, the side with the lowest address continues. */
@@ -132,17 +150,17 @@ export class Reachability {
    * that it reaches must have no broken link. Such peers never withdraw, so some leader remains,
    * and two faulty instances cannot move all load of a large fleet to the few that they reach.
    */
-  #losesSeveralLinks(): boolean {
-    const { membership, candidates } = this.#context;
+  #losesSeveralLinks(present: ReadonlyMap<string, MemberState>): boolean {
+    const { candidates } = this.#context;
     const limitMs = SEVERAL_LINKS_FACTOR * this.#limitMs();
     // A suspected peer may have crashed, so it neither begins a withdrawal nor ends one.
-    const lost = membership.peers
-      .filter(({ state }) => state === 'alive' || candidates.isWithdrawn)
-      .filter(({ address }) => this.#silenceMs(address) >= limitMs);
+    const lost = [...present]
+      .filter(([, state]) => state === 'alive' || candidates.isWithdrawn)
+      .filter(([address]) => this.#silenceMs(address) >= limitMs);
     if (lost.length < 2) return false;
 
-    const reached = membership.peers.filter(({ address }) => !this.isCutOffFrom(address));
-    const successors = reached.filter(({ address }) => this.#links.get(address)?.canLeadForAll);
+    const reached = [...present.keys()].filter((address) => !this.isCutOffFrom(address));
+    const successors = reached.filter((address) => this.#links.get(address)?.canLeadForAll);
     return successors.length > 0 && 2 * successors.length >= reached.length;
   }
 

@@ -22,6 +22,11 @@ export const REGISTRATION_MS = 5 * INTERVAL_MS;
 /** A registration is valid for this part of its time here, because clocks may differ in speed. */
 const SAFE_PART = 0.9;
 const TIMEOUT_MS = 1_000;
+/**
+ * An instance that has withdrawn registers with this suffix after its address. It is no candidate,
+ * but its peers see that it still runs, and so do not start its counters again from zero.
+ */
+const WITHDRAWN = '/withdrawn';
 
 /**
  * The instances that are registered in etcd may lead: all instances agree on them, so a network
@@ -34,6 +39,10 @@ export class RegisteredCandidates implements Candidates {
   readonly #options: RegisteredCandidatesOptions;
   readonly #log: OutageLog;
   #addresses: readonly string[] = [];
+  /** The names of all registrations, including those of instances that have withdrawn. */
+  #names: ReadonlySet<string> = new Set();
+  /** The names under which this instance may be registered. */
+  readonly #ownNames = new Set<string>();
   /** The monotonic time until which the registration is certainly valid. */
   #validUntil = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
@@ -58,6 +67,13 @@ export class RegisteredCandidates implements Candidates {
     return !this.isWithdrawn && this.#options.clock.monotonic() < this.#validUntil;
   }
 
+  isRegistered(peer: string): boolean {
+    if (!this.#names.has(peer) && !this.#names.has(peer + WITHDRAWN)) return false;
+    return !this.#options.membership.all.some(
+      ({ address, hasLeft }) => hasLeft && address === peer,
+    );
+  }
+
   /** Resolves when this instance is registered, or etcd is unavailable. */
   async start(): Promise<void> {
     this.#timer = this.#options.clock.every(INTERVAL_MS, () => void this.#renew());
@@ -69,15 +85,16 @@ export class RegisteredCandidates implements Candidates {
     this.#timer?.cancel();
     this.#timer = undefined;
     await this.#renewing;
-    await this.#unregister();
+    this.#validUntil = Number.NEGATIVE_INFINITY;
+    for (const name of this.#ownNames) await this.#unregister(name);
   }
 
-  async #unregister(): Promise<void> {
-    const { store, membership, clock } = this.#options;
-    this.#validUntil = Number.NEGATIVE_INFINITY;
+  async #unregister(name: string): Promise<void> {
+    const { store, clock } = this.#options;
+    this.#ownNames.delete(name);
 
     // If this fails, the registration expires.
-    const left = store.leave(membership.self.address);
+    const left = store.leave(name);
     await withDeadline(clock, TIMEOUT_MS, left, noReply).catch(() => {});
   }
 
@@ -98,24 +115,31 @@ export class RegisteredCandidates implements Candidates {
     const { store, membership, clock } = this.#options;
     // An instance that no peer can reach must not lead.
     if (!membership.isReached && membership.peers.length > 0) return;
-    if (this.isWithdrawn) {
-      if (clock.monotonic() < this.#validUntil) await this.#unregister();
-      return;
-    }
+    const { isWithdrawn } = this;
+    const name = membership.self.address + (isWithdrawn ? WITHDRAWN : '');
+    this.#ownNames.add(name);
+    if (isWithdrawn) this.#validUntil = Number.NEGATIVE_INFINITY;
 
     const sentAt = clock.monotonic();
     try {
-      const reply = store.beat(membership.self.address, REGISTRATION_MS);
+      const reply = store.beat(name, REGISTRATION_MS);
       const { addresses } = await withDeadline(clock, TIMEOUT_MS, reply, noReply);
-      this.#validUntil = sentAt + REGISTRATION_MS * SAFE_PART;
+      this.#names = new Set(addresses);
+      // An instance that has withdrawn keeps watching its links to the same candidates.
+      if (!isWithdrawn) {
+        this.#validUntil = sentAt + REGISTRATION_MS * SAFE_PART;
 
-      // The ranking is updated whenever the array is replaced.
-      const sorted = [...addresses].sort();
-      if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;
+        // The ranking is updated whenever the array is replaced.
+        const sorted = addresses.filter((each) => !each.endsWith(WITHDRAWN)).sort();
+        if (sorted.join() !== this.#addresses.join()) this.#addresses = sorted;
+      }
       this.#log.works();
     } catch (error) {
       this.#log.failed(error);
     }
+
+    // The former name goes last, so that peers never find this instance without a registration.
+    for (const former of this.#ownNames) if (former !== name) await this.#unregister(former);
   }
 }
 

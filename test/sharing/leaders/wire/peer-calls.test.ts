@@ -61,6 +61,7 @@ describe('with etcd, a call to a leader whose backup pauses', () => {
       mayLead: true,
       mustAnswer: true,
       isWithdrawn: false,
+      isRegistered: (peer: string): boolean => etcd.addresses.includes(peer),
       renew: async () => true,
     };
     fleet.candidates = etcd;
