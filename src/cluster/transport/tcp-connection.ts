@@ -282,7 +282,13 @@ export class TcpConnection {
   #replaceIfSilent(maxSilenceMs: number): void {
     if (this.#unacknowledgedSince === undefined) return;
     const silenceMs = this.#options.clock.monotonic() - this.#unacknowledgedSince;
-    if (silenceMs >= maxSilenceMs) this.#broke('the peer is silent');
+    if (silenceMs < maxSilenceMs) return;
+
+    // After a normal close, the kernel would deliver the unsent messages when the network heals,
+    // and the peer would take their age for a difference of the clocks. A reset discards them.
+    // A socket that is already closing cannot be reset.
+    if (this.#socket?.writable) this.#socket.resetAndDestroy();
+    this.#broke('the peer is silent');
   }
 
   /** Everything that is sent in one turn of the event loop goes out in one write. */

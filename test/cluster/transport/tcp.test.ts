@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { codeOf } from '../../../src/core/errors.ts';
 import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
@@ -95,6 +96,23 @@ describe('messages over TCP', () => {
     await eventually('the instance reconnects', () => accepted.length === 2);
   });
 
+  for (const [event, ending] of [
+    ['is replaced', 'ECONNRESET'],
+    ['closes at a shutdown', 'end'],
+  ]) {
+    it(`are followed by ${ending} when their connection ${event}`, async () => {
+      instance.transport.send(address, Buffer.from('x'));
+      await eventually('the message arrives', () => (accepted[0]?.resume().bytesRead ?? 0) > 19);
+      const ended = new Promise((resolve) => {
+        accepted[0]?.on('end', () => resolve('end')).on('error', (error) => resolve(codeOf(error)));
+      });
+
+      if (event === 'is replaced') clock.advance(4_500);
+      else await instance.transport.stop();
+      assert.equal(await ended, ending);
+    });
+  }
+
   it('use one connection as long as the peer sends acknowledgments', async () => {
     const other = await startInstance(network('tcp', { clock }));
     let connections = 0;
@@ -184,8 +202,7 @@ describe('messages over TCP', () => {
       clock.advance(1_000);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    const closed = new Promise((resolve) => accepted[0]?.resume().on('close', resolve));
-    await closed;
+    await eventually('the connection is closed', () => accepted[0]?.resume().closed === true);
     await other.transport.stop();
   });
 });
