@@ -17,8 +17,11 @@ const DIRECT_TICKS = 2;
 const INDIRECT_PINGS = 3;
 /** Maximum number of pending pings for other members. The oldest are dropped. */
 const MAX_RELAYED = 256;
-/** Number of consecutive probes with a response over TCP only that causes a warning. */
-const MAX_TCP_ONLY = 5;
+/**
+ * This many probes of running peers without any ack cause a warning. Packet loss alone rarely
+ * causes such a long series.
+ */
+const MAX_MISSING_ACKS = 15;
 /** About this many members ping a suspect directly, in a cluster of any size. */
 const MAX_VERIFYING = 256;
 
@@ -63,7 +66,7 @@ export class FailureDetector {
   #probe: Probe | undefined;
   #sequence: number;
   #phase: number;
-  #tcpOnly = 0;
+  #missingAcks = 0;
 
   constructor(options: FailureDetectorOptions) {
     this.#options = options;
@@ -159,8 +162,8 @@ export class FailureDetector {
     const probe = this.#probe;
     if (probe === undefined) return;
     const { record, incarnation, isAcknowledged, hasResponded } = probe;
-    if (isAcknowledged || (!hasResponded && this.#hasResponded(probe))) this.#tcpOnly = 0;
-    else if (hasResponded) this.#countTcpOnly(record);
+    if (isAcknowledged) this.#missingAcks = 0;
+    else if (hasResponded || this.#hasResponded(probe)) this.#countMissingAck(record);
     else if (record.incarnation === incarnation) this.#options.suspicion.suspect(record);
   }
 
@@ -168,13 +171,12 @@ export class FailureDetector {
     return isAcknowledged || record.lastSeen >= startedAt;
   }
 
-  #countTcpOnly({ address }: MemberRecord): void {
-    if (++this.#tcpOnly !== MAX_TCP_ONLY) return;
-    this.#options.logger.warn(
-      { peer: address },
-      'peers: responses arrive over TCP but not over UDP, ' +
-        'check whether a firewall blocks UDP on the port of peers.listen',
-    );
+  #countMissingAck({ address }: MemberRecord): void {
+    if (++this.#missingAcks !== MAX_MISSING_ACKS) return;
+    const hint =
+      'check whether a firewall blocks the port of peers.listen in either direction ' +
+      '(with peers.transport: udp, open it for both TCP and UDP)';
+    this.#options.logger.warn({ peer: address, hint }, 'peers: running peers do not answer pings');
   }
 
   /** Any message of the suspect ends the suspicion, so the sequence number is not needed. */
@@ -193,6 +195,8 @@ export class FailureDetector {
   }
 
   acknowledged(from: Peer, sequence: number): void {
+    // Even a late ack shows that messages pass in both directions.
+    this.#missingAcks = 0;
     const probe = this.#probe;
     if (probe?.sequence === sequence && probe.record.address === from.address) {
       probe.isAcknowledged = true;
