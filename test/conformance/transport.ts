@@ -92,7 +92,7 @@ export function transportConformance(name: string, make: () => Promise<Network>)
 
     it('delivers messages of any size, unchanged, in both directions', async () => {
       const { maxMessage } = a.transport;
-      for (const size of [1, 2, 255, 256, 1_000, 1_399, maxMessage - 1, maxMessage]) {
+      for (const size of [1, 2, 255, 256, 1_000, maxMessage - 1, maxMessage]) {
         const text = Array.from({ length: size }, (_, i) =>
           String.fromCharCode((i * 7 + size) & 255),
         ).join('');

@@ -15,9 +15,10 @@ import type { Transport, TransportHandler } from './transport.ts';
 import { MAX_REQUEST } from './transport.ts';
 
 /**
- * Fits into the smallest common MTU, 1,500 bytes minus tunnels and headers, to avoid fragmentation.
+ * The maximum bytes of a message. With the headers of IPv6 (40 bytes) and UDP (8 bytes), it fits an
+ * MTU of 1,280, which some VPNs have. Larger datagrams become fragments, which firewalls may drop.
  */
-export const MAX_PACKET = 1_400;
+export const MAX_PACKET = 1_232;
 /** Maximum number of bytes waiting for space in the socket buffer of the kernel. */
 const MAX_UNSENT_BYTES = 1024 ** 2;
 const RECEIVE_BUFFER = 4 * 1024 ** 2;

@@ -15,18 +15,18 @@ transportConformance('udp', async () => network('udp'));
 if (HAS_IPV6) transportConformance('udp over IPv6', async () => network('udp', {}, [], '::1'));
 
 describe('udp', () => {
-  it('sends 1,400 bytes in one packet and rejects larger ones', async () => {
+  it('sends packets that fit an MTU of 1,280, and rejects larger ones', async () => {
     const rejections: PeerRejection[] = [];
     const instance = await startInstance(network('udp', {}, rejections));
-    assert.equal(instance.transport.maxMessage, 1_400);
+    assert.equal(instance.transport.maxMessage, 1_232);
     const socket = createSocket('udp4');
     const [port, ip] = [Number(/\d+$/.exec(instance.address)?.[0]), '127.0.0.1'];
     await eventually('both messages arrive', () => {
-      socket.send(Buffer.alloc(1_401), port, ip);
-      socket.send(Buffer.alloc(1_400), port, ip);
+      socket.send(Buffer.alloc(1_233), port, ip);
+      socket.send(Buffer.alloc(1_232), port, ip);
       return rejections.includes('too_large') && instance.inbox.messages.length > 0;
     });
-    assert.ok(instance.inbox.messages.every((text) => text.length === 1_400));
+    assert.ok(instance.inbox.messages.every((text) => text.length === 1_232));
     socket.close();
     await instance.transport.stop();
   });
