@@ -22,6 +22,8 @@ export class DnsServer {
   readonly records = new Map<string, readonly string[]>();
   /** Set to answer all queries with SERVFAIL. */
   fails = false;
+  /** Names whose queries get SERVFAIL. */
+  readonly failing = new Set<string>();
   /** Names whose queries get no response. */
   readonly silent = new Set<string>();
   /** Number of queries so far. */
@@ -61,11 +63,10 @@ export class DnsServer {
     const name = labels.join('.').toLowerCase();
     if (this.silent.has(name)) return undefined;
     const addresses = this.records.get(name);
-    const answers = this.fails
-      ? []
-      : (addresses ?? []).filter((address) => type === typeOf(address));
+    const fails = this.fails || this.failing.has(name);
+    const answers = fails ? [] : (addresses ?? []).filter((address) => type === typeOf(address));
     const lookupCode = addresses === undefined ? NAME_ERROR : NO_ERROR;
-    const code = this.fails ? SERVER_FAILURE : lookupCode;
+    const code = fails ? SERVER_FAILURE : lookupCode;
 
     const head = Buffer.alloc(HEADER_BYTES);
     query.copy(head, 0, 0, 2);
@@ -129,12 +130,20 @@ function v6Bytes(address: string): Buffer {
 
 /**
  * The start of a command that runs a program with this name server, in a mount namespace with its
- * own `/etc/resolv.conf`. Needs root.
+ * own `/etc/resolv.conf` and `/etc/nsswitch.conf`. Needs root.
  */
-export function usingNameServer(t: TestContext, address: string): readonly string[] {
+export function usingNameServer(
+  t: TestContext,
+  address: string,
+  { search = '.', sources = 'files dns' } = {},
+): readonly string[] {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-dns-'));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
-  const file = join(directory, 'resolv.conf');
-  writeFileSync(file, `nameserver ${address}\noptions timeout:1 attempts:1\n`);
-  return ['unshare', '-m', 'sh', '-c', 'mount --bind "$0" /etc/resolv.conf && exec "$@"', file];
+  const settings = `nameserver ${address}\nsearch ${search}\noptions timeout:1 attempts:1\n`;
+  writeFileSync(join(directory, 'resolv.conf'), settings);
+  writeFileSync(join(directory, 'nsswitch.conf'), `hosts: ${sources}\n`);
+  const mounts = ['resolv.conf', 'nsswitch.conf'].map(
+    (file) => `mount --bind "$0/${file}" /etc/${file}`,
+  );
+  return ['unshare', '-m', 'sh', '-c', `${mounts.join(' && ')} && exec "$@"`, directory];
 }

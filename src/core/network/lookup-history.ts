@@ -1,8 +1,7 @@
 /** Remembers how the recent DNS lookups of a name have failed. */
 import type { Clock } from '../clock.ts';
+import { confirmMiss, isMiss } from './confirm-miss.ts';
 
-/** A miss is the answer that a name does not exist, or has no records of the requested type. */
-const MISS_CODES: ReadonlySet<unknown> = new Set(['ENOTFOUND', 'ENODATA']);
 /** The number of misses in a row after which a name is gone. */
 const MISSES_UNTIL_GONE = 4;
 /**
@@ -15,14 +14,14 @@ const SLOW_FAILURE_MS = 500;
 
 /** Distinguishes a name that no longer exists from a name whose name server fails. */
 export class LookupHistory {
-  /** Whether four lookups in a row were misses, and no lookup has succeeded since. */
+  /** Whether four lookups in a row were confirmed misses, and no lookup has succeeded since. */
   isGone = false;
   /** Whether the last lookup has failed after a long wait. */
   isSilent = false;
   readonly #clock: Clock;
   #misses = 0;
-  /** The time of the last miss that was counted, in monotonic milliseconds. */
-  #missedAt = 0;
+  /** The time of the last miss that was checked, in monotonic milliseconds. */
+  #missedAt = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -38,19 +37,18 @@ export class LookupHistory {
       this.#misses = 0;
       return result;
     } catch (error) {
-      const now = this.#clock.monotonic();
-      this.isSilent = now - startedAt >= SLOW_FAILURE_MS;
-      const isMiss = error instanceof Error && 'code' in error && MISS_CODES.has(error.code);
-      if (isMiss) this.#countMiss(now);
+      if (isMiss(error)) await this.#countMiss(error);
       else this.#misses = 0;
+      this.isSilent = this.#clock.monotonic() - startedAt >= SLOW_FAILURE_MS;
       throw error;
     }
   }
 
-  #countMiss(now: number): void {
-    if (this.#misses > 0 && now - this.#missedAt < MIN_MISS_DISTANCE_MS) return;
+  async #countMiss(miss: NodeJS.ErrnoException): Promise<void> {
+    const now = this.#clock.monotonic();
+    if (this.isGone || now - this.#missedAt < MIN_MISS_DISTANCE_MS) return;
     this.#missedAt = now;
-    this.#misses++;
+    this.#misses = (await confirmMiss(miss)) ? this.#misses + 1 : 0;
     if (this.#misses >= MISSES_UNTIL_GONE) this.isGone = true;
   }
 }
