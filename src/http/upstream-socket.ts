@@ -8,6 +8,12 @@ import { framesOf, reasonOf } from '../core/errors.ts';
 import { formatDuration } from '../core/units.ts';
 import type { UpstreamClientOptions } from './upstream-client.ts';
 
+/**
+ * After this much silence, the kernel sends ten probes, one per second. A server that has lost
+ * power is thus noticed after 25 s, while its requests may still be repeated (see attempts.ts).
+ */
+const TCP_KEEP_ALIVE_MS = 15_000;
+
 /** The address of an upstream server, with the options of its sockets. */
 export type Origin = ReturnType<typeof originOf>;
 
@@ -35,9 +41,6 @@ export function originOf({
     path: socketPath(origin),
     lookup: address?.lookup,
     noDelay: true,
-    // Finds out within a minute that a server has lost power while it works on a request.
-    keepAlive: true,
-    keepAliveInitialDelay: 30_000,
     ALPNProtocols: ['http/1.1'],
     rejectUnauthorized: verify,
     servername: serverNameOf(servername),
@@ -73,6 +76,7 @@ export function openSocket(
   socket.once(isSecure ? 'secureConnect' : 'connect', () => {
     isEstablished = true;
     timer.cancel();
+    socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
     established();
   });
   socket.on('error', (error) => failed(socketError(error)));

@@ -1,26 +1,55 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { systemClock } from '../../src/core/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
 import { echo, startUpstream } from '../proxy/helpers.ts';
+import { eventually } from '../support/eventually.ts';
+import { withoutLinux } from '../support/machine.ts';
 
 const CONNECT_TIMEOUT_MS = 20;
 
-test('a connection accepted while the event loop was blocked does not time out', async (t) => {
-  const upstream = await startUpstream(t, echo);
-  const origin = originOf({
-    origin: upstream.origin,
+function originAt(origin: string, connectTimeoutMs: number) {
+  return originOf({
+    origin,
     addresses: () => 1,
     maxAgeMs: () => 60_000,
     keepAlive: true,
     maxConnections: 1,
     maxConnectionsPerClient: undefined,
-    connectTimeoutMs: CONNECT_TIMEOUT_MS,
+    connectTimeoutMs,
     tls: undefined,
   });
+}
+
+test('keepalive notices a dead host while requests may be repeated', {
+  skip: withoutLinux,
+}, async (t) => {
+  const upstream = await startUpstream(t, echo);
+  const ignore = (): void => {};
+  const socket = openSocket(originAt(upstream.origin, 60_000), {}, systemClock, ignore, ignore);
+  t.after(() => socket.destroy());
+  await once(socket, 'connect');
+
+  const [from, to] = [socket.localPort, socket.remotePort].map((port) =>
+    port?.toString(16).padStart(4, '0'),
+  );
+  // Timer 2 is that of keepalive. Its remaining time follows, in hundredths of a second.
+  const row = new RegExp(`:${from} \\w+:${to} 01 \\S+ 02:(\\w+)`, 'i');
+  const remaining = await eventually(
+    'keepalive',
+    () => row.exec(readFileSync('/proc/net/tcp', 'utf8'))?.[1],
+  );
+  const probingSeconds = 10;
+  assert.ok(Number.parseInt(remaining, 16) / 100 + probingSeconds <= 25);
+});
+
+test('a connection accepted while the event loop was blocked does not time out', async (t) => {
+  const upstream = await startUpstream(t, echo);
+  const origin = originAt(upstream.origin, CONNECT_TIMEOUT_MS);
   const errors: SocketError[] = [];
   const failed = (error: SocketError): void => void errors.push(error);
 
