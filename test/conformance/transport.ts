@@ -125,7 +125,8 @@ export function transportConformance(name: string, make: () => Promise<Network>)
         'nonsense',
         '127.0.0.1:0',
         '127.0.0.1:99999',
-        'no-such-host.invalid:7',
+        // A name with an empty label fails without a query to a name server.
+        'no-such-host..invalid:7',
         '[::1',
         '127.0.0.1:9',
       ]) {

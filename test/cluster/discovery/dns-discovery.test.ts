@@ -123,7 +123,8 @@ it('a name that does not exist causes a warning and does not delay the start', a
     warn: (_fields: object, message: string) => void warnings.push(message),
   };
   const discovery = new DnsDiscovery({
-    name: 'missing.invalid',
+    // A name with an empty label fails without a query to a name server.
+    name: 'missing..invalid',
     port: 1,
     clock: systemClock,
     logger,
@@ -133,6 +134,6 @@ it('a name that does not exist causes a warning and does not delay the start', a
   await discovery.start(() => assert.fail('the name has no addresses'));
   await eventually('a warning', () => warnings.length > 0);
   assert.deepEqual(warnings, [
-    'peers: DNS lookup of missing.invalid failed, keeping the last known addresses',
+    'peers: DNS lookup of missing..invalid failed, keeping the last known addresses',
   ]);
 });

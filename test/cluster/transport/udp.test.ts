@@ -83,8 +83,9 @@ describe('a transport that cannot listen', () => {
         cannot(/192\.0\.2\.1:\d+: not an address of this machine/),
       );
       await assert.rejects(
-        start('no-such-host.invalid', 7_946),
-        cannot(/no-such-host\.invalid:7946: .*/),
+        // A name with an empty label fails without a query to a name server.
+        start('no-such-host..invalid', 7_946),
+        cannot(/no-such-host\.\.invalid:7946: .*/),
       );
       await instance.transport.stop();
     });

@@ -30,7 +30,7 @@ interface Report {
 
 const CAUSES: Readonly<Record<string, { readonly error: string; readonly cause: RegExp }>> = {
   refused: { error: 'upstream_unreachable', cause: /^connect ECONNREFUSED 127\.0\.0\.1:9$/ },
-  unknown: { error: 'upstream_unreachable', cause: /^getaddrinfo E\w+ nowhere\.invalid$/ },
+  unknown: { error: 'upstream_unreachable', cause: /^getaddrinfo E\w+ nowhere\.\.invalid$/ },
   untrusted: { error: 'upstream_unreachable', cause: /^unable to verify the first certificate$/ },
   closing: { error: 'upstream_lost', cause: /^connection closed before the response$/ },
   breaking: {
@@ -75,7 +75,8 @@ describe('a failed upstream', () => {
     const secure = createTlsServer(identity, (_request, response) => response.end('secure'));
     const upstreams: Record<string, object> = {
       refused: { servers: ['http://127.0.0.1:9'] },
-      unknown: { servers: ['http://nowhere.invalid'], connectTimeout: '10s' },
+      // A name with an empty label fails without a query to a name server.
+      unknown: { servers: ['http://nowhere..invalid'], connectTimeout: '10s' },
       untrusted: { servers: [`https://${await listen(secure)}`], tls: { ca } },
       closing: { servers: [await respondWith('')] },
       breaking: {

@@ -45,12 +45,12 @@ describe('a failed request is logged with cause, server and hint', () => {
   });
 
   test('unknown host name', async (t) => {
-    // An unreachable resolver causes EAI_AGAIN.
     const { cause, hint } = await errorOf(t, {
-      servers: ['http://nowhere.invalid'],
+      // A name with an empty label fails without a query to a name server.
+      servers: ['http://nowhere..invalid'],
       upstream: { connectTimeoutMs: 4_000 },
     });
-    assert.match(cause, /^getaddrinfo E(NOTFOUND|AI_AGAIN) nowhere\.invalid$/);
+    assert.match(cause, /^getaddrinfo E(NOTFOUND|AI_AGAIN) nowhere\.\.invalid$/);
     assert.ok(hint);
   });
 

@@ -54,7 +54,8 @@ test('the address of this machine that discovery lists is its own', async (t) =>
 test('otherwise, it is an address that peers may reach, even if discovery fails', async () => {
   for (const discovery of [
     { hosts: [{ host: '203.0.113.9', port: 7946 }] },
-    { dns: { name: 'none.invalid', port: 7946 } },
+    // A name with an empty label fails without a query to a name server.
+    { dns: { name: 'none..invalid', port: 7946 } },
     { registry: 'redis' },
   ]) {
     const peers = { ...peersOf({ discovery: { dns: 'a' } }), discovery } as unknown as PeersConfig;
