@@ -16,6 +16,8 @@ export interface BrowserPage extends AsyncDisposable {
 export async function startBrowser(): Promise<Browser> {
   // Chromium's sandbox does not support root.
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
+  // Chromium would otherwise look up the services of its maker.
+  args.push('--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.*');
   return chromium.launch({ executablePath: requireServer('chromium'), args, timeout: PATIENCE_MS });
 }
 

@@ -79,7 +79,7 @@ describe('sticky', { concurrency: true }, () => {
   });
 
   test('with weights, servers get their share of the keys', () => {
-    const servers = ['http://a', 'http://b'];
+    const servers = ['http://127.0.0.1:1', 'http://127.0.0.1:2'];
     const options = { ...UPSTREAM, name: 'main', servers, weights: [3, 1], sticky: HEADER };
     const streams = new StreamLimits(SERVER);
     const deps = { clock: systemClock, random: seededRandom(1), logger: silentLogger, streams };
@@ -88,7 +88,7 @@ describe('sticky', { concurrency: true }, () => {
       { length: 4_000 },
       (_, i) => upstream.pick(0, undefined, `user-${i}`)?.entry.origin,
     );
-    const share = picked.filter((origin) => origin === 'http://a').length / picked.length;
+    const share = picked.filter((origin) => origin === servers[0]).length / picked.length;
     assert.ok(share > 0.72 && share < 0.78, String(share));
   });
 
