@@ -3,7 +3,7 @@
  * `node:http`, because gRPC would add 37 packages for a few calls.
  */
 import assert from 'node:assert/strict';
-import type { Agent } from 'node:http';
+import type { Agent, ClientRequest } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { expiredOn } from '../../config/pem-files.ts';
@@ -12,6 +12,7 @@ import { afterTimeout } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { Agent as PlainAgent, request } from '../../core/network/http.ts';
+import { StoreLookups } from '../../core/network/store-lookups.ts';
 
 /** Endpoints, credentials and TLS settings. */
 export interface EtcdAccess {
@@ -80,6 +81,7 @@ const MS_PER_SECOND = 1_000;
 export class EtcdClient {
   #access: EtcdAccess;
   readonly #clock: Clock;
+  readonly #lookups: StoreLookups;
   readonly #timeoutMs: number;
   readonly #onFailure: (() => void) | undefined;
   #session: Session | undefined;
@@ -90,6 +92,7 @@ export class EtcdClient {
   constructor({ access, clock, timeoutMs = DEFAULT_TIMEOUT_MS, onFailure }: EtcdClientOptions) {
     this.#access = access;
     this.#clock = clock;
+    this.#lookups = new StoreLookups(clock);
     this.#timeoutMs = timeoutMs;
     this.#onFailure = onFailure;
   }
@@ -233,9 +236,10 @@ export class EtcdClient {
   ): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const headers = token === undefined ? {} : { authorization: token };
-      const sent = request(
+      const lookup = this.#lookups.forAttempt(() => !sent.destroyed);
+      const sent: ClientRequest = request(
         `${endpoint}/v3/${method}`,
-        { method: 'POST', agent, headers },
+        { method: 'POST', agent, headers, lookup },
         (response) => {
           text(response).then(parseReply).then(resolve, reject);
         },

@@ -1,9 +1,10 @@
 /** Provides the addresses for new connections to an upstream, also while DNS is slow or down. */
-import type { LookupAddress, LookupOptions, SrvRecord } from 'node:dns';
+import type { LookupAddress, SrvRecord } from 'node:dns';
 import { lookup as resolve } from 'node:dns/promises';
 import type { LookupFunction } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
+import { answerLookup } from '../../core/network/answer-lookup.ts';
 import { queueLookup } from '../../core/network/dns-names.ts';
 import { LookupHistory } from '../../core/network/lookup-history.ts';
 import type { ServerAddress } from '../../http/upstream-client.ts';
@@ -60,14 +61,4 @@ export function lookUpAgain(
       (error: NodeJS.ErrnoException) => callback(error, ''),
     );
   };
-}
-
-/** Passes addresses to the callback of `net.connect`, in the form that it has asked for. */
-export function answerLookup(
-  found: readonly LookupAddress[],
-  { all }: LookupOptions,
-  callback: Parameters<LookupFunction>[2],
-) {
-  if (all === true) callback(null, [...found]);
-  else callback(null, found[0]?.address ?? '', found[0]?.family);
 }

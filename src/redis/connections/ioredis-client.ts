@@ -9,12 +9,14 @@ import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
+import { StoreLookups } from '../../core/network/store-lookups.ts';
 import type { Random } from '../../core/random.ts';
 import { reoptimizeStringMethods } from '../../core/string-methods.ts';
 import type { LuaScript } from '../lua-script.ts';
 import { MAX_RECONNECT_MS, retryPauseMs } from '../recovery-timing.ts';
 import { failureOf, replyIn } from '../redis-errors.ts';
 import { maxWaitMs } from '../timed-runner.ts';
+import type { ConnectorOptions } from './server-connector.ts';
 import { ServerConnector } from './server-connector.ts';
 
 // Loading ioredis has slowed down every string method of the process.
@@ -133,9 +135,10 @@ export function maxSilenceMs(timeoutMs: number): number {
  * Settings that report failures immediately and never retry a command that may have been executed,
  * because a check could then be charged twice. By default, ioredis queues and retries commands.
  */
-export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptions) {
+export function strictOptions({ timeoutMs, clientName, access, clock }: ConnectionOptions) {
   return {
     Connector: ServerConnector,
+    lookups: new StoreLookups(clock),
     connectionName: clientName,
     connectTimeout: CONNECT_TIMEOUT_MS,
     socketTimeout: maxSilenceMs(timeoutMs),
@@ -146,7 +149,7 @@ export function strictOptions({ timeoutMs, clientName, access }: ConnectionOptio
     enableOfflineQueue: false,
     enableAutoPipelining: false,
     ...defined(access),
-  } satisfies RedisOptions;
+  } satisfies RedisOptions & ConnectorOptions;
 }
 
 /**

@@ -3,20 +3,27 @@
  * including the short-lived sockets with which ioredis reads the slot map. Only the socket to the
  * primary that sentinels have named is opened elsewhere, in `sentinels.ts`.
  */
-import type { Socket } from 'node:net';
+import type { LookupFunction, Socket } from 'node:net';
 import { connect as connectTcp } from 'node:net';
 import type { ConnectionOptions as TlsOptions } from 'node:tls';
 import { connect as connectTls } from 'node:tls';
 import type { RedisOptions } from 'ioredis';
 import { AbstractConnector } from 'ioredis';
 import { serverNameOf } from '../../config/addresses.ts';
+import type { StoreLookups } from '../../core/network/store-lookups.ts';
+
+/** What the connectors of Sluice need besides the options of ioredis, which passes it on. */
+export interface ConnectorOptions {
+  readonly lookups: StoreLookups;
+}
 
 /** The options of a client, in which ioredis has filled in its defaults. */
-type ClientOptions = RedisOptions & {
-  readonly host: string;
-  readonly port: number;
-  readonly disconnectTimeout: number;
-};
+type ClientOptions = RedisOptions &
+  ConnectorOptions & {
+    readonly host: string;
+    readonly port: number;
+    readonly disconnectTimeout: number;
+  };
 
 /** Replaces the connector of ioredis, which sends no server name and misses errors of sockets. */
 export class ServerConnector extends AbstractConnector {
@@ -34,7 +41,8 @@ export class ServerConnector extends AbstractConnector {
     await new Promise((resolve) => process.nextTick(resolve));
     if (!this.connecting) throw new Error('Connection is closed.');
 
-    const socket = openSocket(this.#options);
+    const lookup = this.#options.lookups.forAttempt(() => socket.writable);
+    const socket: Socket = openSocket(this.#options, lookup);
     this.stream = socket;
     ignoreFurtherErrors(socket);
     // ioredis reports this error if the socket has failed before ioredis listens to it.
@@ -45,10 +53,13 @@ export class ServerConnector extends AbstractConnector {
   }
 }
 
-function openSocket({ host, port, family, path, tls }: ClientOptions): Socket {
+function openSocket(
+  { host, port, family, path, tls }: ClientOptions,
+  lookup: LookupFunction,
+): Socket {
   if (path) return tls ? connectTls({ path, ...tls }) : connectTcp({ path });
 
-  const address = { host, port, family };
+  const address = { host, port, family, lookup };
   return tls ? connectTls({ ...address, ...tlsOptionsFor(host, tls) }) : connectTcp(address);
 }
 
