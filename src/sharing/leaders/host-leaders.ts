@@ -59,7 +59,7 @@ class HostedLeaders implements HostedStrategy {
       channel: peers.channel(sharing),
       timeoutMs: peers.config.timeoutMs,
       // Instances behind a network partition still use their shares of a limit.
-      liveInstances: () => Math.max(peers.fleetSize, candidates?.addresses.length ?? 0),
+      liveInstances: () => Math.max(peers.fleetSize, candidates?.size ?? 0),
     });
     this.strategy = this.#leaders.strategy;
 

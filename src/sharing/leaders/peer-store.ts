@@ -22,6 +22,7 @@ import type {
 } from '../remote/counter-store.ts';
 import { PROBE_POLICY } from '../remote/counter-store.ts';
 import type { CounterView } from '../strategy.ts';
+import type { Candidates } from './candidates/candidates.ts';
 import { LAST_WITHDRAWAL_MS } from './candidates/reachability.ts';
 import type { Leadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
@@ -39,6 +40,8 @@ export interface PeerStoreOptions {
   readonly link: PeerLink;
   /** Knows the leader of each partition, and makes this instance the leader when it should be. */
   readonly leadership: Pick<Leadership, 'leads' | 'claim' | 'leaderOf' | 'redirected' | 'verify'>;
+  /** With `leader`, the instances that are registered in etcd. */
+  readonly candidates?: Candidates | undefined;
   /** The counters on this instance. */
   readonly ledger: Ledger;
   readonly clock: Clock;
@@ -86,6 +89,7 @@ export class PeerStore implements CounterStore {
       timeoutMs,
       answer: (call) => this.#answerPeer(call),
       verify: (address) => leadership.verify(address),
+      isRegistered: (address) => options.candidates?.isRegistered(address) === true,
     });
   }
 

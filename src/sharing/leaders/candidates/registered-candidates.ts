@@ -39,8 +39,8 @@ export class RegisteredCandidates implements Candidates {
   readonly #options: RegisteredCandidatesOptions;
   readonly #log: OutageLog;
   #addresses: readonly string[] = [];
-  /** The names of all registrations, including those of instances that have withdrawn. */
-  #names: ReadonlySet<string> = new Set();
+  /** The addresses of all registered instances, including those that have withdrawn. */
+  #registered: ReadonlySet<string> = new Set();
   /** The names under which this instance may be registered. */
   readonly #ownNames = new Set<string>();
   /** The monotonic time until which the registration is certainly valid. */
@@ -63,12 +63,17 @@ export class RegisteredCandidates implements Candidates {
     return this.#addresses;
   }
 
+  /** The number of registered instances, including those that have withdrawn. */
+  get size(): number {
+    return this.#registered.size;
+  }
+
   get mayLead(): boolean {
     return !this.isWithdrawn && this.#options.clock.monotonic() < this.#validUntil;
   }
 
   isRegistered(peer: string): boolean {
-    if (!this.#names.has(peer) && !this.#names.has(peer + WITHDRAWN)) return false;
+    if (!this.#registered.has(peer)) return false;
     return !this.#options.membership.all.some(
       ({ address, hasLeft }) => hasLeft && address === peer,
     );
@@ -124,7 +129,7 @@ export class RegisteredCandidates implements Candidates {
     try {
       const reply = store.beat(name, REGISTRATION_MS);
       const { addresses } = await withDeadline(clock, TIMEOUT_MS, reply, noReply);
-      this.#names = new Set(addresses);
+      this.#registered = new Set(addresses.map((each) => each.replace(WITHDRAWN, '')));
       // An instance that has withdrawn keeps watching its links to the same candidates.
       if (!isWithdrawn) {
         this.#validUntil = sentAt + REGISTRATION_MS * SAFE_PART;

@@ -34,6 +34,8 @@ export interface PeerCallsOptions {
   readonly answer: (call: Call) => Answer | Promise<Answer>;
   /** Finds out whether a slow peer still runs, and updates the membership if it does not. */
   readonly verify: (address: string) => Promise<void>;
+  /** Whether etcd lists a peer, which may then be running behind a firewall. */
+  readonly isRegistered?: (address: string) => boolean;
 }
 
 /** The calls and answers for one peer. Each starts with the serial number of its call. */
@@ -107,7 +109,7 @@ export class PeerCalls {
    * @throws StoreError SLUICE_STORE_TIMEOUT if the peer is silent, and may have executed the call
    */
   ask(address: string, { operation, request }: Call): Promise<Answer> {
-    const { clock, verify, timeoutMs } = this.#options;
+    const { clock, verify, isRegistered, timeoutMs } = this.#options;
     const to = this.#peerAt(address);
     if (to === undefined) return Promise.resolve(STOPPED);
 
@@ -120,7 +122,11 @@ export class PeerCalls {
           reject(new StoreError('SLUICE_STORE_TIMEOUT', `peers: ${address} is silent`));
         });
         void verify(address).then(() => {
-          const hasStopped = this.#peerAt(address)?.incarnation !== to.incarnation;
+          const peer = this.#peerAt(address);
+          // The call may still arrive when a firewall opens, so it must not be sent again.
+          if (peer === undefined && isRegistered?.(address)) return;
+
+          const hasStopped = peer?.incarnation !== to.incarnation;
           if (hasStopped) this.#pending.get(serial)?.(STOPPED_DURING_CALL);
         });
       });
