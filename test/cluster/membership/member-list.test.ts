@@ -3,6 +3,7 @@ import { it } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Channel } from '../../../src/cluster/cluster.ts';
 import { Dissemination } from '../../../src/cluster/membership/dissemination.ts';
+import { IsolationWarning } from '../../../src/cluster/membership/isolation-warning.ts';
 import { Join } from '../../../src/cluster/membership/join.ts';
 import { MAX_MEMBERS, MemberList } from '../../../src/cluster/membership/member-list.ts';
 import { Suspicion } from '../../../src/cluster/membership/suspicion.ts';
@@ -35,6 +36,7 @@ function almostFull() {
   const callbacks = { onResponse: ignore, sync: ignore, onMalformed: ignore };
   const join = new Join({
     errors: new ErrorLog(clock, silentLogger),
+    isolation: new IsolationWarning({ list, logger: silentLogger, ticks, aliases: [] }),
     self,
     list,
     suspicion,

@@ -80,7 +80,10 @@ test('the bridges of containers come last, and other private addresses first', (
 function warningsOf(host: string, eth0 = host, advertise?: string): string {
   const lines: string[] = [];
   const peers = peersOf({ discovery: { dns: 'a' }, advertise });
-  const config: PeersConfig = { ...peers, discovery: { ...peers.discovery, registry: 'etcd' } };
+  const config: PeersConfig = {
+    ...peers,
+    discovery: { registry: 'etcd', hosts: undefined, file: undefined, dns: undefined },
+  };
   warnOfOwnAddress(host, config, [{ host: eth0, device: 'eth0' }], {
     ...silentLogger,
     warn: (fields, message) => void lines.push(`${message} ${JSON.stringify(fields)}`),
