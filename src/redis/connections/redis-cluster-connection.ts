@@ -18,6 +18,7 @@ import {
   failureOf,
   isClosedAfterRedirection,
   isCutOff,
+  isLoadingError,
   NOT_SENT,
   RAISE_MAXCLIENTS,
   storeError,
@@ -31,6 +32,7 @@ import {
   startClient,
   strictOptions,
 } from './ioredis-client.ts';
+import { replaceReadyCheck } from './ready-check.ts';
 import { nodesIfUnchanged, resetNodes, setAccessOfNewNodes } from './slot-map.ts';
 
 interface NodeAddress {
@@ -54,6 +56,11 @@ const SLOT_MAP_TIMEOUT = 'timeout';
 const RETRY_MS = 100;
 /** The states of a client of ioredis before its first connection is ready. */
 const STARTING_STATES = ['wait', 'connecting', 'connect'];
+const NO_HOST: RedisFailure = {
+  text: 'cluster announces no host for a node: set cluster-announce-ip in Redis',
+  // A node also learns its IP address when it meets another node.
+  isPermanent: false,
+};
 
 /**
  * Connections to the primaries of a Redis Cluster. Follows one redirection (MOVED, ASK) per
@@ -72,6 +79,8 @@ export class RedisClusterConnection implements ScriptRunner {
   readonly #connecting = new Map<string, Promise<void>>();
   /** Names of nodes whose connection was lost. */
   readonly #lost = new Set<string>();
+  /** Names of nodes for which the log has reported that they are loading. */
+  readonly #loading = new Set<string>();
   /** The scripts that each node has received, which `runScript` can call by their hash. */
   readonly #sentScripts = new Set<string>();
   #onReconnect: (node: string) => void = () => {};
@@ -131,7 +140,7 @@ export class RedisClusterConnection implements ScriptRunner {
   /** Follows the state of the cluster and of its nodes. */
   #listen(configured: readonly NodeAddress[]): void {
     this.#cluster.on('error', (error: unknown) => this.#failed(error));
-    this.#cluster.on('node error', (error: unknown) => this.#nodeFailed(error));
+    this.#cluster.on('node error', (error: unknown, node: string) => this.#nodeFailed(error, node));
     this.#cluster.on('+node', (node: Redis) => this.#addNode(node));
     this.#cluster.on('-node', (node: Redis) => {
       // A demoted primary leaves the slot map for a moment. Its promotion is not a reconnect.
@@ -147,8 +156,11 @@ export class RedisClusterConnection implements ScriptRunner {
       this.#rememberNodes(configured);
     });
     this.#cluster.on('ready', () => {
-      this.#failure = undefined;
-      this.#log.works();
+      // ioredis leaves nodes without a host out of the slot map.
+      const lacksHost = this.#cluster.slots.some((nodes) => nodes.length === 0);
+      this.#failure = lacksHost ? NO_HOST : undefined;
+      if (lacksHost) this.#log.failed(NO_HOST.text);
+      else this.#log.works();
     });
   }
 
@@ -177,6 +189,7 @@ export class RedisClusterConnection implements ScriptRunner {
       else disconnect();
     };
 
+    replaceReadyCheck(node);
     this.#nodes.set(nameOf(node), node);
     this.#connect(node);
   }
@@ -309,6 +322,7 @@ export class RedisClusterConnection implements ScriptRunner {
     const settled = new Promise<void>((resolve) => {
       node.once('ready', () => {
         this.#sentScripts.clear();
+        this.#loading.delete(name);
         resolve();
         const wasLost = this.#lost.delete(name);
         if (wasLost) this.#onReconnect(name);
@@ -416,7 +430,15 @@ export class RedisClusterConnection implements ScriptRunner {
    * Stores the failure as the cause if the cluster becomes unavailable. The node's circuit breaker
    * logs it.
    */
-  #nodeFailed(error: unknown): void {
+  #nodeFailed(error: unknown, node: string): void {
+    // After a restart of the node, its circuit breaker is already open, and logs no new cause.
+    if (isLoadingError(error) && !this.#loading.has(node)) {
+      this.#loading.add(node);
+      this.#options.logger.warn(
+        { node, reason: failureOf(error)?.text },
+        'redis: connection failed',
+      );
+    }
     if (reasonOf(error) === SLOT_MAP_TIMEOUT) this.#extendRefreshTimeout();
     this.#failure = this.#explain(error) ?? this.#failure;
     this.#options.onFailure?.();

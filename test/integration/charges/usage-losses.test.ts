@@ -144,9 +144,7 @@ describe('usage for invoices', () => {
     assert.ok(!hasLogged(app, 'usage: counted in a Redis without AOF'));
   });
 
-  it('is counted without the permission for INFO', async (t) => {
-    // ioredis warns that it skips its ready check.
-    t.mock.method(console, 'warn', () => {});
+  it('is counted without the permission for INFO', async () => {
     await using redis = await startRedis();
     await redis.cli('ACL', 'SETUSER', 'default', '-info');
     await using app = await start(redis);
