@@ -3,7 +3,7 @@
  * them. This machine is also connected to the bridge, and always reaches all namespaces. Needs
  * root.
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { requireServer } from './servers.ts';
 
@@ -23,19 +23,33 @@ export interface Network extends Disposable {
   partition(...sides: readonly (readonly number[])[]): void;
   /** Drops packets between namespaces at random, with a probability from 0 to 1. */
   lose(probability: number): void;
-  /** Ends all partitions and packet loss. */
+  /** Makes all namespaces reject TCP packets from each other, as `iptables -j REJECT` does. */
+  reject(): void;
+  /** Ends all partitions, packet loss and rejections. */
   heal(): void;
 }
 
 /** The reason why namespaces cannot be created here; undefined if they can. */
 export const noNetwork: string | undefined =
-  process.getuid?.() === 0 ? undefined : 'needs root to create network namespaces';
+  // Root in a container may lack the capabilities.
+  process.getuid?.() === 0 && spawnSync('unshare', ['--mount', '--net', 'true']).status === 0
+    ? undefined
+    : 'needs root and network namespaces';
 
-export function startNetwork(count: number): Network {
+/** Runs a command of `ip`, such as `link set eth0 down`, in the namespace of a host. */
+export function configureHost({ netns }: NetworkHost, command: string): void {
+  execFileSync(requireServer('ip'), ['-n', netns, ...command.split(' ')], { stdio: 'pipe' });
+}
+
+/**
+ * Starts `count` hosts without a default route, whose IP addresses begin with the two bytes of
+ * `prefix`. A process can have one network at a time.
+ */
+export function startNetwork(count: number, prefix = '10.203'): Network {
   const ip = requireServer('ip');
   const nft = requireServer('nft');
   const tag = `slc${process.pid.toString(36)}`;
-  const net = `10.203.${process.pid % 256}`;
+  const net = `${prefix}.${process.pid % 256}`;
   const run = (...args: readonly string[]): void =>
     void execFileSync(ip, args, { stdio: ['ignore', 'ignore', 'pipe'] });
   const tryRun = (...args: readonly string[]): void => {
@@ -61,7 +75,11 @@ export function startNetwork(count: number): Network {
     ip: `${net}.${10 + i}`,
   }));
   const end = (): void => {
-    for (const { netns } of hosts) tryRun('netns', 'del', netns);
+    for (const [i, { netns }] of hosts.entries()) {
+      // The kernel frees a namespace later, but the next network needs the name of its link now.
+      tryRun('link', 'del', `${tag}v${i}`);
+      tryRun('netns', 'del', netns);
+    }
     tryRun('link', 'del', tag);
     process.off('exit', end);
   };
@@ -132,6 +150,11 @@ export function startNetwork(count: number): Network {
           `ip saddr { ${others(host).join(', ')} } ` +
             `numgen random mod 10000 < ${Math.round(probability * 10_000)} drop`,
         ]);
+      }
+    },
+    reject() {
+      for (const host of hosts) {
+        filter(host, [`ip saddr { ${others(host).join(', ')} } meta l4proto tcp reject`]);
       }
     },
     heal() {
