@@ -1,0 +1,47 @@
+/** The order in which an instance asks the sentinels for the primary. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { eventually } from '../../support/eventually.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startRedis } from '../../support/redis.ts';
+import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { gatewayOn, sentinelAddress } from './redis-gateways.ts';
+
+const hasGateway = async (server: Redis): Promise<boolean> =>
+  (await server.cli('CLIENT', 'LIST')).includes(' name=test ');
+
+/** Closes the connection of the gateway, and waits until it returns to the same server. */
+async function assertReturnsTo(primary: Redis): Promise<void> {
+  await eventually('the gateway is connected', () => hasGateway(primary));
+  await primary.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+  await eventually('the gateway has returned', () => hasGateway(primary));
+}
+
+it('stays with its primary if discovered sentinels now serve another installation', async () => {
+  await using ours = await startRedisSentinel({ replicas: 0 });
+  await using theirs = await startRedis();
+  const primary = await ours.primary();
+  const addresses = ours.addresses.slice(0, 1);
+  await using _gateway = await gatewayOn(sentinelAddress({ ...ours, addresses }));
+
+  for (const discovered of ours.sentinels.slice(1)) {
+    await discovered.cli('SENTINEL', 'REMOVE', ours.name);
+    await discovered.cli('SENTINEL', 'MONITOR', ours.name, '127.0.0.1', `${theirs.port}`, '2');
+  }
+
+  await assertReturnsTo(primary);
+  await assertReturnsTo(primary);
+  assert.equal(await theirs.cli('DBSIZE'), '0');
+});
+
+it('asks discovered sentinels if no configured sentinel responds', async () => {
+  await using ours = await startRedisSentinel({ replicas: 0 });
+  const primary = await ours.primary();
+  const addresses = ours.addresses.slice(0, 1);
+  await using _gateway = await gatewayOn(sentinelAddress({ ...ours, addresses }));
+
+  ours.sentinels[0]?.freeze();
+
+  await assertReturnsTo(primary);
+  await assertReturnsTo(primary);
+});
