@@ -1,0 +1,54 @@
+/** Runs the settings of the guide to Sentinel through a failover. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import {
+  checkOf,
+  forever,
+  gatewayOn,
+  reserveIn,
+  sentinelAddress,
+} from '../integration/redis/redis-gateways.ts';
+import { eventually } from '../support/eventually.ts';
+import { startRedisSentinel } from '../support/redis-sentinel.ts';
+import { readPage } from './markdown.ts';
+
+const guide = readPage('docs/guides/make-redis-highly-available.md');
+
+/** Returns the settings for a file in the guide, each as a list of words. */
+function settingsOf(file: string): string[][] {
+  const section = guide.blocks
+    .flatMap(({ text }) => text.trim().split('\n\n'))
+    .find((text) => text.startsWith(`# ${file}`));
+  assert.ok(section, `the guide has no ${file}`);
+  return section
+    .split('\n')
+    .filter((line) => !line.startsWith('#'))
+    .map((line) => line.split(' '));
+}
+
+it('counts after a failover, and explains the loss of the last replica', async () => {
+  assert.match(guide.text, /Run one primary, two replicas and three sentinels/);
+  const args = settingsOf('redis.conf').flatMap(([name, ...values]) => [`--${name}`, ...values]);
+  await using redis = await startRedisSentinel({ replicas: 2, args });
+  for (const [, option, , ...values] of settingsOf('sentinel.conf')) {
+    assert.ok(option);
+    if (option === 'monitor') continue;
+    for (const each of redis.sentinels)
+      await each.cli('SENTINEL', 'SET', redis.name, option, ...values);
+  }
+  await using gateway = await gatewayOn(sentinelAddress(redis));
+  const count = () => reserveIn(gateway, checkOf('one', forever(1_000_000)));
+  await eventually('the primary counts', count);
+
+  await (await redis.primary()).kill9();
+  await eventually('the new primary counts', count, { every: 50 });
+
+  const primary = await eventually('the sentinels agree', () => redis.primary());
+  for (const server of redis.servers) if (server !== primary) await server.kill9();
+  await eventually('the error has a hint', () =>
+    count().then(
+      () => false,
+      (error: unknown) => /NOREPLICAS.*min-replicas-to-write/.test(String(error)),
+    ),
+  );
+});
