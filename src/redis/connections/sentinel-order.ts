@@ -6,8 +6,8 @@ const ASK_LAST_MS = 10_000;
 
 /**
  * The order in which the configured sentinels are asked for the primary. They take turns, because a
- * sentinel that is cut off from the others keeps naming the old primary. Events of other sentinels
- * are ignored.
+ * sentinel that is cut off from the others keeps naming the old primary. Discovered sentinels have
+ * no turn, so the methods ignore them.
  */
 export class SentinelOrder {
   readonly #clock: Clock;
