@@ -33,3 +33,23 @@ it('an instance that withdraws is no candidate, but stays registered until it st
   await b.candidates.stop();
   await eventually('its registration has ended', () => !a.candidates.isRegistered('b'));
 });
+
+it('an instance keeps its registration if etcd rejects its withdrawal', async () => {
+  await using etcd = await startEtcd();
+  await using a = await startCandidate(etcd, 'a');
+  await using b = await startCandidate(etcd, 'b');
+  await eventually('both are registered', () => agree([a, b], ['a', 'b']));
+  // A full etcd rejects new registrations, but still renews and removes existing ones.
+  const alarm = await fetch(`http://127.0.0.1:${etcd.port}/v3/maintenance/alarm`, {
+    method: 'POST',
+    body: JSON.stringify({ action: 'ACTIVATE', alarm: 'NOSPACE' }),
+  });
+  assert.match(await alarm.text(), /NOSPACE/);
+
+  await b.candidates.renew();
+  b.candidates.isWithdrawn = true;
+  await b.candidates.renew();
+
+  await eventually('its peer has read the registrations', () => a.candidates.renew());
+  assert.equal(a.candidates.isRegistered('b'), true);
+});

@@ -141,6 +141,7 @@ export class RegisteredCandidates implements Candidates {
       this.#log.works();
     } catch (error) {
       this.#log.failed(error);
+      return;
     }
 
     // The former name goes last, so that peers never find this instance without a registration.
