@@ -6,7 +6,7 @@
 import type { Membership, Peer } from '../../../cluster/cluster.ts';
 import type { Clock } from '../../../core/clock.ts';
 import { afterTimeout } from '../../../core/clock.ts';
-import { StoreError, WireError } from '../../../core/errors.ts';
+import { reasonOf, StoreError, WireError } from '../../../core/errors.ts';
 import type { Json } from '../../../core/json-readers.ts';
 import { ListReader } from './list-reader.ts';
 import type { PeerLink } from './peer-link.ts';
@@ -78,6 +78,8 @@ export class PeerCalls {
   readonly #options: PeerCallsOptions;
   /** The calls without an answer, by serial number. */
   readonly #pending = new Map<number, (answer: Answer) => void>();
+  /** The registered peers that have refused a connection, and have not answered a ping since. */
+  readonly #refusing = new Set<string>();
   #lastSerial = 0;
   /** The messages of this turn, by address. */
   #outgoing = new Map<string, OutgoingMessage>();
@@ -112,6 +114,7 @@ export class PeerCalls {
     const { clock, verify, isRegistered, timeoutMs } = this.#options;
     const to = this.#peerAt(address);
     if (to === undefined) return Promise.resolve(STOPPED);
+    if (this.#refusing.has(address)) return this.#askAfterPing(address, { operation, request });
 
     this.#lastSerial += 1;
     const serial = this.#lastSerial;
@@ -124,7 +127,10 @@ export class PeerCalls {
         void verify(address).then(() => {
           const peer = this.#peerAt(address);
           // The call may still arrive when a firewall opens, so it must not be sent again.
-          if (peer === undefined && isRegistered?.(address)) return;
+          if (peer === undefined && isRegistered?.(address)) {
+            this.#refusing.add(address);
+            return;
+          }
 
           const hasStopped = peer?.incarnation !== to.incarnation;
           if (hasStopped) this.#pending.get(serial)?.(STOPPED_DURING_CALL);
@@ -138,6 +144,17 @@ export class PeerCalls {
       });
       this.#messageTo(to).calls.push([serial, operation, request]);
     });
+  }
+
+  /** A call that a firewall blocks would count as charged, so a ping tests the link first. */
+  async #askAfterPing(address: string, call: Call): Promise<Answer> {
+    try {
+      await this.#options.link.request(address, 'ping', {});
+    } catch (error) {
+      return { result: 'failed', reason: reasonOf(error) };
+    }
+    this.#refusing.delete(address);
+    return this.ask(address, call);
   }
 
   #peerAt(address: string): Peer | undefined {
