@@ -9,28 +9,42 @@ const namesOf = (items: unknown): unknown[] => list(items).map((item) => at(item
 const hookPods = (rendered: Rendered) => ['-check', '-test'].map((end) => rendered.one('Pod', end));
 
 describe('values of the pods', { concurrency: 2 }, () => {
-  it('add sidecars only to instances, and give the check the files that it reads', async () => {
+  it('give the check only the containers that write its missing files', async () => {
     const volumeMounts = [{ name: 'files', mountPath: '/files' }];
+    const sidecars = ['password', 'list', 'claim'].map((name) => ({
+      name,
+      restartPolicy: 'Always',
+      volumeMounts: [{ name, mountPath: `/${name}` }],
+    }));
     const rendered = await render({
       values: {
-        config: config({ geoip: ['/files/asn.mmdb'] }),
-        extraVolumes: [{ name: 'files', emptyDir: {} }],
-        extraVolumeMounts: volumeMounts,
-        extraContainers: [{ name: 'agent', volumeMounts }],
-        extraInitContainers: [
-          { name: 'download', volumeMounts },
-          { name: 'password', restartPolicy: 'Always', volumeMounts },
-          { name: 'wait' },
+        config: config({
+          geoip: ['/files/asn.mmdb'],
+          block: [{ file: '/list/a.txt' }, { file: '/claim/b.txt' }],
+          redis: { url: 'redis://cache', passwordFile: '/password/redis' },
+        }),
+        extraVolumes: [
+          ...['files', 'password', 'list'].map((name) => ({ name, emptyDir: {} })),
+          { name: 'claim', persistentVolumeClaim: { claimName: 'lists' } },
         ],
+        extraVolumeMounts: [...volumeMounts, ...sidecars.flatMap((each) => each.volumeMounts)],
+        extraContainers: [{ name: 'agent', volumeMounts }],
+        extraInitContainers: [{ name: 'download', volumeMounts }, ...sidecars, { name: 'wait' }],
       },
     });
 
     const instance = at(rendered.one('Deployment'), 'spec', 'template', 'spec');
     assert.deepEqual(namesOf(at(instance, 'containers')), ['sluice', 'agent']);
-    assert.deepEqual(namesOf(at(instance, 'initContainers')), ['download', 'password', 'wait']);
+    assert.deepEqual(namesOf(at(instance, 'initContainers')), [
+      'download',
+      'password',
+      'list',
+      'claim',
+      'wait',
+    ]);
 
     const [check, test] = hookPods(rendered).map((pod) => at(pod, 'spec'));
-    assert.deepEqual(namesOf(at(check, 'initContainers')), ['download']);
+    assert.deepEqual(namesOf(at(check, 'initContainers')), ['download', 'list']);
     assert.deepEqual(namesOf(at(check, 'containers')), ['check']);
     assert.ok(namesOf(at(check, 'containers', 0, 'volumeMounts')).includes('files'));
     assert.equal(at(test, 'initContainers'), undefined);

@@ -51,7 +51,9 @@ true
 {{- $_ := set $admin "tokens" (set $tokens $name $token) -}}
 {{- end -}}
 {{- include "sluice.checkReferences" $config -}}
-{{- $_ := set $config "listen" (printf "%s:8080" (include "sluice.everywhere" .)) -}}
+{{- /* A listener on [::] accepts clients of both families. */ -}}
+{{- $isDualStack := hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default "") -}}
+{{- $_ := set $config "listen" (printf "%s:8080" (ternary "[::]" (include "sluice.everywhere" .) $isDualStack)) -}}
 {{- $_ := set $config "admin" (merge (dict "listen" (printf "%s:9088" (include "sluice.everywhere" .)) "token" "${SLUICE_ADMIN_TOKEN}") $admin) -}}
 {{- if hasKey $config "forwardAuth" -}}
 {{- if hasKey $config.forwardAuth "listen" -}}{{- fail "config.forwardAuth.listen: the chart sets it; remove it" -}}{{- end -}}
@@ -174,7 +176,8 @@ true
 {{- end -}}
 {{- if $given -}}
 {{- $scaling := .root.Values.autoscaling -}}
-{{- if not (hasKey $given "instances") -}}{{- $_ := set $given "instances" (int (ternary $scaling.maxReplicas .root.Values.replicaCount $scaling.enabled)) -}}{{- end -}}
+{{- $instances := int (ternary $scaling.maxReplicas .root.Values.replicaCount $scaling.enabled) -}}
+{{- if and $instances (not (hasKey $given "instances")) -}}{{- $_ := set $given "instances" $instances -}}{{- end -}}
 {{- $_ := set $config "redis" $given -}}
 {{- end -}}
 {{- end }}

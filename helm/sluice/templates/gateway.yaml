@@ -13,7 +13,7 @@ metadata:
   labels:
     {{- include "sluice.labels" (dict "root" . "component" "gateway") | nindent 4 }}
 spec:
-  {{- if not .Values.autoscaling.enabled }}
+  {{- if not (or .Values.autoscaling.enabled (kindIs "invalid" .Values.replicaCount)) }}
   replicas: {{ .Values.replicaCount }}
   {{- end }}
   {{- with .Values.minReadySeconds }}

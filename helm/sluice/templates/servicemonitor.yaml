@@ -8,7 +8,10 @@ metadata:
   labels:
     {{- toYaml (merge (deepCopy .labels) (include "sluice.labels" (dict "root" $ "component" "admin") | fromYaml)) | nindent 4 }}
 spec:
+  {{- /* Aliases of a subchart share a release, so their jobs get the default name: that of the service. */}}
+  {{- if eq $.Chart.Name "sluice" }}
   jobLabel: app.kubernetes.io/instance
+  {{- end }}
   selector:
     matchLabels:
       {{- include "sluice.selector" $ | nindent 6 }}

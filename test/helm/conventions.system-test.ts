@@ -1,0 +1,79 @@
+/** What users of other charts expect: subcharts, other autoscalers, and dual stack. */
+import assert from 'node:assert/strict';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import { parse, stringify } from 'yaml';
+import { at, CHART, configOf, helm, render } from './chart.ts';
+
+describe('the chart', { concurrency: 2 }, () => {
+  it('works as a subchart with conditions and aliases', async (t) => {
+    const chart = mkdtempSync(join(tmpdir(), 'sluice-parent-'));
+    t.after(() => rmSync(chart, { recursive: true }));
+    const on = { enabled: true, metrics: { serviceMonitor: { enabled: true } } };
+    const values = {
+      public: on,
+      partner: { ...on, replicaCount: null },
+      spare: { enabled: false },
+    };
+    const dependencies = Object.keys(values).map((alias) => ({
+      name: 'sluice',
+      version: '*',
+      alias,
+      condition: `${alias}.enabled`,
+    }));
+    const parent = { apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies };
+    writeFileSync(join(chart, 'Chart.yaml'), stringify(parent));
+    cpSync(CHART, join(chart, 'charts/sluice'), { recursive: true });
+
+    const rendered = await render({ chart, values });
+    assert.ok(!rendered.has('Deployment', 'spare'));
+    assert.equal(at(rendered.one('Deployment', 'partner'), 'spec', 'replicas'), undefined);
+    // Without jobLabel, a job has the name of its service.
+    for (const alias of ['public', 'partner']) {
+      assert.equal(at(rendered.one('ServiceMonitor', alias), 'spec', 'jobLabel'), undefined);
+      assert.ok(rendered.has('Service', `${alias}-admin`));
+    }
+  });
+
+  for (const replicaCount of [null, 0]) {
+    it(`does not guess the number of instances with replicaCount: ${replicaCount}`, async () => {
+      const rendered = await render({ values: { replicaCount, redis: { enabled: true } } });
+      const replicas = at(rendered.one('Deployment', '-sluice'), 'spec', 'replicas');
+      assert.equal(replicas, replicaCount ?? undefined);
+      assert.equal(at(parse(configOf(rendered)), 'redis', 'instances'), undefined);
+    });
+  }
+
+  it('asks for the number of instances only if it is unknown', async () => {
+    const file = join(CHART, 'ci/redis-values.yaml');
+    const notes = async (values: string): Promise<string> => {
+      const run = await helm([
+        'install',
+        'rel',
+        CHART,
+        '--dry-run=client',
+        '-f',
+        file,
+        '--set',
+        values,
+      ]);
+      assert.equal(run.code, 0, run.stderr);
+      return run.stdout;
+    };
+    const request = /set config\.redis\.instances/;
+    assert.match(await notes('replicaCount=null'), request);
+    assert.doesNotMatch(await notes('replicaCount=null,config.redis.instances=5'), request);
+  });
+
+  it('sets the IP family policy of the service for clients', async () => {
+    const service = { ipFamilyPolicy: 'PreferDualStack' };
+    const rendered = await render({ values: { service } });
+    assert.equal(at(parse(configOf(rendered)), 'listen'), '[::]:8080');
+    assert.equal(
+      at(rendered.one('Service', '-sluice'), 'spec', 'ipFamilyPolicy'),
+      'PreferDualStack',
+    );
+  });
+});
