@@ -315,7 +315,7 @@ describe('an upgrade', () => {
     assert.notEqual(await hashOf('a'), await hashOf('b'));
   });
 
-  it('replaces pods only for settings that a reload does not apply', async () => {
+  it('replaces pods only for upstreams and for settings that a reload does not apply', async () => {
     const podsAfter = async (more: object, values = {}): Promise<unknown> => {
       const rendered = await render({ values: { config: config(more), ...values } });
       assert.deepEqual(
@@ -326,8 +326,10 @@ describe('an upgrade', () => {
     };
     const before = await podsAfter({});
     const limits = { 'per-client': { key: 'ip', rate: '200/1m' } };
-    assert.deepEqual(await podsAfter({ limits, headers: 'both' }), before);
+    const routes = [{ match: { path: '/v2/*' }, upstream: 'orders', limits: ['per-client'] }];
+    assert.deepEqual(await podsAfter({ routes, limits, headers: 'both' }), before);
     for (const changed of [
+      podsAfter({ upstreams: { orders: { servers: ['http://misspelled:3000'] } } }),
       podsAfter({ log: { level: 'warn' } }),
       podsAfter({}, { secrets: { adminToken: 'a-new-admin-token' } }),
     ]) {

@@ -99,13 +99,15 @@ export const CASES: readonly Case[] = [
   },
   {
     name: 'helm test',
-    expected: 'it fails without the upstream, and passes with it',
+    expected: 'it fails after an upgrade to a wrong upstream, and passes after a rollback',
     async run(release) {
       const { sandbox } = release;
-      await sandbox.run('kubectl delete pod/orders');
+      const change = `--set 'config.upstreams.orders.servers={http://ordres.cluster.local:3000}'`;
+      await sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`);
       await assert.rejects(sandbox.run(DEPLOY.block('helm test')), /\b50[234]\b/);
 
-      await release.startUpstream();
+      await sandbox.run('helm rollback sluice --wait');
+      await waitForPods(release, 2);
       await waitForAnswer(release);
       await sandbox.run(DEPLOY.block('helm test'));
       return 'failed with 5xx, then passed';

@@ -37,7 +37,7 @@ export class Release {
     await this.sandbox.run(
       `until kubectl get serviceaccount default || ((SECONDS > 30)); do sleep 1; done
        kubectl run orders --image "$1" --command -- node -e "$2"
-       kubectl get service orders || kubectl expose pod orders --port 3000
+       kubectl expose pod orders --port 3000
        kubectl wait pod/orders --for condition=Ready --timeout 2m`,
       [`${this.#image.repository}:${this.#image.tag}`, UPSTREAM],
     );

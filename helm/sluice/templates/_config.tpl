@@ -83,12 +83,13 @@ true
 {{- toYaml $config -}}
 {{- end }}
 
-{{/* The settings that apply only after a restart, as JSON. */}}
+{{/* The settings whose change replaces the pods, as JSON. */}}
 {{- define "sluice.restartConfig" -}}
 {{- $config := include "sluice.config" . | fromYaml -}}
 {{- /* Matters only at the start, so that scaling restarts no pods. */ -}}
 {{- if $config.redis -}}{{- $_ := unset $config.redis "instances" -}}{{- end -}}
-{{- $result := dict -}}
+{{- /* Sluice can reload upstreams, but a changed ConfigMap reaches the pods too late for helm test. */ -}}
+{{- $result := pick $config "upstreams" -}}
 {{- range include "sluice.restartSettings" . | fromJsonArray -}}{{- $_ := set $result . (get $config .) -}}{{- end -}}
 {{- toJson $result -}}
 {{- end }}
