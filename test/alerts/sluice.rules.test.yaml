@@ -17,6 +17,24 @@ tests:
               summary: 'Limit per-client runs without its shared counter (onFailure: local)'
               description: '1 decisions per second are fallbacks, because Redis or peers are unreachable.'
 
+  - name: a circuit breaker that is half open during its probes, and one that opens only briefly
+    interval: 1m
+    input_series:
+      - { series: 'sluice_store_circuit_state{job="sluice",instance="a",state="open"}', values: '1 1 0 1 0' }
+      - { series: 'sluice_store_circuit_state{job="sluice",instance="a",state="half_open"}', values: '0 0 1 0 0' }
+      - { series: 'sluice_store_circuit_state{job="sluice",instance="a",state="closed"}', values: '0 0 0 0 1' }
+      - { series: 'sluice_store_circuit_state{job="sluice",instance="b",state="open"}', values: '0 1 0 0 0' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: SluiceCircuitOpen
+        exp_alerts: &circuit-open
+          - exp_labels: { severity: critical, job: sluice, instance: a }
+            exp_annotations:
+              summary: a has opened the circuit breaker for Redis
+              description: Several calls in a row failed. The instance probes Redis and reconnects by itself.
+      - { eval_time: 3m, alertname: SluiceCircuitOpen, exp_alerts: *circuit-open }
+      - { eval_time: 4m, alertname: SluiceCircuitOpen, exp_alerts: [] }
+
   - name: an open circuit breaker, and slow and failed Redis calls
     interval: 1m
     input_series:

@@ -64,7 +64,10 @@ groups:
           summary: 'Limit {{ $labels.limit }} runs without its shared counter (onFailure: {{ $labels.policy }})'
           description: '{{ $value | humanize }} decisions per second are fallbacks, because Redis or peers are unreachable.'
       - alert: SluiceCircuitOpen
-        expr: max by (cluster, namespace, job, instance) (sluice_store_circuit_state{state="open"}) == 1
+        # The breaker is half open during each probe, also if the outage continues.
+        expr: >-
+          max by (cluster, namespace, job, instance)
+          (sluice_store_circuit_state{state=~"open|half_open"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
