@@ -31,15 +31,19 @@ export interface Prometheus extends AsyncDisposable {
 export async function startPrometheus(options: PrometheusOptions): Promise<Prometheus> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-prometheus-'));
   const every = `${options.everyMs ?? 500}ms`;
+  const port = options.port ?? (await freePort());
   const config = {
     global: { scrape_interval: every, scrape_timeout: every, evaluation_interval: every },
     rule_files: options.rules ?? [],
-    scrape_configs: [{ job_name: 'sluice', static_configs: [{ targets: options.targets }] }],
+    scrape_configs: [
+      { job_name: 'sluice', static_configs: [{ targets: options.targets }] },
+      // Prometheus scrapes itself, so that another program exports the standard process metrics.
+      { job_name: 'prometheus', static_configs: [{ targets: [`127.0.0.1:${port}`] }] },
+    ],
   };
   const file = join(dir, 'prometheus.yml');
   // JSON is valid YAML.
   writeFileSync(file, JSON.stringify(config));
-  const port = options.port ?? (await freePort());
   const url = `http://127.0.0.1:${port}`;
   const server = await startReadyServer({
     name: 'prometheus',

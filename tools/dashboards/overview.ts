@@ -301,7 +301,15 @@ export const overview: Board = {
           description: 'Resident memory of each instance, as a sum over its processes.',
           unit: 'bytes',
           min: 0,
-          queries: [{ expr: `process_resident_memory_bytes{${CHOSEN}}`, legend: '{{instance}}' }],
+          queries: [
+            {
+              // Other programs export this metric too, and the filter "All" matches their jobs.
+              expr:
+                `process_resident_memory_bytes{${CHOSEN}} ` +
+                `and on (namespace, job, instance) sluice_build_info{${CHOSEN}}`,
+              legend: '{{instance}}',
+            },
+          ],
         },
         {
           kind: 'graph',

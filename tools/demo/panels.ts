@@ -62,10 +62,16 @@ async function queriesWithoutData(
   return failed;
 }
 
-/** Why a query returns no number; undefined if it does. */
+/** Returns an error if a query has no number, or if it draws Prometheus, the foreign target. */
 async function queryError(prometheus: Prometheus, expr: string): Promise<string | undefined> {
   try {
+    const [foreign] = await prometheus.query('process_resident_memory_bytes{job="prometheus"}');
+    if (foreign === undefined) return 'Prometheus has not scraped itself';
+
     const found = await prometheus.query(expr);
+    if (found.some(({ metric }) => metric['instance'] === foreign.metric['instance'])) {
+      return `another program appears in ${expr}`;
+    }
     return found.some(({ value }) => Number.isFinite(value)) ? undefined : `no number for ${expr}`;
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
