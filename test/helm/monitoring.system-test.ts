@@ -124,3 +124,16 @@ describe('rules and dashboards', () => {
     assert.equal(rendered.has('PrometheusRule'), names('rules', '.yaml').length > 0);
   });
 });
+
+describe('the ServiceMonitor', () => {
+  it('scrapes every 15 s, as Grafana assumes, unless the interval is empty', async () => {
+    const intervalWith = async (settings: object) => {
+      const serviceMonitor = { enabled: true, ...settings };
+      const rendered = await render({ values: { metrics: { serviceMonitor } } });
+      const [endpoint] = list(at(rendered.one('ServiceMonitor'), 'spec', 'endpoints'));
+      return at(endpoint, 'interval');
+    };
+    assert.equal(await intervalWith({}), '15s');
+    assert.equal(await intervalWith({ interval: '' }), undefined);
+  });
+});
