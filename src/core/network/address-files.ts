@@ -156,6 +156,10 @@ export class AddressFiles {
         if (!isCurrent()) return;
 
         this.#requireEntries(path, loaded.list);
+        if (loaded.list.isEmpty && !file.list.isEmpty) {
+          const hint = 'the file blocks nobody now; if that is not intended, check its download';
+          logger.warn({ file: path, hint }, 'address file in block became empty');
+        }
         Object.assign(file, loaded);
         logger.info({ file: path }, 'address file reloaded');
         this.#warnOfIgnoredBlocks(logger);

@@ -19,8 +19,11 @@ interface AddressRange {
 /** IPv4 addresses are numbered after all IPv6 addresses, so that no IPv6 network contains them. */
 const FIRST_IPV4 = 1n << BigInt(IPV6_BITS);
 
-/** A public network with more addresses is probably an error of the download. */
-const WIDEST_IPV4_PREFIX = 8;
+/**
+ * A public network with more addresses is probably an error of the download. Real lists of the
+ * United States contain networks as wide as /6.
+ */
+const WIDEST_IPV4_PREFIX = 5;
 const WIDEST_IPV6_PREFIX = 16;
 
 /** Parsing this number of IPv6 networks takes about 10 ms. */
@@ -115,7 +118,9 @@ function parseEntry(entry: string, line: number): AddressRange {
   const range = rangeOf(block.base, block.prefixLength);
   const widest = range.first >= FIRST_IPV4 ? WIDEST_IPV4_PREFIX : WIDEST_IPV6_PREFIX;
   if (block.prefixLength < widest && !NOT_PUBLIC.covers(range)) {
-    const message = `line ${line} is a public network that is wider than /${widest}`;
+    const message =
+      `line ${line} is a public network that is wider than /${widest}; ` +
+      'if it is intended, split it into smaller networks';
     throw new SluiceError('SLUICE_CONFIG_INVALID', message);
   }
   return range;

@@ -46,3 +46,36 @@ test('a half-written address file is not applied, but the complete file is', asy
   await advanceUntil('the file is applied', () => files.isExempt('198.51.100.1'));
   assert.deepEqual(exempt(), ['198.51.100.1']);
 });
+
+test('a list in block that becomes empty is applied with one warning', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'sluice-addresses-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const path = join(directory, 'block.txt');
+  writeFileSync(path, '');
+  const files = AddressFiles.read({
+    addressFiles: { trustedProxies: [], block: [path], exempt: [], conditions: [] },
+    trustedProxies: [],
+  });
+
+  const clock = new VirtualClock();
+  const warnings: string[] = [];
+  files.watch(clock, { ...silentLogger, warn: (_fields, message) => warnings.push(message) });
+  t.after(() => void files.close());
+  const replaceWith = (text: string) => {
+    writeFileSync(path, text);
+    return eventually('the file is applied', () => {
+      clock.advance(100);
+      return files.texts[0]?.text === text;
+    });
+  };
+
+  await replaceWith('9.9.9.9\n');
+  assert.equal(warnings.length, 0);
+
+  await replaceWith('# No entries\n');
+  assert.equal(files.blockingFile('9.9.9.9'), undefined);
+  assert.deepEqual(warnings, ['address file in block became empty']);
+
+  await replaceWith('');
+  assert.equal(warnings.length, 1);
+});

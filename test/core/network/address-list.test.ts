@@ -24,21 +24,28 @@ test('an invalid line is reported with its number', () => {
   }
 });
 
-test('only private and reserved networks can be wider than /8 or /16', () => {
+test('only private and reserved networks can be wider than /5 or /16', () => {
   for (const entry of [
     '0.0.0.0/0',
-    '8.0.0.0/7',
-    '10.0.0.0/7',
+    '16.0.0.0/4',
+    '10.0.0.0/4',
     '::ffff:0:0/96',
     '::/0',
     '2a00::/15',
   ]) {
-    assert.throws(() => parse(entry), /line 1 is a public network that is wider/, entry);
+    assert.throws(() => parse(entry), /line 1 is a public network that is wider.*split it/, entry);
   }
 
   const list = parse('8.0.0.0/8\n2a00::/16\n224.0.0.0/3\nfc00::/7\n::/8');
   assert.ok(list.contains('8.1.1.1') && list.contains('fd00::1'));
   assert.ok(!list.contains('9.1.1.1'), 'an IPv6 network contains no IPv4 address');
+});
+
+test('a list may have the wide networks of a country', () => {
+  const list = parse('6.0.0.0/7\n28.0.0.0/6\n16.0.0.0/5');
+  for (const ip of ['7.255.255.255', '31.0.0.1', '23.255.255.255'])
+    assert.ok(list.contains(ip), ip);
+  assert.ok(!list.contains('24.0.0.0'));
 });
 
 test('a long list is parsed in many steps, and loses no entry', () => {
