@@ -278,8 +278,8 @@ export class DataPlane {
     const geoIp = await this.#geoIp.withFiles(config.geoip);
     const addressFiles = await this.#addressFiles.withSettings(config, this.#clock);
     const limits = limiter.compile(config);
-    this.#declare(config);
     const parts = await mapInSteps(this.#clock, partsOf(config), (part) => {
+      this.#declare(part);
       if (part.limits !== undefined) limiter.watchUsageOf(part.limits.values());
       return routesOf(deepFreeze(part), limits);
     });
@@ -305,11 +305,11 @@ export class DataPlane {
     this.#forwardAuthRules = forwardAuthRules(config);
   }
 
-  #declare({ routes, limits, upstreams }: Config): void {
+  #declare({ routes = [], limits, upstreams }: Partial<Config>): void {
     this.metrics.declare({
       routes: withAlternatives(routes),
-      limits: limits.values(),
-      upstreams: upstreams.values(),
+      limits: limits?.values() ?? [],
+      upstreams: upstreams?.values() ?? [],
     });
   }
 }

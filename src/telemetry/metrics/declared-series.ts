@@ -6,7 +6,7 @@
  */
 import type { LimitDecision, RequestEvent, WaitOutcome } from '../../core/telemetry.ts';
 import { WAIT_OUTCOMES } from '../../core/telemetry.ts';
-import type { FailurePolicy, SharingName } from '../../core/types.ts';
+import type { SharingName } from '../../core/types.ts';
 import type { Families } from './metric-families.ts';
 import type { Counter, Histogram, HistogramTotals } from './series.ts';
 import { eachOf, UNDECLARED } from './series.ts';
@@ -16,7 +16,10 @@ const INVALID_STATUS = 0;
 /** The first digits of the statuses whose series exist before the first such response. */
 const USUAL_STATUS_DIGITS = [2, 4, 5];
 
-type DecisionCounters = Readonly<Record<'allowed' | 'denied' | 'shadow_denied', Counter>>;
+/** The values of the label `result` of a limit's decisions. */
+export const DECISION_RESULTS = ['allowed', 'denied', 'shadow_denied'] as const;
+
+type DecisionCounters = Readonly<Record<(typeof DECISION_RESULTS)[number], Counter>>;
 
 /**
  * The series of each declared name, created when it is first used. Any other name is counted as
@@ -101,9 +104,8 @@ export class LimitSeries {
   /** A reload may change the limit's sharing strategy. */
   readonly #decisions = new Map<SharingName, DecisionCounters>();
 
-  constructor(families: Families, name: string, onFailure: FailurePolicy) {
+  constructor(families: Families, name: string) {
     this.name = name;
-    families.fallbacks.series(name, onFailure);
     this.used = families.limitUsed.series(name);
     this.unknownCosts = families.unknownCosts.series(name);
     this.pauses = families.pauses.series(name);
@@ -118,8 +120,7 @@ export class LimitSeries {
   decisions(sharing: SharingName): DecisionCounters {
     let decisions = this.#decisions.get(sharing);
     if (decisions === undefined) {
-      const values = ['allowed', 'denied', 'shadow_denied'] as const;
-      decisions = eachOf(values, (value) =>
+      decisions = eachOf(DECISION_RESULTS, (value) =>
         this.#families.decisions.series(this.name, sharing, value),
       );
       this.#decisions.set(sharing, decisions);

@@ -23,6 +23,7 @@ import type { EndedWaits, OpenWaits } from '../../diagnosis/slow-upstreams/upstr
 import { countOf, UpstreamWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { AccessLog } from '../access-log.ts';
 import {
+  DECISION_RESULTS,
   LimitSeries,
   QueueSeries,
   RouteSeries,
@@ -73,7 +74,7 @@ export const RESULTS = ['successful', 'throttled', 'failed'] as const;
 type Result = (typeof RESULTS)[number];
 
 /**
- * Counts the events that all parts report, for `GET /metrics` and the dashboard. The series of a
+ * Counts the events that all parts report, for `GET /metrics` and the dashboard. Most series of a
  * route, limit or upstream are created together when it is first used, so that an event costs a map
  * lookup and an addition per series.
  */
@@ -87,7 +88,7 @@ export class Metrics implements Telemetry {
   readonly #reported: FamiliesByName;
   readonly #results: Readonly<Record<Result, Counter>>;
   readonly #routes = new SeriesByName(() => new RouteSeries(this.#families, UNDECLARED));
-  readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED, 'local'));
+  readonly #limits = new SeriesByName(() => new LimitSeries(this.#families, UNDECLARED));
   readonly #upstreams = new SeriesByName(() => new UpstreamSeries(this.#families, UNDECLARED));
   readonly #queues = new Map<string, QueueSeries>();
   readonly #waits = new UpstreamWaits();
@@ -171,16 +172,19 @@ export class Metrics implements Telemetry {
 
   /**
    * Declares the names of a configuration. Call at start and at every reload; names stay forever.
-   * What may happen only once, such as an ejection, is counted from zero, because rates do not
-   * include the first value of a series.
+   * What may happen only once, such as an ejection or a burst of denials, is counted from zero,
+   * because rates do not include the first value of a series. Calls add up, so a reload can declare
+   * a large configuration in parts.
    */
   declare({ routes, limits, upstreams }: Declaration): void {
     const families = this.#families;
     for (const { name } of routes) {
       this.#routes.declare(name, () => new RouteSeries(families, name));
     }
-    for (const { name, onFailure, mode = 'enforce', ban } of limits) {
-      this.#limits.declare(name, () => new LimitSeries(families, name, onFailure));
+    for (const { name, sharing, onFailure, mode = 'enforce', ban } of limits) {
+      this.#limits.declare(name, () => new LimitSeries(families, name));
+      for (const result of DECISION_RESULTS) families.decisions.series(name, sharing, result);
+      families.fallbacks.series(name, onFailure);
       if (ban !== undefined) families.bans.series(name, mode);
     }
     for (const { name, servers } of upstreams) {
@@ -475,6 +479,7 @@ function sampleLag(lag: Histogram, clock: Clock): Timer {
  */
 function declareFixedLabels(families: Families): void {
   families.workerExits.series();
+  families.fallbacks.series(UNDECLARED, 'local');
   families.rollbacks.series();
   families.restored.series();
   for (const traffic of [...PEER_SHARINGS, 'membership', 'top', 'records']) {

@@ -73,10 +73,40 @@ describe('metrics', () => {
     assert.equal(await readValue(metrics, 'sluice_build_info{version="1.2.3"}'), 1);
   });
 
-  it('have all series of used routes, limits and upstreams, and none of unused', async () => {
+  it('have only the decisions and fallbacks of an unused limit, at zero', async () => {
+    const metrics = started();
+    metrics.addReport(started().takeReport());
+    assert.deepEqual((await scrapeText(metrics)).match(/^.*limit="(per-client|burst)".*$/gm), [
+      'sluice_decisions_total{limit="per-client",sharing="redis",result="allowed"} 0',
+      'sluice_decisions_total{limit="per-client",sharing="redis",result="denied"} 0',
+      'sluice_decisions_total{limit="per-client",sharing="redis",result="shadow_denied"} 0',
+      'sluice_decisions_total{limit="burst",sharing="local",result="allowed"} 0',
+      'sluice_decisions_total{limit="burst",sharing="local",result="denied"} 0',
+      'sluice_decisions_total{limit="burst",sharing="local",result="shadow_denied"} 0',
+      'sluice_fallback_decisions_total{limit="per-client",policy="local"} 0',
+      'sluice_fallback_decisions_total{limit="burst",policy="deny"} 0',
+    ]);
+  });
+
+  it('start at zero for the new strategy and failure policy of a used limit', async () => {
+    const metrics = started();
+    metrics.decision('burst', 'local', 'allowed');
+    metrics.declare({
+      ...NAMES,
+      limits: [{ name: 'burst', sharing: 'redis', onFailure: 'allow' }],
+    });
+    for (const series of [
+      'sluice_decisions_total{limit="burst",sharing="redis",result="denied"}',
+      'sluice_fallback_decisions_total{limit="burst",policy="allow"}',
+    ]) {
+      assert.equal(await readValue(metrics, series), 0, series);
+    }
+  });
+
+  it('have all series of routes, limits and upstreams from their first use', async () => {
     const metrics = started();
     const unused = await scrapeText(metrics);
-    assert.doesNotMatch(unused, /route="orders"|limit="(per-client|burst)"|upstream="shop",code/);
+    assert.doesNotMatch(unused, /route="orders"|upstream="shop",code/);
     const worker = started();
     worker.requestFinished(requestEvent({ route: 'orders', upstream: 'shop', outcome: 'allowed' }));
     worker.decision('per-client', 'redis', 'allowed');
