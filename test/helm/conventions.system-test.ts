@@ -13,7 +13,8 @@ describe('the chart', { concurrency: 2 }, () => {
     t.after(() => rmSync(chart, { recursive: true }));
     const on = { enabled: true, metrics: { serviceMonitor: { enabled: true } } };
     const values = {
-      public: on,
+      publicApi: on,
+      internal_v2: on,
       partner: { ...on, replicaCount: null },
       spare: { enabled: false },
     };
@@ -31,7 +32,7 @@ describe('the chart', { concurrency: 2 }, () => {
     assert.ok(!rendered.has('Deployment', 'spare'));
     assert.equal(at(rendered.one('Deployment', 'partner'), 'spec', 'replicas'), undefined);
     // Without jobLabel, a job has the name of its service.
-    for (const alias of ['public', 'partner']) {
+    for (const alias of ['publicapi', 'internal-v2', 'partner']) {
       assert.equal(at(rendered.one('ServiceMonitor', alias), 'spec', 'jobLabel'), undefined);
       assert.ok(rendered.has('Service', `${alias}-admin`));
     }

@@ -1,5 +1,6 @@
+{{/* The alias of a subchart may contain capitals and underscores, which Kubernetes rejects in names. */}}
 {{- define "sluice.name" -}}
-{{- .Chart.Name | trunc 50 | trimSuffix "-" -}}
+{{- .Chart.Name | lower | replace "_" "-" | trunc 50 | trimSuffix "-" -}}
 {{- end }}
 
 {{/* Leaves room for suffixes: names of services have at most 63 characters. Older versions of Kubernetes also require a letter at their start. */}}
