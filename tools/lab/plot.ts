@@ -1,9 +1,9 @@
 /** Draws latency, messages and accuracy by the number of instances, as one SVG image. */
 import * as Plot from '@observablehq/plot';
-import { parseHTML } from 'linkedom';
 import type { SharingName } from '../../src/core/types.ts';
 import { showWhole } from '../../src/replay/numbers.ts';
 import type { Measures } from './simulate.ts';
+import { drawImage, drawText, move, render } from './svg.ts';
 import type { Result } from './threads.ts';
 
 /** One line in each panel. Symbols and dashes differ, because lines often coincide. */
@@ -24,7 +24,7 @@ interface Panel {
 }
 
 /** `local` is missing: it shares nothing, and its excess would flatten all other lines. */
-const SERIES: readonly Series[] = [
+export const SERIES: readonly Series[] = [
   {
     sharing: 'redis',
     way: 'distributed cache',
@@ -102,18 +102,6 @@ const HEIGHT = PANEL.top + Math.ceil(PANELS.length / COLUMNS) * PANEL.height;
 /** The symbols of the strategies are this far apart, so that equal values stay visible. */
 const SYMBOL_SPACING = 7;
 
-/** The image has its own background, so it is readable on light and dark pages. */
-const STYLE = `
-  svg { color: #1f2328; font: 13px system-ui, sans-serif }
-  .background { fill: #fff }
-  .title { font-size: 19px; font-weight: 600 }
-  .heading { font-size: 15px; font-weight: 600 }
-  .note { opacity: 0.75 }
-  @media (prefers-color-scheme: dark) { svg { color: #e6edf3 } .background { fill: #0d1117 } }
-`;
-
-const { document } = parseHTML('<!doctype html><html><body></body></html>');
-
 /**
  * Returns the text of the SVG file.
  *
@@ -135,18 +123,12 @@ export function formatPlot(rows: readonly Result[], notes: readonly string[]): s
     return move(PADDING + i * LEGEND.entryWidth, LEGEND.top, drawLegendEntry(each));
   });
 
-  const size = `width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}"`;
-  return [
-    `<svg xmlns="http://www.w3.org/2000/svg" ${size} role="img" fill="currentColor">`,
-    `<title>${TITLE}</title>`,
-    `<style>${STYLE}</style>`,
-    '<rect class="background" width="100%" height="100%"/>',
+  return drawImage(TITLE, WIDTH, HEIGHT, [
     drawText(TITLE, 'title', PADDING, 30),
     ...notes.map((note, i) => drawText(note, 'note', PADDING, 52 + i * LINE_HEIGHT)),
     ...legend,
     ...panels,
-    '</svg>\n',
-  ].join('\n');
+  ]);
 }
 
 function drawPanel(panel: Panel, series: readonly Series[], rows: readonly Result[]): string {
@@ -205,20 +187,4 @@ function drawLegendEntry({ sharing, way, color, symbol }: Series): string {
     drawText(sharing, 'heading', size + 6, 0),
     drawText(way, 'note', size + 6, LINE_HEIGHT),
   ].join('');
-}
-
-/** Renders a plot as a group, without the styles of the library, which are meant for HTML pages. */
-function render(options: Plot.PlotOptions): string {
-  const svg = Plot.plot({ ...options, document });
-  svg.querySelector('style')?.remove();
-  return `<g text-anchor="middle">${svg.innerHTML}</g>`;
-}
-
-function drawText(text: string, style: string, x: number, y: number): string {
-  const escaped = text.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
-  return `<text class="${style}" x="${x}" y="${y}">${escaped}</text>`;
-}
-
-function move(x: number, y: number, content: string): string {
-  return `<g transform="translate(${x},${y})">${content}</g>`;
 }
