@@ -1,0 +1,115 @@
+/** Runs the guide that compares sharing strategies: three instances, Redis, etcd and Prometheus. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import type { RunningApp } from '../../support/app.ts';
+import { startApp } from '../../support/app.ts';
+import { startEtcd } from '../../support/etcd.ts';
+import { eventually } from '../../support/eventually.ts';
+import { freePort } from '../../support/free-port.ts';
+import { request, startUpstream } from '../../support/http.ts';
+import { PATIENCE } from '../../support/patience.ts';
+import type { Prometheus } from '../../support/prometheus.ts';
+import { startPrometheus } from '../../support/prometheus.ts';
+import { startRedis } from '../../support/redis.ts';
+import { ROOT, readPage, readRecipe } from '../markdown.ts';
+import { configOf } from './guide.ts';
+
+const GUIDE = 'docs/guides/compare-sharing-strategies.md';
+const DASHBOARD = 'helm/sluice/dashboards/sluice-trade-offs.json';
+const INSTANCES = 3;
+const LIMIT = 600;
+const COPIES = ['gossip', 'leader', 'mesh', 'random-leaders'];
+const STRATEGIES = [...COPIES, 'redis'];
+
+interface Panel {
+  readonly title: string;
+  readonly targets?: readonly { readonly expr: string }[];
+}
+
+/** Returns the queries of the dashboard, with the values that Grafana gives its variables. */
+function readPanelQueries(): { title: string; query: string }[] {
+  const { panels }: { panels: Panel[] } = JSON.parse(readFileSync(join(ROOT, DASHBOARD), 'utf8'));
+  return panels.flatMap(({ title, targets = [] }) =>
+    targets.map(({ expr }) => ({
+      title,
+      query: expr.replaceAll('$__rate_interval', '5s').replaceAll(/\$\w+/g, '.*'),
+    })),
+  );
+}
+
+describe(GUIDE, () => {
+  const resources = new AsyncDisposableStack();
+  const apps: RunningApp[] = [];
+  let prometheus: Prometheus;
+  let visitors = 0;
+
+  before(async () => {
+    const redis = resources.use(await startRedis());
+    const etcd = resources.use(await startEtcd());
+    const upstream = resources.use(await startUpstream((_, response) => response.end()));
+    const file = readRecipe('Add the copies', GUIDE).replace(/\$\{\w+\}/, 'a secret of the peers');
+
+    while (apps.length < INSTANCES) {
+      const config = configOf(file, {
+        'redis://10.0.0.20:6379': `${redis.url}, timeout: ${PATIENCE}`,
+        'http://127.0.0.1:3000': upstream.url,
+        'http://10.0.0.21:2379': etcd.endpoint,
+        '0.0.0.0:7946': `127.0.0.1:${await freePort()}`,
+        // On a busy machine, a window of one minute could move on during a test.
+        '/1m': '/1h',
+      });
+      apps.push(resources.use(await startApp({ ...config, trustedProxies: ['127.0.0.1'] })));
+    }
+    const targets = apps.map(({ adminPort }) => `127.0.0.1:${adminPort}`);
+    prometheus = resources.use(await startPrometheus({ targets }));
+  });
+  after(() => resources.disposeAsync());
+
+  /** Sends one request of a client to each instance, and returns the statuses. */
+  function visit(address: string): Promise<number[]> {
+    const headers = { 'X-Forwarded-For': address };
+    return Promise.all(apps.map(async ({ port }) => (await request({ port, headers })).status));
+  }
+
+  /** Sends more traffic, and returns the label `sharing` of each series that a query finds. */
+  async function strategiesIn(query: string): Promise<(string | undefined)[]> {
+    await visit(`198.51.100.${visitors++ % 256}`);
+    const samples = await prometheus.query(query);
+    return samples.map(({ metric }) => metric['sharing']);
+  }
+
+  function waitForSeries(query: string, expected: readonly string[]): Promise<true> {
+    return eventually(`${query} has ${expected.join(', ')}`, async () => {
+      const found = await strategiesIn(query);
+      return expected.every((sharing) => found.includes(sharing));
+    });
+  }
+
+  it('measures all five strategies with its three queries', async () => {
+    const queries = readPage(GUIDE).blocks.filter(({ info }) => info === 'promql');
+    const [latency, peerMessages, redisMessages] = queries.map(({ text }) => `${text} > 0`);
+    assert.ok(latency && peerMessages && redisMessages);
+
+    await waitForSeries(latency, STRATEGIES);
+    await waitForSeries(peerMessages, COPIES);
+    await eventually(redisMessages, async () => (await strategiesIn(redisMessages)).length === 1);
+  });
+
+  it('fills every panel of the dashboard, and decides with shared counts', async () => {
+    const panels = readPanelQueries();
+    for (const { query } of panels) await waitForSeries(`(${query}) >= 0`, ['mesh', 'gossip']);
+
+    const fallbacks = panels.find(({ title }) => title === 'Decided without the shared count');
+    assert.ok(fallbacks);
+    await waitForSeries(`(${fallbacks.query}) == 0`, STRATEGIES);
+  });
+
+  it('still enforces exactly the limit', async () => {
+    for (let sent = 0; sent < LIMIT; sent += INSTANCES) {
+      assert.deepEqual(await visit('192.0.2.7'), [200, 200, 200]);
+    }
+    assert.deepEqual(await visit('192.0.2.7'), [429, 429, 429]);
+  });
+});
