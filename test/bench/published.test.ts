@@ -11,7 +11,13 @@ import {
   withLoads,
 } from '../../tools/bench/published.ts';
 import type { Report } from '../../tools/bench/results.ts';
-import { formatTable, reportsOf } from '../../tools/bench/results.ts';
+import {
+  formatLoads,
+  formatTable,
+  reportsOf,
+  showFactor,
+  showTimeAndFactor,
+} from '../../tools/bench/results.ts';
 
 /** Returns the reports of one round, from the CPU time of each proxy in each scenario. */
 function reportsFrom(micros: Record<string, Record<string, number>>): Report[] {
@@ -52,11 +58,12 @@ it('the table of both loads replaces the text between its markers', () => {
     'redis-browser': { nginx: 100, Sluice: 90 },
     'redis-ordinary': { nginx: 200, Sluice: 300 },
   });
-  const text = withLoads(MARKED_TEXT, reports);
+  const table = formatLoads(reports, showTimeAndFactor);
+  const text = withLoads(MARKED_TEXT, table);
 
   assert.ok(text.includes('| Sluice | 90 µs (× 0.90) | 300 µs (× 1.50) | 0.5 ms, 2.0 ms |'), text);
   assert.equal(text.replace(/^\|.*\|$/ms, 'old table'), MARKED_TEXT);
-  assert.equal(withLoads(text, reports), text);
+  assert.equal(withLoads(text, table), text);
 });
 
 it('the table of both loads refuses a proxy without a result at full load', () => {
@@ -65,7 +72,7 @@ it('the table of both loads refuses a proxy without a result at full load', () =
     'redis-ordinary': { nginx: 200, Traefik: 300 },
   });
 
-  assert.throws(() => withLoads(MARKED_TEXT, reports), /Traefik has no result at full load/);
+  assert.throws(() => formatLoads(reports, showFactor), /Traefik has no result at full load/);
 });
 
 it('the chart has the published results, and says which direction is better', () => {

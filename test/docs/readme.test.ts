@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { pagesWithSharings } from '../../tools/bench/sharing/published-sharings.ts';
+import { filesWithSharings } from '../../tools/bench/sharing/published-sharings.ts';
 import { readPage } from './markdown.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
@@ -22,8 +22,8 @@ it('each number in a claim of the README is on the page that the claim links to'
   }
 });
 
-it('the tables of sharing strategies show the stored measurements', () => {
-  for (const [path, text] of pagesWithSharings()) {
+it('the tables and the chart of sharing strategies show the stored measurements', () => {
+  for (const [path, text] of filesWithSharings()) {
     assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench:publish`);
   }
 });

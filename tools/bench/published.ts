@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Report } from './results.ts';
-import { formatLoads, formatTable } from './results.ts';
+import { formatLoads, formatTable, showFactor, showTimeAndFactor } from './results.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
@@ -11,6 +11,7 @@ export const PUBLISHED_FILES = {
   page: join(ROOT, 'docs/concepts/benchmarks.md'),
   readme: join(ROOT, 'README.md'),
   chart: join(ROOT, 'docs/images/benchmark.svg'),
+  sharingChart: join(ROOT, 'docs/images/sharing-measured.svg'),
 };
 
 /** Invisible link definitions enclose the part of the page that is generated. */
@@ -35,15 +36,15 @@ export function pageWith(reports: readonly Report[]): string {
     throw new Error(`${PUBLISHED_FILES.page} needs [results-start] and [results-end]`);
   }
   const withTable = page.replace(GENERATED, () => formatTable(reports));
-  return withLoads(withTable, reports);
+  return withLoads(withTable, formatLoads(reports, showTimeAndFactor));
 }
 
 /** Returns the text of the project's README with these results. */
 export function readmeWith(reports: readonly Report[]): string {
-  return withLoads(readFileSync(PUBLISHED_FILES.readme, 'utf8'), reports);
+  return withLoads(readFileSync(PUBLISHED_FILES.readme, 'utf8'), formatLoads(reports, showFactor));
 }
 
 /** Puts the table of both loads between its markers. A text without the markers stays as it is. */
-export function withLoads(text: string, reports: readonly Report[]): string {
-  return text.replace(LOADS, () => formatLoads(reports));
+export function withLoads(text: string, table: string): string {
+  return text.replace(LOADS, () => table);
 }

@@ -130,26 +130,37 @@ export function formatTable(reports: readonly Report[]): string {
   return [...table, '', ...legend].join('\n');
 }
 
+/** Formats the CPU time of a proxy as a multiple of the baseline: `× 1.64`. */
+export function showFactor({ ratio }: Summary): string {
+  return `× ${ratio.toFixed(2)}`;
+}
+
+/** Formats the CPU time of a proxy with its factor: `453 µs (× 1.64)`. */
+export function showTimeAndFactor(summary: Summary): string {
+  return `${summary.micros.toFixed(0)} µs (${showFactor(summary)})`;
+}
+
 /**
  * Returns a small table with a row for each proxy, at full load and at ordinary load.
  *
  * @throws Error if a proxy of the ordinary load lacks a result at full load, or if there are no
  *   results at ordinary load.
  */
-export function formatLoads(reports: readonly Report[]): string {
+export function formatLoads(
+  reports: readonly Report[],
+  showCpuTime: (summary: Summary) => string,
+): string {
   const full = reports.find(({ id }) => id === 'redis-browser');
   const ordinary = reports.find(({ id }) => id === 'redis-ordinary');
   const hint = 'measure redis-browser and redis-ordinary with the same proxies';
   if (ordinary === undefined) throw new Error(`there are no results at ordinary load; ${hint}`);
 
-  const cpuTime = ({ micros, ratio }: Summary): string =>
-    `${micros.toFixed(0)} µs (× ${ratio.toFixed(2)})`;
   const rows = ordinary.proxies.map((atOrdinaryLoad) => {
     const { name, p50Ms, p99Ms } = atOrdinaryLoad;
     const atFullLoad = full?.proxies.find((each) => each.name === name);
     if (atFullLoad === undefined) throw new Error(`${name} has no result at full load; ${hint}`);
     const latency = `${p50Ms?.toFixed(1)} ms, ${p99Ms.toFixed(1)} ms`;
-    return [name, cpuTime(atFullLoad), cpuTime(atOrdinaryLoad), latency];
+    return [name, showCpuTime(atFullLoad), showCpuTime(atOrdinaryLoad), latency];
   });
   const head = [
     [

@@ -1,4 +1,4 @@
-/** Stores a run of the benchmark of sharing strategies, and writes its tables into the pages. */
+/** Stores a run of the benchmark of sharing strategies, and writes its tables and its chart. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,6 +7,7 @@ import { PUBLISHED_FILES } from '../published.ts';
 import { writeResults } from '../results.ts';
 import type { SharingSample } from './sharing-results.ts';
 import {
+  drawSharings,
   formatComparison,
   formatDetails,
   roundsOf,
@@ -42,18 +43,19 @@ export async function publishSharings(file: string): Promise<void> {
     compared.push({ ...sample, simulated: await simulate(runOf(scenario, sharing, seed)) });
   }
   writeResults(STORED, { machine, samples: compared });
-  for (const [page, text] of pagesWithSharings()) writeFileSync(page, text);
+  for (const [path, text] of filesWithSharings()) writeFileSync(path, text);
 }
 
-/** Returns the text of each page with the stored results, by its path. */
-export function pagesWithSharings(): [path: string, text: string][] {
-  const { samples } = readRun(STORED);
-  const { readme, page } = PUBLISHED_FILES;
+/** Returns the text of each page and of the chart with the stored results, by its path. */
+export function filesWithSharings(): [path: string, text: string][] {
+  const { machine, samples } = readRun(STORED);
+  const { readme, page, sharingChart } = PUBLISHED_FILES;
   const suite = join(import.meta.dirname, '../README.md');
   return [
     [readme, readmeWith(samples)],
     [page, withTable(page, formatComparison(samples))],
     [suite, withTable(suite, formatDetails(samples))],
+    [sharingChart, drawSharings(samples, machine)],
   ];
 }
 

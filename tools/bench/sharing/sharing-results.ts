@@ -1,5 +1,6 @@
-/** The runs of the benchmark of sharing strategies, their results, and the tables of these. */
+/** The runs of the benchmark of sharing strategies, their results, their tables and their chart. */
 import assert from 'node:assert/strict';
+import { drawBarChart } from '../../lab/bar-chart.ts';
 import type { Measures, Run } from '../../lab/simulate.ts';
 import { code, table } from '../../reference/markdown.ts';
 import { median } from '../results.ts';
@@ -116,4 +117,36 @@ export function formatComparison(samples: readonly SharingSample[]): string {
     }),
   ]);
   return table(['measured / simulated', ...SHARINGS.map(code)], rows);
+}
+
+/** Draws the measured medians for the README, and returns the text of the SVG file. */
+export function drawSharings(samples: readonly SharingSample[], machine: string): string {
+  const barsOf = (scenario: ScenarioName, name: keyof Measured, unit: string) =>
+    SHARINGS.map((sharing) => {
+      const values = valuesOf(roundsOf(samples, scenario, sharing).measured, name);
+      return { name: sharing, value: median(values), label: showMedian(values) + unit };
+    });
+  const rounds = new Set(samples.map(({ seed }) => seed)).size;
+
+  return drawBarChart({
+    title: 'The cost of five ways to share counts (lower is better)',
+    assumptions: [
+      `Measured with ${INSTANCES} instances and ${PER_SECOND} requests per second. ` +
+        `The bars are medians of ${rounds} rounds.`,
+      `All ran on one machine: ${machine}.`,
+    ],
+    panels: [
+      { title: 'Added latency (p99), 10,000 clients', bars: barsOf('many', 'p99Ms', ' ms') },
+      { title: 'Excess over the limit, one flooding client', bars: barsOf('flood', 'excess', '%') },
+      {
+        title: 'Messages of the fleet, 10,000 clients',
+        bars: barsOf('many', 'messagesPerSecond', '/s'),
+      },
+      {
+        title: 'Traffic of the fleet, 10,000 clients',
+        bars: barsOf('many', 'bytesPerSecond', ' kB/s'),
+      },
+    ],
+    advice: [],
+  });
 }
