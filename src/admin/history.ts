@@ -12,6 +12,7 @@ import {
 } from '../diagnosis/traffic/traffic-summary.ts';
 import type { Metrics, Totals } from '../telemetry/metrics/metrics.ts';
 import { RESULTS } from '../telemetry/metrics/metrics.ts';
+import type { HistogramTotals } from '../telemetry/metrics/series.ts';
 import { eachOf } from '../telemetry/metrics/series.ts';
 import type { Rates } from './rates.ts';
 import { quantiles, ratesBetween, rounded } from './rates.ts';
@@ -24,6 +25,8 @@ const MAX_SAMPLES = 13;
 const QUANTILES = ['p50', 'p99'] as const;
 /** More digits would only make snapshots larger. */
 const LATENCY_DIGITS = 3;
+
+type LatencySteps = Record<(typeof QUANTILES)[number], (number | null)[]>;
 
 interface HistoryDeps {
   readonly clock: Clock;
@@ -49,7 +52,11 @@ export class History {
   /** Requests per second in each step, the oldest first. */
   readonly requests = eachOf(RESULTS, (): number[] => []);
   /** The seconds until upstreams have answered in each step, or null for a step without answers. */
-  readonly latency = eachOf(QUANTILES, (): (number | null)[] => []);
+  readonly latency: LatencySteps = { p50: [], p99: [] };
+  /** The seconds that decisions took in each step, or null for a step without a measurement. */
+  readonly addedLatency: LatencySteps = { p50: [], p99: [] };
+  /** Whether the `onFailure` of any limit has decided in each step. */
+  readonly hasFallbacks: boolean[] = [];
   readonly crowd = new CrowdHistory(STEP_SECONDS, MAX_HISTORY_STEPS);
   readonly #deps: HistoryDeps;
   readonly #samples: Sample[];
@@ -106,25 +113,36 @@ export class History {
     const now = this.#sample();
     const before = this.#samples.at(-1) ?? now;
     for (const result of RESULTS) {
-      const rates = this.requests[result];
       const count = now.totals.requests[result] - before.totals.requests[result];
       const tenthsPerSecond = Math.round((10 * 1_000 * count) / (now.at - before.at));
-      rates.push(tenthsPerSecond / 10);
-      if (rates.length > MAX_HISTORY_STEPS) rates.shift();
+      append(this.requests[result], tenthsPerSecond / 10);
     }
-    this.#addLatency(before.totals, now.totals);
+    appendLatency(
+      this.latency,
+      before.totals.upstreamHeaderSeconds,
+      now.totals.upstreamHeaderSeconds,
+    );
+    appendLatency(this.addedLatency, before.totals.decisionSeconds, now.totals.decisionSeconds);
+    append(this.hasFallbacks, now.totals.fallbacks > before.totals.fallbacks);
+
     this.#samples.push(now);
     if (this.#samples.length > MAX_SAMPLES) this.#samples.shift();
 
     this.crowd.addStep(this.#deps.addressCount(), this.#deps.clock.now());
   }
+}
 
-  #addLatency(before: Totals, now: Totals): void {
-    const seconds = quantiles(before.upstreamHeaderSeconds, now.upstreamHeaderSeconds);
-    for (const name of QUANTILES) {
-      const steps = this.latency[name];
-      steps.push(seconds === undefined ? null : Number(seconds[name].toPrecision(LATENCY_DIGITS)));
-      if (steps.length > MAX_HISTORY_STEPS) steps.shift();
-    }
+/** Adds the quantiles of the observations between two readings as the newest step. */
+function appendLatency(steps: LatencySteps, before: HistogramTotals, now: HistogramTotals): void {
+  const seconds = quantiles(before, now);
+  for (const name of QUANTILES) {
+    const value = seconds === undefined ? null : Number(seconds[name].toPrecision(LATENCY_DIGITS));
+    append(steps[name], value);
   }
+}
+
+/** Adds the newest step, and drops the oldest step of a full history. */
+function append<Value>(steps: Value[], value: Value): void {
+  steps.push(value);
+  if (steps.length > MAX_HISTORY_STEPS) steps.shift();
 }

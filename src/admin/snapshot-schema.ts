@@ -159,8 +159,15 @@ export const Snapshot = Type.Object(
           { p50: SecondsOfSteps, p99: SecondsOfSteps },
           { description: 'Seconds until the response headers of upstreams. null: no responses.' },
         ),
+        addedLatency: Type.Object(
+          { p50: SecondsOfSteps, p99: SecondsOfSteps },
+          { description: 'Seconds that decisions took, without cached denials. null: none.' },
+        ),
+        hasFallbacks: Type.Array(Type.Boolean(), {
+          description: 'Whether the onFailure policy of any limit has decided.',
+        }),
       },
-      { description: 'Requests per second in the last 15 minutes, the oldest first.' },
+      { description: 'The last 15 minutes of this instance, the oldest step first.' },
     ),
     traffic: FleetTrafficSchema,
     crowd: Crowd,

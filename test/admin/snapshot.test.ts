@@ -45,6 +45,8 @@ describe('a snapshot', () => {
       throttled: [],
       failed: [],
       latency: { p50: [], p99: [] },
+      addedLatency: { p50: [], p99: [] },
+      hasFallbacks: [],
     });
     for (let i = 0; i < 10; i++) metrics.requestFinished(requestEvent());
     metrics.upstreamWaited({ upstream: 'shop', route: 'api', askedAt: 0 }, 70, true);
@@ -66,6 +68,8 @@ describe('a snapshot', () => {
       throttled: [0, 1],
       failed: [0, 0.4],
       latency: { p50: [0.075, null], p99: [0.0995, null] },
+      addedLatency: { p50: [null, null], p99: [null, null] },
+      hasFallbacks: [false, false],
     });
     clock.advance(3_600_000);
     assert.equal((await instance.snapshot()).history.failed.length, 180);
@@ -150,6 +154,26 @@ describe('a snapshot', () => {
 });
 
 describe('the latency that limits add', () => {
+  it('has a history of 15 minutes, which marks the steps with fallbacks', async () => {
+    await using instance = await watched();
+    const { clock, metrics } = instance;
+    metrics.decisionTime('redis', 0.004);
+    clock.advance(5_000);
+    metrics.decisionTime('redis', 0.000_015);
+    metrics.fallback(LIMIT.name, 'local');
+    clock.advance(10_000);
+
+    const { addedLatency, hasFallbacks } = (await instance.snapshot()).history;
+    assert.deepEqual(addedLatency.p50, [0.0035, 0.000_015, null]);
+    assert.deepEqual(addedLatency.p99, [0.004_97, 0.000_019_9, null]);
+    assert.deepEqual(hasFallbacks, [false, true, false]);
+
+    clock.advance(900_000);
+    const { history } = await instance.snapshot();
+    assert.deepEqual(history.addedLatency.p99, Array(180).fill(null));
+    assert.deepEqual(history.hasFallbacks, Array(180).fill(false));
+  });
+
   it('is separate for each sharing strategy in use', async () => {
     await using instance = await watched({ limits: () => [LIMIT, { ...LIMIT, sharing: 'mesh' }] });
     for (let i = 0; i < 900; i++) instance.metrics.decisionTime('local', 0.000_015);

@@ -58,6 +58,7 @@ const FILES = [
   'format.js',
   'icon.svg',
   'latency.js',
+  'latency-chart.js',
   'limit.js',
   'limit-clients.js',
   'limit-totals.js',

@@ -21,6 +21,16 @@ async function shows(page: Page, selector: string, pattern: RegExp): Promise<voi
   );
 }
 
+/** An expression for the browser: whether the chart of latency has the color of its marks. */
+const IS_SHADED = `{
+  const legend = getComputedStyle(document.querySelector('#fallback-marks'), '::before');
+  const color = legend.backgroundColor.match(/[0-9]+/g).join();
+  const canvas = document.querySelector('#latency-chart canvas');
+  const row = new OffscreenCanvas(canvas.width, 1).getContext('2d');
+  row.drawImage(canvas, 0, -20);
+  row.getImageData(0, 0, canvas.width, 1).data.join().includes(color);
+}`;
+
 describe('the overview of the dashboard', { timeout: 240_000 }, () => {
   let browser: Browser;
   before(async () => {
@@ -96,6 +106,30 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     assert.deepEqual(errors, []);
   });
 
+  it('charts the latency of Redis, and shades an outage', async () => {
+    await using redis = await startRedis();
+    await using gateway = await startApp({
+      ...LISTENERS,
+      redis: { url: redis.url, timeout: PATIENCE },
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'ip', rate: '5/1h' } },
+    });
+    await request({ port: gateway.port });
+    await using watched = await openPage(browser, gateway.adminUrl);
+    const { page, errors } = watched;
+
+    await shows(page, '#latency-chart-panel', /on this instance i median [\d.]+ .* p99 [\d.]+/);
+    await page.getByRole('img', { name: /^Added latency .* Maximum: [\d.]*[1-9]/ }).waitFor();
+    assert.ok(await page.isHidden('#fallback-marks'));
+    assert.equal(await page.evaluate(IS_SHADED), false);
+
+    await redis.kill9();
+    await request({ port: gateway.port });
+    await shows(page, '#latency-chart-panel', /onFailure decided/);
+    assert.equal(await page.evaluate(IS_SHADED), true);
+    assert.deepEqual(errors, []);
+  });
+
   it('compares the latency of two strategies', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());
@@ -114,6 +148,7 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
 
     await shows(page, '#delays', /^Added latency of the slowest strategy: median/);
     assert.equal(await page.locator('#latency-rows tr:visible').count(), 2);
+    await shows(page, '#latency-chart-panel', /all strategies together/);
     assert.deepEqual(errors, []);
   });
 

@@ -26,6 +26,8 @@ import uPlot from './uplot.js';
  *   same steps, the oldest first. A step without a value is null, and is drawn as a gap.
  * @property {readonly number[]} [lastMinute] the figure of each series without a pointer, instead
  *   of its newest step
+ * @property {readonly boolean[]} [marks] whether each step is shaded, the oldest first
+ * @property {number} [minSteps] The axis of time has at least this many steps.
  */
 
 /** A new chart is this long, so that its first steps are not stretched over its width. */
@@ -53,6 +55,11 @@ export class TimeChart {
   #values = [];
   /** @type {ChartData['lastMinute']} */
   #lastMinute;
+  /**
+   * The start and the end of each shaded step on the axis of time.
+   * @type {readonly { from: number, to: number }[]}
+   */
+  #marks = [];
 
   /** @param {ChartOptions} options */
   constructor(options) {
@@ -63,16 +70,16 @@ export class TimeChart {
     const figures = el('ul', { class: 'figures' }, ...this.#figures.map(({ element }) => element));
     this.element.append(figures, this.#frame);
 
-    const hooks = { setCursor: [() => this.#showFigures()] };
+    const hooks = { setCursor: [() => this.#showFigures()], drawClear: [() => this.#drawMarks()] };
     this.#plot = new uPlot({ ...plotOptions(options), hooks }, undefined, this.#frame);
     this.#sizes.observe(this.#frame);
     darkScheme.addEventListener('change', this.#repaint);
   }
 
   /** @param {ChartData} data */
-  show({ at, stepSeconds, values, lastMinute }) {
+  show({ at, stepSeconds, values, lastMinute, marks = [], minSteps = 0 }) {
     const { title, shape, format } = this.#options;
-    const steps = Math.max(Math.ceil(MIN_SECONDS / stepSeconds), values[0]?.length ?? 0);
+    const steps = Math.max(Math.ceil(MIN_SECONDS / stepSeconds), minSteps, values[0]?.length ?? 0);
     const end = Date.parse(at) / 1_000;
     const times = Array.from({ length: steps }, (_, i) => end - (steps - 1 - i) * stepSeconds);
     const padded = values.map((series) => times.map((_, i) => series.at(i - steps) ?? null));
@@ -81,6 +88,9 @@ export class TimeChart {
 
     this.#values = padded;
     this.#lastMinute = lastMinute;
+    this.#marks = times
+      .filter((_, i) => marks.at(i - steps))
+      .map((time) => ({ from: time - stepSeconds / 2, to: time + stepSeconds / 2 }));
     this.#plot.setData([times, ...drawn]);
     this.#showFigures();
 
@@ -101,6 +111,20 @@ export class TimeChart {
     const { clientWidth: width, clientHeight: height } = this.#frame;
     // The chart of a hidden view has no size.
     if (width > 0) this.#plot.setSize({ width, height });
+  }
+
+  #drawMarks() {
+    const { ctx, bbox } = this.#plot;
+    // uPlot remembers the colors that it has set, so they must be restored.
+    ctx.save();
+    ctx.fillStyle = colorOf('marked');
+    for (const { from, to } of this.#marks) {
+      // Whole pixels leave no seam between two steps.
+      const left = Math.floor(this.#plot.valToPos(from, 'x', true));
+      const right = Math.ceil(this.#plot.valToPos(to, 'x', true));
+      ctx.fillRect(left, bbox.top, right - left, bbox.height);
+    }
+    ctx.restore();
   }
 
   /** Shows the numbers of the step under the pointer, or else the newest numbers. */

@@ -11,6 +11,7 @@ import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
 import { Latency } from './latency.js';
+import { LatencyChart } from './latency-chart.js';
 import { OpenLimit } from './limit.js';
 import { BusiestClients } from './limit-clients.js';
 import { Limits } from './limits.js';
@@ -40,6 +41,7 @@ const parts = [
   fleet,
   new Requests(),
   new Delays(),
+  new LatencyChart(),
   new Shares(),
   new ResponseTimes(),
   new Throttled(),
