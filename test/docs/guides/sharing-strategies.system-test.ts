@@ -48,7 +48,7 @@ describe(GUIDE, () => {
   before(async () => {
     const redis = resources.use(await startRedis());
     const etcd = resources.use(await startEtcd());
-    const upstream = resources.use(await startUpstream((_, response) => response.end()));
+    const upstream = resources.use(await startUpstream((_, response) => void response.end()));
     const file = readRecipe('Add the copies', GUIDE).replace(/\$\{\w+\}/, 'a secret of the peers');
 
     while (apps.length < INSTANCES) {
