@@ -349,8 +349,8 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.equal(await textOf(page, '#announcer'), '');
     await redis.kill9();
     const state =
-      'Redis is unreachable per-client, monthly: each instance counts alone ' +
-      'Last known: 2 instances';
+      'Redis is unreachable per-client, monthly: each instance allows its share of the ' +
+      'remaining quota (onFailure: local) Last known: 2 instances Check Redis';
     await eventually('the problem', async () => (await textOf(page, '#status')).includes(state));
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
     assert.match(

@@ -294,8 +294,8 @@ function likelyCause(servers, at) {
 
 /** What each value of `onFailure` means for clients while Redis is unreachable. */
 const WITHOUT_REDIS = {
-  local: 'each instance counts alone',
-  allow: 'not enforced',
+  local: 'each instance allows its share of the remaining quota',
+  allow: 'all requests are allowed',
   deny: 'all requests get a 503',
 };
 
@@ -316,16 +316,16 @@ function storeProblems({ circuit, errorsPerSecond, instances, hasWorkers }, limi
     return [warn(title, effect)];
   }
 
+  const enforced = limits.filter(({ sharing, mode }) => sharing === 'redis' && mode === 'enforce');
   const effects = Object.entries(WITHOUT_REDIS).map(([onFailure, effect]) => {
-    const affected = limits.filter(
-      (limit) => limit.sharing === 'redis' && limit.onFailure === onFailure,
-    );
+    const affected = enforced.filter((limit) => limit.onFailure === onFailure);
     if (affected.length === 0) return undefined;
-    return `${listed(affected.map(({ name }) => name))}: ${effect}`;
+    return `${listed(affected.map(({ name }) => name))}: ${effect} (onFailure: ${onFailure})`;
   });
   const noun = hasWorkers ? 'workers' : 'instances';
   const lastKnown = instances > 1 ? `Last known: ${instances} ${noun}` : undefined;
-  return [bad('Redis is unreachable', ...effects, lastKnown)];
+  const nextStep = 'Check Redis, and see the log for the cause. Sluice reconnects by itself';
+  return [bad('Redis is unreachable', ...effects, lastKnown, nextStep)];
 }
 
 /**
