@@ -149,6 +149,21 @@ describe('the overview of the dashboard', { timeout: 240_000 }, () => {
     await shows(page, '#delays', /^Added latency of the slowest strategy: median/);
     assert.equal(await page.locator('#latency-rows tr:visible').count(), 2);
     await shows(page, '#latency-chart-panel', /all strategies together/);
+
+    await page.route('**/*snapshot*', async (route) => {
+      const json = await (await route.fetch()).json();
+      json.traffic.bySharing = [
+        { sharing: 'redis', perSecond: 1, latency: { p50: 0.004, p99: 7 } },
+        { sharing: 'local', perSecond: 1, latency: { p50: 0.001, p99: 0.002 } },
+      ];
+      await route.fulfill({ json });
+    });
+    await shows(page, '#latency-rows', /4\.0 ms 7\.0 s/);
+    const slow = await page.locator('#latency-rows .median').first().boundingBox();
+    const fast = await page.locator('#latency-rows .median').last().boundingBox();
+    assert.ok(slow !== null && fast !== null);
+    assert.equal(Math.round(slow.width / fast.width), 4, 'the bars are linear');
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
     assert.deepEqual(errors, []);
   });
 
