@@ -86,7 +86,7 @@ export class Story {
     const [first] = this.#stack.instances;
     this.#screen.printChapter(
       'Your turn',
-      `${GREEDY_CLIENT} now attacks only search, without a pause.`,
+      `${GREEDY_CLIENT} now attacks only search, without a pause. Shoppers browse elsewhere.`,
       `Open ${first?.adminUrl}, click ${GREEDY_CLIENT} and block it,`,
       `or try: curl -i ${first?.url}/search`,
       'Press Ctrl-C to stop everything.',

@@ -132,6 +132,9 @@ export class Traffic implements AsyncDisposable {
   /**
    * Plays one round in which the greedy client requests `path` without a pause. It measures no
    * sums, so a busy machine does not lower its pace. Rejects when the traffic is stopped.
+   *
+   * The shoppers visit only the other paths. The dashboard adds up all clients of a limit, so it
+   * then shows the quota of one client.
    */
   async playSteadyAttack(path: string): Promise<Round> {
     // The access logs keep adding times.
@@ -141,7 +144,7 @@ export class Traffic implements AsyncDisposable {
     const visit = { client: PRICE_BOT, path };
     const [greedyReplies, shopperReplies, loginReplies] = await Promise.all([
       this.#sendEvenly(() => visit, pace.requestsPerWave, pace.roundMs),
-      this.#browse(pace),
+      this.#browse(pace, path),
       this.#guessPasswords(pace),
     ]);
     this.#stop.throwIfAborted();
@@ -161,8 +164,9 @@ export class Traffic implements AsyncDisposable {
     return Math.ceil((pace.requestsPerWave * this.#stack.limits.length * 1_000) / pace.roundMs);
   }
 
-  #browse({ shopperRequests, roundMs }: Pace): Promise<Reply[]> {
-    const paths = ['/', ...this.#stack.limits.map(({ name }) => `/${name}`)];
+  #browse({ shopperRequests, roundMs }: Pace, skippedPath?: string): Promise<Reply[]> {
+    const allPaths = ['/', ...this.#stack.limits.map(({ name }) => `/${name}`)];
+    const paths = allPaths.filter((path) => path !== skippedPath);
     const nextVisit = (): Visit => ({ client: anyOf(SHOPPERS), path: anyOf(paths) });
     return this.#sendEvenly(nextVisit, shopperRequests, roundMs);
   }
