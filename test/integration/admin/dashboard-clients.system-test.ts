@@ -6,7 +6,7 @@ import type { Browser, Page } from 'playwright-core';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { RunningApp } from '../../support/app.ts';
 import { startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { request } from '../../support/http.ts';
 
@@ -117,9 +117,15 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     const { page, errors } = watched;
 
     await expectText(page, '#throttled', /1 request, banned for \d/);
+    await openView(page, 'Clients');
+    await expectText(page, '#busiest-rows', /banned for \d/);
+    await openView(page, 'Overview');
     await page.click('#throttled .key');
     await page.click('#client-lift');
     await expectText(page, '#throttled', /1 request(?!, banned)/);
+    await page.keyboard.press('Escape');
+    await openView(page, 'Clients');
+    await expectText(page, '#busiest-rows', /^(?!.*banned).+/);
     assert.deepEqual(await send(app, 'ada', 1), [200]);
     assert.deepEqual(errors, []);
   });

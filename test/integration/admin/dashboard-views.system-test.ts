@@ -121,6 +121,9 @@ describe('the views of the dashboard', { timeout: 240_000 }, () => {
 
     await watched.page.waitForSelector('#limit-rows tr:nth-child(60)');
     assert.doesNotMatch(await textOf(watched.page, '#limit-rows'), /–/);
+
+    await watched.page.setViewportSize({ width: 390, height: 844 });
+    assert.match(await textOf(watched.page, '#limit-rows tr'), /2\/1h by ip/);
   });
 
   it('survive wrong addresses, and keep the view when the user skips to its content', async () => {

@@ -4,6 +4,7 @@ import { byId, el, Rows, setText } from './dom.js';
 import { count, isBudget, money } from './format.js';
 import { remainderText, totalsText } from './limit-totals.js';
 import { limitAddress } from './navigation.js';
+import { banText } from './throttled.js';
 import { UpstreamTimes } from './upstream-time.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -98,12 +99,13 @@ function hasGlobalKey({ key }) {
 class ClientRow {
   #key = new KeyButton();
   #limit = el('a');
+  #ban = el('span', { class: 'ban' });
   #checked = el('td');
   #denied = el('td');
   element = el(
     'tr',
     {},
-    el('th', { scope: 'row' }, this.#key.element, this.#limit),
+    el('th', { scope: 'row' }, this.#key.element, this.#limit, this.#ban),
     this.#checked,
     this.#denied,
   );
@@ -112,9 +114,11 @@ class ClientRow {
   show(client) {
     const { limit, checked, denied } = client;
     const isShadow = limit.mode === 'shadow';
+    const ban = limit.top?.denied.find(({ key, bannedMs }) => key === client.key && bannedMs);
     this.#key.show(limit, client);
     this.#limit.href = limitAddress(limit.name);
     setText(this.#limit, isShadow ? `${limit.name} (shadow mode)` : limit.name);
+    setText(this.#ban, ban ? banText(ban) : '');
     setText(this.#checked, checked === undefined ? 'few' : count(checked));
     setText(this.#denied, count(isShadow ? 0 : denied));
     this.#denied.className = denied === 0 || isShadow ? 'quiet' : 'throttled';

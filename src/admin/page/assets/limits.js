@@ -13,6 +13,7 @@ const FILTER_FROM_LIMITS = 10;
 
 class Row {
   #name = el('a');
+  #ruleBelowName = el('p', { class: 'quiet narrow-only' });
   #rule = el('td', { class: 'text wide-only' });
   #sharing = el('td', { class: 'text wide-only' });
   #requests = el('td');
@@ -20,7 +21,7 @@ class Row {
   element = el(
     'tr',
     {},
-    el('th', { scope: 'row' }, this.#name),
+    el('th', { scope: 'row' }, this.#name, this.#ruleBelowName),
     this.#rule,
     this.#sharing,
     this.#requests,
@@ -36,6 +37,7 @@ class Row {
 
     this.#name.href = limitAddress(name);
     setText(this.#name, name);
+    setText(this.#ruleBelowName, ruleOf(limit));
     setText(this.#rule, ruleOf(limit));
     setText(this.#sharing, sharing);
     setText(this.#requests, traffic ? amount(all) : '–');

@@ -1,6 +1,6 @@
 /** Peers and leaders. */
 import { byId, el, rebuild, setAddressText, setText, th } from './dom.js';
-import { ago, count } from './format.js';
+import { ago, count, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -44,7 +44,11 @@ export class Peers {
           'table',
           {},
           el('caption', { class: 'hidden' }, 'Instances as seen by this one'),
-          el('thead', {}, el('tr', {}, th('Instance'), th('State'), th('Since'), th('Leader for'))),
+          el(
+            'thead',
+            {},
+            el('tr', {}, th('Instance'), th('State'), th('Since'), th('Role', 'wide-only')),
+          ),
           el('tbody', {}, ...lines),
         ),
       ];
@@ -75,7 +79,7 @@ function stateOf({ state, clockAheadMs = 0 }) {
 function leadsOf({ peers }, address) {
   const led = peers.leaders.filter((leader) => leader.address === address);
   const texts = led.map(
-    ({ sharing, partitions }) => `${partitions} partitions of the keys (${sharing})`,
+    ({ sharing, partitions }) => `leads ${plural(partitions, 'partition')} (${sharing})`,
   );
-  return texts.join('\n') || '–';
+  return texts.join('\n');
 }

@@ -75,8 +75,11 @@ function longestBanOf(denied) {
   return bans.toSorted((a, b) => (b.bannedMs ?? 0) - (a.bannedMs ?? 0))[0];
 }
 
-/** @param {Denied} denied by a limit that has banned the client */
-function banText({ bannedMs }) {
+/**
+ * Describes a ban, with its remaining time if that is known.
+ * @param {Pick<Denied, 'bannedMs'>} denied by a limit that has banned the client
+ */
+export function banText({ bannedMs }) {
   return bannedMs === undefined ? 'banned' : `banned for ${span(bannedMs + 999)}`;
 }
 
