@@ -12,7 +12,7 @@ const FLAWLESS: Measures = {
   falseDenials: 0,
   fallbacks: 0,
   messagesPerSecond: 2_000,
-  bytesPerSecond: null,
+  bytesPerSecond: 100_000,
   busiestMessagesPerSecond: 0,
   p50Ms: 0,
   p99Ms: 0,
@@ -35,22 +35,40 @@ describe('the conclusion of the lab', () => {
     ]);
 
     assert.deepEqual(conclusion.trim().split('\n'), [
-      'With 8 instances, choose redis: exact in this run, adds 1 ms (p99), 2k msg/s.',
-      '  Not mesh (less accurate), leader (needs etcd), random-leaders (more messages).',
+      'With 8 instances:',
+      'For exact limits, choose redis: exact in this run, adds 1 ms (p99), 2k msg/s.',
+      '  You must run Redis in the same region. Its counts outlive the fleet.',
+      '  Rejected: leader or random-leaders (counts in memory).',
       'Without Redis or etcd, choose random-leaders: exact in this run, adds 1 ms (p99), 3k msg/s.',
-      '  Not mesh (less accurate).',
+      '  If the network splits, each side allows the whole limit.',
+      '  Rejected: mesh (less accurate).',
       'If no request may wait, choose mesh: 1 % excess, 0 % false denials, no wait, 2k msg/s.',
+      '  A flood exceeds small limits by far.',
     ]);
   });
 
-  it('gives up exactness if round trips are slow', () => {
-    const rows = [row('redis', { p99Ms: 22 }), row('mesh', { excess: 0.01 })];
-    assert.match(formatConclusion(rows), /choose mesh: .*\n {2}Not redis \(adds 22 ms\)/);
+  it('keeps an exact strategy that is slow and busy, even if a mesh makes no error', () => {
+    const rows = [row('random-leaders', { p99Ms: 22, messagesPerSecond: 40_000 }), row('mesh', {})];
+    assert.match(formatConclusion(rows), /Without Redis or etcd, choose random-leaders: .* 22 ms/);
   });
 
-  it('takes the most accurate strategy if all are slow', () => {
+  it('offers no mesh for exact limits if the exact strategies time out', () => {
+    const rows = [row('redis', { fallbacks: 1 }), row('mesh', {})];
+    assert.match(formatConclusion(rows), /For exact limits, shorten the round trip/);
+  });
+
+  it('does not take the fallbacks of an outage for timeouts', () => {
+    const { run, measures } = row('redis', { fallbacks: 0.4 });
+    const rows = [{ run: { ...run, scenario: 'redis' }, measures }, row('mesh', {})];
+    assert.match(formatConclusion(rows), /choose redis: .*40 % fallbacks/);
+  });
+
+  it('prefers a more accurate strategy to Redis', () => {
     const rows = [row('redis', { p99Ms: 22, excess: 0.2 }), row('leader', { p99Ms: 30 })];
-    assert.match(formatConclusion(rows), /choose leader: .*\n {2}Not redis \(less accurate\)/);
+    assert.match(
+      formatConclusion(rows),
+      /choose leader: .*\n.*\n {2}Rejected: redis \(less accurate\)/,
+    );
   });
 
   it('depends on the number of instances', () => {
@@ -61,8 +79,8 @@ describe('the conclusion of the lab', () => {
       row('gossip', { falseDenials: 0.03 }, 64),
     ]);
 
-    assert.match(conclusion, /With 8 instances, choose mesh/);
-    assert.match(conclusion, /With 64 instances, choose gossip: .*\n {2}Not mesh \(sends 40k msg/);
+    assert.match(conclusion, /With 8 instances:\n.*choose mesh/);
+    assert.match(conclusion, /With 64 instances:\n.*choose gossip/);
   });
 
   it('weighs bytes as well as messages', () => {
@@ -70,26 +88,24 @@ describe('the conclusion of the lab', () => {
     const gossip = (bytesPerSecond: number) =>
       row('gossip', { messagesPerSecond: 1_000, bytesPerSecond });
 
-    assert.match(formatConclusion([mesh, gossip(600_000)]), /Not mesh \(more messages\)/);
-    assert.match(formatConclusion([mesh, gossip(2_000_000)]), /Not gossip \(more bytes\)/);
-    assert.match(formatConclusion([mesh, gossip(8_000_000)]), /Not gossip \(sends 8 MB\/s\)/);
-  });
-
-  it('does not take the unknown bytes of Redis for none', () => {
-    const leaders = row('random-leaders', { messagesPerSecond: 1_000, bytesPerSecond: 500_000 });
-    assert.match(formatConclusion([row('redis', {}), leaders]), /Not redis \(more messages\)/);
+    assert.match(formatConclusion([mesh, gossip(600_000)]), /Rejected: mesh \(more messages\)/);
+    assert.match(formatConclusion([mesh, gossip(2_000_000)]), /Rejected: gossip \(more bytes\)/);
+    assert.match(formatConclusion([mesh, gossip(8_000_000)]), /Rejected: gossip \(sends 8 MB\/s\)/);
   });
 
   it('calls close results a tie', () => {
-    const rows = [row('redis', {}), row('random-leaders', { messagesPerSecond: 2_050 })];
-    assert.match(formatConclusion(rows), /choose redis: .*\n {2}A tie with random-leaders\./);
+    const rows = [row('mesh', {}), row('gossip', { messagesPerSecond: 2_050 })];
+    assert.match(formatConclusion(rows), /choose mesh: .*\n.*\n {2}A tie with gossip\./);
   });
 
   it('does not rank errors whose ranges overlap', () => {
     const samples = [0.01, 0.03].map((excess) => ({ ...FLAWLESS, excess }));
     const mesh = { ...row('mesh', { excess: 0.02 }), samples };
     const gossip = row('gossip', { excess: 0.025, messagesPerSecond: 500 });
-    assert.match(formatConclusion([mesh, gossip]), /choose gossip: .*\n {2}Not mesh \(more mess/);
+    assert.match(
+      formatConclusion([mesh, gossip]),
+      /choose gossip: .*\n.*\n {2}Rejected: mesh \(more mess/,
+    );
   });
 
   it('is empty without a choice', () => {

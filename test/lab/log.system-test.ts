@@ -1,6 +1,6 @@
 /** `npm run -s lab -- --log` compares the strategies on the traffic of an access log. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -63,10 +63,23 @@ describe('the lab with a log', () => {
         assert.match(stdout, new RegExp(`^${sharing} +4 +5\\.05 +0 % +0 % .* 2(\\.\\d+)? ms`, 'm'));
       }
       assert.match(stdout, /^local +4 +\S+ +[1-9]\d+ %/m);
-      assert.match(stdout, /^With 4 instances, choose /m);
+      assert.match(stdout, /^With 4 instances:\nFor exact limits, choose redis/m);
       assert.doesNotMatch(stdout + stderr, /203\.0\.113|secret/);
     });
   }
+
+  it('draws the most exceeded rate, and no latency if no request is allowed', async () => {
+    const svg = join(folder, 'log.svg');
+    const { code, stderr } = await runWith(
+      { loose: { key: 'ip', rate: '1000/1m' }, spent: { key: 'ip', rate: '10/1d' } },
+      { flags: ['--sharing', 'redis', '--svg', svg] },
+    );
+
+    assert.equal(code, 0, stderr);
+    const picture = readFileSync(svg, 'utf8');
+    assert.match(picture, />Limit spent, .*round trip of 2ms.*>none allowed</s);
+    assert.doesNotMatch(picture, /203\.0\.113|secret/);
+  });
 
   it('counts a request once, although it is checked again on an alternative route', async () => {
     const { stdout } = await runWith(
@@ -108,7 +121,7 @@ describe('the lab with a log', () => {
 
     assert.match(stdout, /^redis .* 8\d(\.\d)? ms +–\nrandom-leaders /m);
     assert.match(stdout, /^ {2}fallbacks: .* % of the decisions.*peers\.timeout/m);
-    assert.match(stdout, /choose redis: .*\n {2}Not random-leaders \(times out\)/);
+    assert.match(stdout, /choose redis: .*\n.*\n {2}Rejected: random-leaders \(times out\)/);
   });
 
   it('uses the timeouts of the configuration', async () => {
@@ -122,7 +135,7 @@ describe('the lab with a log', () => {
     );
 
     assert.match(stdout, /^redis .*\n {2}fallbacks: 100 % of the decisions.*redis\.timeout/m);
-    assert.match(stdout, /choose random-leaders: .*\n {2}Not redis \(times out\)/);
+    assert.match(stdout, /choose random-leaders: .*\n.*\n {2}Rejected: redis \(times out\)/);
   });
 
   it('waits for the last decisions on a slow network', async () => {

@@ -34,7 +34,7 @@ describe('the lab', () => {
 
     assert.deepEqual(await closed, [0, null]);
     for (const sharing of SHARINGS) assert.match(output, new RegExp(`^${sharing} +16 `, 'm'));
-    assert.match(output, /\n\nWith 16 instances, choose /);
+    assert.match(output, /\n\nWith 16 instances:\nFor exact limits, choose redis/);
     assert.deepEqual(readdirSync(cwd), []);
 
     const { blocks } = readPage('docs/concepts/sharing.md');
@@ -65,6 +65,20 @@ describe('the lab', () => {
       assert.ok(picture.includes(`>${label}`), label);
     }
     assert.doesNotMatch(picture, /NaN|Infinity/);
+  });
+
+  it('draws one size with its round trip, and times only allowed requests', async () => {
+    const fleet = ['--instances', '4', '--round-trip', '60ms', '--sharing', 'redis,random-leaders'];
+    const load = ['--scenario', 'flood', '--duration', '500ms', '--runs', '1'];
+    const { cwd, closed } = startLab([...fleet, ...load, '--json', 'lab.json', '--svg']);
+    assert.deepEqual(await closed, [0, null]);
+
+    for (const { p50Ms, fallbacks } of JSON.parse(readFileSync(join(cwd, 'lab.json'), 'utf8'))) {
+      assert.ok(p50Ms >= 54, `the median is ${p50Ms} ms`);
+      assert.equal(fallbacks, 0);
+    }
+    const picture = readFileSync(join(cwd, 'lab.svg'), 'utf8');
+    assert.match(picture, /4 instances.*54 to 66 ms.*>6[\d.]+ ms<.*exact limits, choose redis/s);
   });
 
   it('prints the mean of several runs as one row', async () => {

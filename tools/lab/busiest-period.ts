@@ -123,7 +123,7 @@ export async function readBusiestPeriod(options: LogOptions) {
       `${new Date(period.startsAt).toISOString()}, with counters filled by the earlier lines.`,
     `Assumed: a round trip of ${formatDuration(roundTripMs)} (--round-trip), and requests spread ` +
       'at random over --instances.',
-    'Each rate is simulated alone, without wait, ban and lease.',
+    'Each rate is simulated alone, without wait, ban and lease, and without CPU time.',
     report.wholeSeconds > 0 && 'Times in whole seconds are spread evenly, which hides bursts.',
     period.checks > MAX_CHECKS && `The period ends early, after ${showWhole(MAX_CHECKS)} checks.`,
     all.length > MAX_RATES && `These are the ${MAX_RATES} most exceeded of ${all.length} rates.`,

@@ -1,11 +1,11 @@
 /** Derives from the results which sharing strategy to choose, and why. */
-import { SHARINGS } from '../../src/core/sharings.ts';
+import assert from 'node:assert/strict';
+import { isReplicated, SHARINGS } from '../../src/core/sharings.ts';
+import type { SharingName } from '../../src/core/types.ts';
 import { showCount, showPart } from '../../src/replay/numbers.ts';
 import { showMs, timedOutShare } from './table.ts';
 import type { Result } from './threads.ts';
 
-/** A longer decision is a noticeable part of a typical response time. */
-const MAX_P99_MS = 5;
 /** All instances together may send this many. A mesh of over 32 instances sends more. */
 const MAX_MESSAGES_PER_SECOND = 10_000;
 /** All instances together may send this many. Gossip about thousands of clients sends more. */
@@ -25,6 +25,10 @@ interface Situation {
 
 const SITUATIONS: readonly Situation[] = [
   {
+    condition: 'For exact limits',
+    permits: ({ run }) => SHARINGS[run.sharing].isRemote,
+  },
+  {
     condition: 'Without Redis or etcd',
     permits: (row) => !needsOf(row).some(isStore),
   },
@@ -35,38 +39,46 @@ const SITUATIONS: readonly Situation[] = [
 ];
 
 /**
+ * The order in which docs/concepts/sharing.md recommends equally accurate strategies, and the cost
+ * of each that a run may not show. Redis is first, because its counts outlive the fleet.
+ */
+const PREFERENCES: Readonly<Record<SharingName, { rank: number; cost: string }>> = {
+  redis: { rank: 1, cost: 'You must run Redis in the same region. Its counts outlive the fleet.' },
+  'random-leaders': { rank: 2, cost: 'If the network splits, each side allows the whole limit.' },
+  leader: { rank: 3, cost: 'You must run etcd.' },
+  mesh: { rank: 4, cost: 'A flood exceeds small limits by far.' },
+  gossip: { rank: 4, cost: 'A flood exceeds small limits by far. Many clients cost many bytes.' },
+  local: { rank: 5, cost: 'Each instance allows the whole limit.' },
+};
+
+/**
  * Returns a paragraph for each number of instances, each after a blank line. There is no paragraph
  * if fewer than two strategies that share counts were compared.
  */
 export function formatConclusion(rows: readonly Result[]): string {
   let text = '';
   for (const [instances, ofSize] of Map.groupBy(rows, ({ run }) => run.instances)) {
-    const lines = conclude(instances, ofSize);
-    if (lines.length > 0) text += `\n${lines.join('\n')}\n`;
+    // With several sizes, the reasons would only repeat themselves.
+    const isOnlySize = ofSize.length === rows.length;
+    const advice = adviceOf(ofSize).map((lines) => (isOnlySize ? lines.join('\n  ') : lines[0]));
+    if (advice.length > 0) text += `\nWith ${instances} instances:\n${advice.join('\n')}\n`;
   }
   return text;
 }
 
-function conclude(instances: number, rows: readonly Result[]): string[] {
+/** Returns the sentences of the advice for each situation. All rows have the same fleet size. */
+export function adviceOf(rows: readonly Result[]): string[][] {
   const shared = rows.filter(({ run }) => run.sharing !== 'local');
-  const best = choose(shared);
-  if (best === undefined || shared.length < 2) return [];
+  if (shared.length < 2) return [];
 
-  const lines = recommend(`With ${instances} instances`, best, shared);
-  const recommended = new Set([best]);
-  for (const { condition, permits } of SITUATIONS) {
-    const permitted = shared.filter(permits);
-    const alternative = choose(permitted);
-    if (alternative === undefined || recommended.has(alternative)) continue;
-    recommended.add(alternative);
-    lines.push(...recommend(condition, alternative, permitted));
-  }
-  return lines;
+  return SITUATIONS.filter(({ permits }) => shared.some(permits)).map(({ condition, permits }) =>
+    recommend(condition, shared.filter(permits)),
+  );
 }
 
 /**
  * Returns the most accurate strategy among the affordable ones, or among all if none is affordable.
- * Between equally accurate strategies, fewer dependencies decide, and then less traffic. A
+ * Between equally accurate strategies, {@link PREFERENCES} decides, and then less traffic. A
  * strategy that times out is never chosen.
  */
 function choose(rows: readonly Result[]): Result | undefined {
@@ -80,7 +92,7 @@ function choose(rows: readonly Result[]): Result | undefined {
 
   const mostAccurate = candidates.filter((row) => isAsAccurate(row, best));
   mostAccurate.sort((a, b) => {
-    return needsOf(a).length - needsOf(b).length || trafficOf(a, b) - trafficOf(b, a);
+    return rankOf(a) - rankOf(b) || trafficOf(a) - trafficOf(b);
   });
   return mostAccurate[0];
 }
@@ -92,8 +104,13 @@ function isAsAccurate(row: Result, other: Result): boolean {
   return Math.min(...errorsOf(row)) <= Math.max(...errorsOf(other)) + SAME_ERROR;
 }
 
-function timesOut(row: Result): boolean {
+/** Whether the round trip is too long for the timeout of a strategy. */
+export function timesOut(row: Result): boolean {
   return timedOutShare(row) > MAX_TIMED_OUT_SHARE;
+}
+
+function rankOf({ run }: Result): number {
+  return PREFERENCES[run.sharing].rank;
 }
 
 function needsOf({ run }: Result): readonly string[] {
@@ -108,15 +125,10 @@ function messagesOf({ measures }: Result): number {
   return measures.messagesPerSecond;
 }
 
-/**
- * Returns the traffic of a row for a comparison with another row. It is the product of messages and
- * bytes, so half the messages make up for twice the bytes. The bytes of Redis are not simulated, so
- * a comparison with Redis uses only the messages.
- */
-function trafficOf(row: Result, other: Result): number {
-  const bytes = row.measures.bytesPerSecond;
-  if (bytes === null || other.measures.bytesPerSecond === null) return messagesOf(row);
-  return messagesOf(row) * bytes;
+/** Returns the product of messages and bytes, so half the messages make up for twice the bytes. */
+function trafficOf({ measures }: Result): number {
+  assert(measures.bytesPerSecond !== null, 'only strategies with peers have the same rank');
+  return measures.messagesPerSecond * measures.bytesPerSecond;
 }
 
 /** Returns the sum of excess and false denials, as a fraction. */
@@ -124,10 +136,11 @@ function errorOf({ measures }: Result): number {
   return measures.excess + measures.falseDenials;
 }
 
-/** Names the cost that makes a strategy unaffordable, if it has one. */
-function drawbackOf({ measures }: Result): string | undefined {
-  const { p99Ms, messagesPerSecond, bytesPerSecond } = measures;
-  if (p99Ms > MAX_P99_MS) return `adds ${showMs(p99Ms)}`;
+/** Names the traffic that makes replication unaffordable. Other traffic follows the requests. */
+function drawbackOf({ run, measures }: Result): string | undefined {
+  if (!isReplicated(run.sharing)) return undefined;
+
+  const { messagesPerSecond, bytesPerSecond } = measures;
   if (messagesPerSecond > MAX_MESSAGES_PER_SECOND) {
     return `sends ${showCount(messagesPerSecond)} msg/s`;
   }
@@ -137,19 +150,28 @@ function drawbackOf({ measures }: Result): string | undefined {
   return undefined;
 }
 
-/** Returns the recommendation, and lines with its ties and the reasons against the others. */
-function recommend(condition: string, choice: Result, rows: readonly Result[]): string[] {
+/** Returns the recommendation, its cost, its ties and the reasons against the others. */
+function recommend(condition: string, rows: readonly Result[]): string[] {
+  const choice = choose(rows);
+  if (choice === undefined) {
+    return [`${condition}, shorten the round trip or raise the timeout: each candidate times out.`];
+  }
+
   const rivals = rows.filter((row) => row !== choice);
   const byObjection = Map.groupBy(rivals, (rival) => objectionTo(rival, choice));
   const namesOf = (group: readonly Result[]): string[] => group.map(({ run }) => run.sharing);
 
-  const lines = [`${condition}, choose ${choice.run.sharing}: ${describe(choice)}.`];
+  const { sharing } = choice.run;
+  const lines = [
+    `${condition}, choose ${sharing}: ${describe(choice)}.`,
+    PREFERENCES[sharing].cost,
+  ];
   const tied = byObjection.get(undefined);
-  if (tied !== undefined) lines.push(`  A tie with ${namesOf(tied).join(' and ')}.`);
+  if (tied !== undefined) lines.push(`A tie with ${namesOf(tied).join(' and ')}.`);
   const reasons = [...byObjection].flatMap(([objection, group]) =>
     objection === undefined ? [] : `${namesOf(group).join(' or ')} (${objection})`,
   );
-  if (reasons.length > 0) lines.push(`  Not ${reasons.join(', ')}.`);
+  if (reasons.length > 0) lines.push(`Rejected: ${reasons.join(', ')}.`);
   return lines;
 }
 
@@ -161,19 +183,21 @@ function objectionTo(rival: Result, choice: Result): string | undefined {
   if (drawback !== undefined && drawbackOf(choice) === undefined) return drawback;
 
   if (!isAsAccurate(rival, choice)) return 'less accurate';
-  if (needsOf(rival).length > needsOf(choice).length) {
-    return `needs ${needsOf(rival).filter(isStore).join(' and ')}`;
+  if (rankOf(rival) > rankOf(choice)) {
+    if (isReplicated(rival.run.sharing)) return 'not exact in a flood';
+    return choice.run.sharing === 'redis' ? 'counts in memory' : 'needs etcd';
   }
-  if (trafficOf(rival, choice) > trafficOf(choice, rival) * SAME_TRAFFIC) {
+  if (trafficOf(rival) > trafficOf(choice) * SAME_TRAFFIC) {
     return messagesOf(rival) > messagesOf(choice) ? 'more messages' : 'more bytes';
   }
   return undefined;
 }
 
 function describe(row: Result): string {
-  const { excess, falseDenials, p99Ms, messagesPerSecond } = row.measures;
+  const { excess, falseDenials, fallbacks, p99Ms, messagesPerSecond } = row.measures;
   const errors = `${showPart(excess)} excess, ${showPart(falseDenials)} false denials`;
-  const accuracy = errorOf(row) === 0 ? 'exact in this run' : errors;
-  const latency = p99Ms === 0 ? 'no wait' : `adds ${showMs(p99Ms)} (p99)`;
-  return `${accuracy}, ${latency}, ${showCount(messagesPerSecond)} msg/s`;
+  const parts = [errorOf(row) === 0 ? 'exact in this run' : errors];
+  if (fallbacks > 0) parts.push(`${showPart(fallbacks)} fallbacks`);
+  if (p99Ms !== null) parts.push(p99Ms === 0 ? 'no wait' : `adds ${showMs(p99Ms)} (p99)`);
+  return [...parts, `${showCount(messagesPerSecond)} msg/s`].join(', ');
 }

@@ -17,6 +17,7 @@ import type { Run } from './simulate.ts';
 import { formatHead, formatRow, LEGEND, meanOf } from './table.ts';
 import type { Result } from './threads.ts';
 import { simulateAll } from './threads.ts';
+import type { LoggedTraffic } from './workload.ts';
 
 interface Flags {
   readonly list?: boolean;
@@ -34,8 +35,7 @@ interface Flags {
   readonly roundTrip?: string;
   readonly legend: boolean;
   readonly json?: string;
-  /** true: the flag has no file name. */
-  readonly svg?: string | true;
+  readonly svg?: string;
 }
 
 /** The part of a run that does not depend on its traffic. */
@@ -69,6 +69,11 @@ const lab = createProgram('npm run -s lab --')
       `(default: ${DEFAULT_INSTANCES}; with --svg: ${DEFAULT_PLOT_INSTANCES}; ` +
       `with --log: ${DEFAULT_LOG_INSTANCES})`,
   )
+  .option(
+    '--round-trip <duration>',
+    'round trip to Redis and between instances ' +
+      `(default: that of the scenario; with --log: ${DEFAULT_ROUND_TRIP})`,
+  )
   .option('--interval <duration>', 'broadcast interval', '100ms')
   .option(
     '--duration <duration>',
@@ -84,18 +89,19 @@ const lab = createProgram('npm run -s lab --')
     new Option(
       '--log <files...>',
       'simulate the busiest minutes of access logs, oldest first',
-    ).conflicts(['scenario', 'svg', 'json']),
+    ).conflicts(['scenario', 'json']),
   )
   .option('--config <file>', 'with --log: the configuration with your limits')
-  .option(
-    '--round-trip <duration>',
-    `with --log: assumed round trip (default: ${DEFAULT_ROUND_TRIP})`,
-  )
   .option('--pattern <regex>', 'with --log: format of the lines, as for sluice replay')
   .option('--host <name>', 'with --log: host of requests that are logged without one')
   .option('--no-legend', 'do not explain the columns')
   .option('--json <file>', 'write all results as JSON')
-  .option('--svg [file]', `draw latency, messages and accuracy (default: ${DEFAULT_PLOT_FILE})`)
+  .addOption(
+    new Option(
+      '--svg [file]',
+      'draw bars for one number of instances, or lines for several',
+    ).preset(DEFAULT_PLOT_FILE),
+  )
   .action(run);
 
 await runProgram(lab, (code) => process.exit(code));
@@ -115,26 +121,19 @@ async function run(flags: Flags): Promise<void> {
 }
 
 async function runScenario(flags: Flags): Promise<void> {
-  const { config, roundTrip, pattern, host } = flags;
-  if ((config ?? roundTrip ?? pattern ?? host) !== undefined) {
-    throw usageError('--config, --round-trip, --pattern and --host need a log (add --log)');
+  const { config, pattern, host } = flags;
+  if ((config ?? pattern ?? host) !== undefined) {
+    throw usageError('--config, --pattern and --host need a log (add --log)');
   }
   const scenario = oneOf(Object.keys(SCENARIOS), flags.scenario, '--scenario');
   const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
-  const runs = variantsOf(flags, defaultSizes).map((variant) => ({ ...variant, scenario }));
+  const roundTripMs =
+    flags.roundTrip === undefined ? undefined : durationFrom(flags.roundTrip, '--round-trip', 1);
+  const runs = variantsOf(flags, defaultSizes).map((it) => ({ ...it, scenario, roundTripMs }));
   checkWindow(runs, SCENARIOS[scenario]?.limit.rate);
-  const jsonFile = flags.json;
-  const svgFile = flags.svg === true ? DEFAULT_PLOT_FILE : flags.svg;
-  if (svgFile !== undefined && runs.every(({ sharing }) => sharing === 'local')) {
-    throw usageError('--svg: local is not drawn (add another strategy to --sharing)');
-  }
-  if (jsonFile && svgFile && resolve(jsonFile) === resolve(svgFile)) {
-    throw usageError('--json and --svg name the same file (give each its own)');
-  }
-  // Appending nothing reveals a file that cannot be written, before minutes of simulation.
-  for (const file of [jsonFile, svgFile]) if (file !== undefined) write(file, '', 'a');
+  checkFiles(flags, runs);
 
-  const notes = [...describeScenario(scenario), ...describeSeeds(runs)];
+  const notes = [...describeScenario(scenario, roundTripMs), ...describeSeeds(runs)];
   await print(`${notes.join('\n')}\n\n`);
   const { results, rows } = await printTable(runs);
   await print(formatConclusion(rows));
@@ -142,15 +141,32 @@ async function runScenario(flags: Flags): Promise<void> {
     await print(`${LEGEND}\n--svg draws a chart. --log and --config simulate your own traffic.\n`);
   }
 
-  if (jsonFile !== undefined) {
+  if (flags.json !== undefined) {
     const runsAndMeasures = results.map((result) => ({ ...result.run, ...result.measures }));
-    write(jsonFile, `${JSON.stringify(runsAndMeasures, undefined, 2)}\n`);
+    write(flags.json, `${JSON.stringify(runsAndMeasures, undefined, 2)}\n`);
   }
-  if (svgFile !== undefined) {
-    const { formatPlot } = await import('./plot.ts');
-    write(svgFile, formatPlot(rows, notes));
-    process.stderr.write(`\nWrote ${svgFile}\n`);
+  if (flags.svg !== undefined) await writePicture(flags.svg, rows, notes);
+}
+
+/** Rejects files that cannot be written, before minutes of simulation. */
+function checkFiles({ json, svg }: Flags, variants: readonly Variant[]): void {
+  if (svg !== undefined && !variants.some(isDrawn)) {
+    throw usageError('--svg: local is not drawn (add another strategy to --sharing)');
   }
+  if (json && svg && resolve(json) === resolve(svg)) {
+    throw usageError('--json and --svg name the same file (give each its own)');
+  }
+  for (const file of [json, svg]) if (file !== undefined) write(file, '', 'a');
+}
+
+function isDrawn({ sharing }: Variant): boolean {
+  return sharing !== 'local';
+}
+
+async function writePicture(file: string, rows: Result[], notes: string[]): Promise<void> {
+  const { drawPicture } = await import('./picture.ts');
+  write(file, drawPicture(rows, notes));
+  process.stderr.write(`\nWrote ${file}\n`);
 }
 
 /** Compares the strategies for each rate that the busiest minutes of the logs have used. */
@@ -170,6 +186,7 @@ async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
   const { readBusiestPeriod } = await import('./busiest-period.ts');
   const config = configFromFile(flags.config)?.config;
   if (config === undefined) process.exit(1);
+  checkFiles(flags, variants);
 
   const { notes, rates } = await readBusiestPeriod({
     config,
@@ -180,41 +197,59 @@ async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
     roundTripMs,
     progress: progressLines('reading', systemClock, process.stderr),
   });
-  await print(`${[...notes, ...describeSeeds(variants)].join('\n')}\n`);
+  const assumptions = [...notes, ...describeSeeds(variants)];
+  await print(`${assumptions.join('\n')}\n`);
 
-  for (const { title, isReached, traffic } of rates) {
-    await print(`\n${title}\n`);
-    const tooSlow = variants.filter((variant) => isTooSlow(variant, traffic.policy.windowMs));
-    if (tooSlow.length > 0) {
-      const names = [...new Set(tooSlow.map(({ sharing }) => sharing))].join(' and ');
-      const reason = `The window must be at least twice --interval (${flags.interval})`;
-      await print(`Left out: ${names}. ${reason}.\n`);
-    }
-    const runs = variants
-      .filter((variant) => !tooSlow.includes(variant))
-      .map((variant) => ({ ...variant, scenario: traffic }));
-    if (runs.length === 0) continue;
-
-    await print('\n');
-    const { rows } = await printTable(runs);
-    await print(formatConclusion(rows));
-    if (!isReached) await print(describeUnreached(rows));
-  }
+  const tables = [];
+  for (const rate of rates) tables.push(await printRate(rate, variants, flags.interval));
   if (flags.legend) await print(LEGEND);
+  if (flags.svg === undefined) return;
+
+  // The most exceeded rate comes first.
+  const drawn = tables.find(({ rows }) => rows.some(({ run }) => isDrawn(run)));
+  if (drawn === undefined)
+    throw usageError('--svg: all strategies are left out (lower --interval)');
+  await writePicture(flags.svg, drawn.rows, [...drawn.notes, ...assumptions]);
+}
+
+/** Prints the table and the advice for one rate of a log, and returns its rows and notes. */
+async function printRate(
+  { title, isReached, traffic }: { title: string; isReached: boolean; traffic: LoggedTraffic },
+  variants: readonly Variant[],
+  interval: string,
+): Promise<{ rows: Result[]; notes: string[] }> {
+  const notes = [title];
+  const tooSlow = variants.filter((variant) => isTooSlow(variant, traffic.policy.windowMs));
+  if (tooSlow.length > 0) {
+    const names = [...new Set(tooSlow.map(({ sharing }) => sharing))].join(' and ');
+    notes.push(`Left out: ${names}. The window must be at least twice --interval (${interval}).`);
+  }
+  await print(`\n${notes.join('\n')}\n`);
+  const runs = variants
+    .filter((variant) => !tooSlow.includes(variant))
+    .map((variant) => ({ ...variant, scenario: traffic }));
+  if (runs.length === 0) return { rows: [], notes };
+
+  await print('\n');
+  const { rows } = await printTable(runs);
+  await print(formatConclusion(rows));
+  if (isReached) return { rows, notes };
+
+  const unreached = describeUnreached(rows);
+  await print(`${unreached}\n`);
+  return { rows, notes: [...notes, unreached] };
 }
 
 /** Explains the table of a rate that has denied no logged request. */
 function describeUnreached(rows: readonly Result[]): string {
   return rows.some(({ measures }) => measures.excess > 0)
-    ? 'Other rates deny these requests first. This rate shows excess only when it is alone.\n'
-    : 'No client reaches this rate, so excess cannot show.\n';
+    ? 'Other rates deny these requests first. This rate shows excess only when it is alone.'
+    : 'No client reaches this rate, so excess cannot show.';
 }
 
 function describeSeeds(runs: readonly Variant[]): string[] {
   const seeds = new Set(runs.map(({ seed }) => seed)).size;
-  return seeds > 1
-    ? [`Rows are means of ${seeds} seeds, with ranges where the errors differ.`]
-    : [];
+  return seeds > 1 ? [`Values are means of ${seeds} runs with different seeds.`] : [];
 }
 
 /** Simulates the runs, and prints each row as soon as the run with its last seed has ended. */
@@ -222,22 +257,26 @@ async function printTable(runs: readonly Run[]): Promise<{ results: Result[]; ro
   const runsPerRow = new Set(runs.map(({ seed }) => seed)).size;
   const results: Result[] = [];
   const rows: Result[] = [];
-  const progress = progressLines('simulating', systemClock, process.stderr);
+  const progress = progressLines('simulating', systemClock, { write: writeProgress });
 
   await print(formatHead());
   for await (const result of simulateAll(runs)) {
     results.push(result);
-    if (results.length % runsPerRow !== 0) {
-      const isOfLog = typeof result.run.scenario !== 'string';
-      if (isOfLog) progress(results.length / runs.length, result.run.sharing);
-      continue;
+    const done = results.length;
+    if (done % runsPerRow === 0) {
+      const row = meanOf(results.slice(-runsPerRow));
+      rows.push(row);
+      await print(formatRow(row));
     }
-
-    const row = meanOf(results.slice(-runsPerRow));
-    rows.push(row);
-    await print(formatRow(row));
+    if (done < runs.length) progress(done / runs.length, `${done} of ${runs.length} runs`);
   }
   return { results, rows };
+}
+
+/** In a terminal, the next line overwrites the progress, so that the table stays in one piece. */
+function writeProgress(line: string): void {
+  const isTerminal = process.stdout.isTTY && process.stderr.isTTY;
+  process.stderr.write(isTerminal ? line.replace('\n', '\r') : line);
 }
 
 /** @throws SluiceError SLUICE_USAGE */

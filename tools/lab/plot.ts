@@ -20,7 +20,7 @@ interface Panel {
   readonly title: string;
   readonly unit: string;
   readonly isLogarithmic: boolean;
-  readonly value: (measures: Measures) => number;
+  readonly value: (measures: Measures) => number | null;
 }
 
 /** `local` is missing: it shares nothing, and its excess would flatten all other lines. */
@@ -64,7 +64,7 @@ export const SERIES: readonly Series[] = [
 
 const PANELS: readonly Panel[] = [
   {
-    title: 'Latency added to a request',
+    title: 'Latency added to an allowed request',
     unit: 'milliseconds, 99th percentile',
     isLogarithmic: false,
     value: ({ p99Ms }) => p99Ms,
@@ -94,8 +94,9 @@ const TITLE = 'Latency, messages and accuracy by the number of instances (lower 
 // All sizes are in pixels.
 const PADDING = 20;
 const LINE_HEIGHT = 18;
-const LEGEND = { top: 96, entryWidth: 168, sampleWidth: 16 };
-const PANEL = { top: 130, width: 430, height: 300, titleHeight: 24 };
+// Each note moves the legend and the panels down by one line.
+const LEGEND = { top: 60, entryWidth: 168, sampleWidth: 16 };
+const PANEL = { top: 94, width: 430, height: 300, titleHeight: 24 };
 const COLUMNS = 2;
 const WIDTH = 2 * PADDING + COLUMNS * PANEL.width;
 const HEIGHT = PANEL.top + Math.ceil(PANELS.length / COLUMNS) * PANEL.height;
@@ -106,24 +107,25 @@ const SYMBOL_SPACING = 7;
  * Returns the text of the SVG file.
  *
  * @param rows one for each sharing strategy and number of instances
- * @param notes two lines below the title that describe the simulation
+ * @param notes lines below the title that describe the simulation
  */
 export function formatPlot(rows: readonly Result[], notes: readonly string[]): string {
   const series = SERIES.filter(({ sharing }) => rows.some(({ run }) => run.sharing === sharing));
   const drawn = rows.filter(({ run }) => series.some(({ sharing }) => sharing === run.sharing));
   const sorted = drawn.toSorted((a, b) => a.run.instances - b.run.instances);
 
+  const notesHeight = notes.length * LINE_HEIGHT;
   const panels = PANELS.map((panel, i) => {
     const x = PADDING + (i % COLUMNS) * PANEL.width;
-    const y = PANEL.top + Math.floor(i / COLUMNS) * PANEL.height;
+    const y = notesHeight + PANEL.top + Math.floor(i / COLUMNS) * PANEL.height;
     const title = drawText(panel.title, 'heading', 0, LINE_HEIGHT);
     return move(x, y, title + move(0, PANEL.titleHeight, drawPanel(panel, series, sorted)));
   });
   const legend = series.map((each, i) => {
-    return move(PADDING + i * LEGEND.entryWidth, LEGEND.top, drawLegendEntry(each));
+    return move(PADDING + i * LEGEND.entryWidth, notesHeight + LEGEND.top, drawLegendEntry(each));
   });
 
-  return drawImage(TITLE, WIDTH, HEIGHT, [
+  return drawImage(TITLE, WIDTH, notesHeight + HEIGHT, [
     drawText(TITLE, 'title', PADDING, 30),
     ...notes.map((note, i) => drawText(note, 'note', PADDING, 52 + i * LINE_HEIGHT)),
     ...legend,
@@ -133,8 +135,9 @@ export function formatPlot(rows: readonly Result[], notes: readonly string[]): s
 
 function drawPanel(panel: Panel, series: readonly Series[], rows: readonly Result[]): string {
   const x = ({ run }: Result): number => run.instances;
-  const y = ({ measures }: Result): number => panel.value(measures);
+  const y = ({ measures }: Result): number | null => panel.value(measures);
 
+  const values = rows.map(y).filter((value) => value !== null);
   const marks = series.flatMap(({ sharing, color, symbol, dashes }, i) => {
     const points = rows.filter(({ run }) => run.sharing === sharing);
     const dx = (i - (series.length - 1) / 2) * SYMBOL_SPACING;
@@ -160,7 +163,7 @@ function drawPanel(panel: Panel, series: readonly Series[], rows: readonly Resul
       tickFormat: 'd',
       inset: 22,
     },
-    y: { ...scaleOf(panel, rows.map(y)), label: panel.unit, labelArrow: 'none', grid: true },
+    y: { ...scaleOf(panel, values), label: panel.unit, labelArrow: 'none', grid: true },
     marks,
   });
 }

@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { parseRate } from '../../src/core/units.ts';
+import { showCount } from '../../src/replay/numbers.ts';
 import type { Disturbance, History, HistoryEvent } from './simulation/history.ts';
 import { KEY_HEADER } from './simulation/history.ts';
 import type { Workload, WorkloadOptions } from './workload.ts';
+import { oneWayOf } from './workload.ts';
 
 /** Times are in milliseconds since the first request. */
 interface Scenario {
@@ -76,7 +78,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     perSecond: () => 900,
     instanceOf: (at, instances) => Math.floor(at / 100) % instances,
   }),
-  regions: scenario('A round trip of 20 ms.', {
+  regions: scenario('A slow network, by default with a round trip of 20 ms.', {
     delays: { minMs: 10, maxMs: 11, slowShare: 0.01, slowMs: 10 },
   }),
   loss: scenario('5 % of the packets between instances are lost.', { loss: 0.05 }),
@@ -101,10 +103,22 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   }),
 };
 
-/** Draws the requests of a scenario, which arrive independently of each other. */
-export function scenarioWorkload(name: string, options: WorkloadOptions): Workload {
+function findScenario(name: string, roundTripMs?: number): Scenario {
   const found = SCENARIOS[name];
   assert(found !== undefined, `no scenario ${name}`);
+  if (roundTripMs === undefined) return found;
+  return { ...found, delays: { ...found.delays, ...oneWayOf(roundTripMs) } };
+}
+
+/** Whether a scenario loses packets or disturbs a server. */
+export function hasFailures(name: string, instances: number): boolean {
+  const { loss, disturbances } = findScenario(name);
+  return loss > 0 || disturbances(instances).length > 0;
+}
+
+/** Draws the requests of a scenario, which arrive independently of each other. */
+export function scenarioWorkload(name: string, options: WorkloadOptions): Workload {
+  const found = findScenario(name, options.roundTripMs);
   const { clients, perSecond, instanceOf, delays, loss, disturbances } = found;
   const limit = { ...found.limit, rate: options.rate ?? found.limit.rate };
   const rate = parseRate(limit.rate);
@@ -123,16 +137,15 @@ export function scenarioWorkload(name: string, options: WorkloadOptions): Worklo
 
   const { count, windowMs } = rate;
   const policy = { algorithm: 'sliding-window', limit: count, windowMs, buckets: 36 } as const;
-  return { policy, settings: limit, events, durationMs, delays, loss };
+  const workload = { policy, settings: limit, events, durationMs, delays, loss };
+  if (options.roundTripMs === undefined) return workload;
+  return { ...workload, timeouts: { redis: {}, peers: {} } };
 }
 
 /** Returns two lines that tell the reader of the results what was simulated. */
-export function describeScenario(name: string): string[] {
-  const found = SCENARIOS[name];
-  assert(found !== undefined, `no scenario ${name}`);
-
-  const { description, limit, delays } = found;
-  const roundTrip = `${2 * delays.minMs} to ${2 * delays.maxMs} ms`;
+export function describeScenario(name: string, roundTripMs: number | undefined): string[] {
+  const { description, limit, delays } = findScenario(name, roundTripMs);
+  const roundTrip = `${showCount(2 * delays.minMs)} to ${showCount(2 * delays.maxMs)} ms`;
   return [
     `Scenario "${name}", limit ${limit.rate}: ${description}`,
     `Times are simulated: round trips of ${roundTrip}, without CPU time.`,

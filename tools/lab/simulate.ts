@@ -33,9 +33,9 @@ export interface Measures {
   readonly bytesPerSecond: number | null;
   /** Sent and received by the busiest instance, or by Redis. */
   readonly busiestMessagesPerSecond: number;
-  /** Time of a decision, median and 99th percentile. */
-  readonly p50Ms: number;
-  readonly p99Ms: number;
+  /** Median and 99th percentile of the wait of allowed requests, or null if none is allowed. */
+  readonly p50Ms: number | null;
+  readonly p99Ms: number | null;
   /**
    * Time from the last request until all instances have the same count; null: they need not agree,
    * or did not in time.
@@ -135,10 +135,10 @@ function measure(played: PlayedHistory, { sharing }: Run, workload: Workload): M
   const seconds = durationMs / 1_000;
   const allowed = requests.filter(isAllowed);
   const fallbacks = requests.filter((request) => request.fallbacks.size > 0);
-  const latencies = requests
+  const latencies = allowed
     .map(({ sentAt, decidedAt }) => decidedAt - sentAt)
     .sort((a, b) => a - b);
-  const quantile = (q: number): number => latencies[Math.ceil(q * latencies.length) - 1] ?? 0;
+  const quantile = (q: number) => latencies[Math.ceil(q * latencies.length) - 1] ?? null;
   let excess = 0;
   let missing = 0;
   for (const ofClient of Map.groupBy([...fills, ...requests], ({ client }) => client).values()) {

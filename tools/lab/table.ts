@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { SHARING_NAMES } from '../../src/core/sharings.ts';
 import { showCount, showPart, showSeconds } from '../../src/replay/numbers.ts';
-import type { Measures } from './simulate.ts';
+import { hasFailures } from './scenarios.ts';
+import type { Measures, Run } from './simulate.ts';
 import type { Result } from './threads.ts';
 
 interface Column {
@@ -42,7 +43,7 @@ excess         the most that one client got above its limit, relative to the lim
 false denials  share of the requests that a single, exact limiter would have allowed in addition
 msg/s, kB/s    messages between all instances; for redis, calls and replies
 busiest        messages per second of the busiest instance, or of Redis
-p50, p99       latency that the limit adds to a request: median and 99th percentile
+p50, p99       latency that the limit adds to an allowed request: median and 99th percentile
 agreement      time from the last request until all instances have the same count
 `;
 
@@ -73,9 +74,14 @@ export function formatRow({ run, measures, samples = [measures] }: Result): stri
   return means + ranges + formatFallbacks({ run, measures });
 }
 
-/** Returns the fraction of the decisions that timed out although nothing failed, as with a log. */
+/** Whether no server fails in a run, and no packet is lost. */
+export function isUndisturbed({ scenario, instances }: Run): boolean {
+  return typeof scenario !== 'string' || !hasFailures(scenario, instances);
+}
+
+/** Returns the fraction of the decisions that timed out although nothing failed. */
 export function timedOutShare({ run, measures }: Result): number {
-  return typeof run.scenario === 'string' ? 0 : measures.fallbacks;
+  return isUndisturbed(run) ? measures.fallbacks : 0;
 }
 
 function formatFallbacks(row: Result): string {

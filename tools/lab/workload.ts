@@ -38,6 +38,8 @@ export interface WorkloadOptions {
   readonly seed: number;
   /** Replaces the duration of a scenario. */
   readonly durationMs?: number | undefined;
+  /** Replaces the round trip of a scenario, which then has the default timeouts of Sluice. */
+  readonly roundTripMs?: number | undefined;
   /** Replaces the rate of the limit of a scenario, such as `100/1m`. */
   readonly rate?: string | undefined;
   /** Replaces the request rate of a scenario, which is that of all its clients together. */
@@ -67,6 +69,12 @@ export interface LoggedTraffic {
 /** A packet takes this part more or less than half of the round trip. */
 const JITTER = 0.1;
 
+/** Returns the shortest and the longest time that a packet usually takes. */
+export function oneWayOf(roundTripMs: number): { minMs: number; maxMs: number } {
+  const oneWayMs = roundTripMs / 2;
+  return { minMs: oneWayMs * (1 - JITTER), maxMs: oneWayMs * (1 + JITTER) };
+}
+
 /** Spreads logged requests over the instances at random, after requests that fill the counters. */
 export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions): Workload {
   const { policy, startsAt, durationMs, roundTripMs, timeouts, states, requests } = traffic;
@@ -84,7 +92,6 @@ export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions)
       units,
     })),
   );
-  const oneWayMs = roundTripMs / 2;
   return {
     policy,
     settings: { cost: 'header:x-cost' },
@@ -92,12 +99,7 @@ export function loggedWorkload(traffic: LoggedTraffic, options: WorkloadOptions)
     durationMs,
     startsAt,
     timeouts,
-    delays: {
-      minMs: oneWayMs * (1 - JITTER),
-      maxMs: oneWayMs * (1 + JITTER),
-      slowShare: 0,
-      slowMs: 0,
-    },
+    delays: { ...oneWayOf(roundTripMs), slowShare: 0, slowMs: 0 },
     loss: 0,
   };
 }
