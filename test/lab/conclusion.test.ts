@@ -38,7 +38,7 @@ describe('the conclusion of the lab', () => {
       'With 8 instances:',
       'For exact limits, choose redis: exact in this run, adds 1 ms (p99), 2k msg/s.',
       '  You must run Redis in the same region. Its counts outlive the fleet.',
-      '  Rejected: leader or random-leaders (counts in memory).',
+      '  Rejected: leader and random-leaders (counts in memory).',
       'Without Redis or etcd, choose random-leaders: exact in this run, adds 1 ms (p99), 3k msg/s.',
       '  If the network splits, each side allows the whole limit.',
       '  Rejected: mesh (less accurate).',

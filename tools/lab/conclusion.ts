@@ -169,7 +169,7 @@ function recommend(condition: string, rows: readonly Result[]): string[] {
   const tied = byObjection.get(undefined);
   if (tied !== undefined) lines.push(`A tie with ${namesOf(tied).join(' and ')}.`);
   const reasons = [...byObjection].flatMap(([objection, group]) =>
-    objection === undefined ? [] : `${namesOf(group).join(' or ')} (${objection})`,
+    objection === undefined ? [] : `${namesOf(group).join(' and ')} (${objection})`,
   );
   if (reasons.length > 0) lines.push(`Rejected: ${reasons.join(', ')}.`);
   return lines;
@@ -188,7 +188,7 @@ function objectionTo(rival: Result, choice: Result): string | undefined {
     return choice.run.sharing === 'redis' ? 'counts in memory' : 'needs etcd';
   }
   if (trafficOf(rival) > trafficOf(choice) * SAME_TRAFFIC) {
-    return messagesOf(rival) > messagesOf(choice) ? 'more messages' : 'more bytes';
+    return messagesOf(rival) > messagesOf(choice) * SAME_TRAFFIC ? 'more messages' : 'more bytes';
   }
   return undefined;
 }

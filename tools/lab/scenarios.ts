@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { parseRate } from '../../src/core/units.ts';
-import { showCount } from '../../src/replay/numbers.ts';
+import { showCount, showPart } from '../../src/replay/numbers.ts';
 import type { Disturbance, History, HistoryEvent } from './simulation/history.ts';
 import { KEY_HEADER } from './simulation/history.ts';
 import type { Workload, WorkloadOptions } from './workload.ts';
@@ -146,8 +146,9 @@ export function scenarioWorkload(name: string, options: WorkloadOptions): Worklo
 export function describeScenario(name: string, roundTripMs: number | undefined): string[] {
   const { description, limit, delays } = findScenario(name, roundTripMs);
   const roundTrip = `${showCount(2 * delays.minMs)} to ${showCount(2 * delays.maxMs)} ms`;
+  const slow = `${showPart(delays.slowShare)} of the packets are slower`;
   return [
     `Scenario "${name}", limit ${limit.rate}: ${description}`,
-    `Times are simulated: round trips of ${roundTrip}, without CPU time.`,
+    `Times are simulated: round trips of ${roundTrip} (${slow}), without CPU time.`,
   ];
 }
