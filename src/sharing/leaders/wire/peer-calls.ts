@@ -128,7 +128,7 @@ export class PeerCalls {
           const peer = this.#peerAt(address);
           // The call may still arrive when a firewall opens, so it must not be sent again.
           if (peer === undefined && isRegistered?.(address)) {
-            this.#refusing.add(address);
+            this.#noteRefusal(address);
             return;
           }
 
@@ -144,6 +144,14 @@ export class PeerCalls {
       });
       this.#messageTo(to).calls.push([serial, operation, request]);
     });
+  }
+
+  /** Also forgets the peers that have left etcd, so that the set never outgrows the fleet. */
+  #noteRefusal(address: string): void {
+    for (const peer of this.#refusing) {
+      if (!this.#options.isRegistered?.(peer)) this.#refusing.delete(peer);
+    }
+    this.#refusing.add(address);
   }
 
   /** A call that a firewall blocks would count as charged, so a ping tests the link first. */
