@@ -5,7 +5,9 @@
  * new quota.
  */
 import { sleep } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
 import type { SavedCounter } from '../counters-file.ts';
+import { REGISTRATION_MS } from './candidates/registered-candidates.ts';
 import { partitionOf } from './ledger.ts';
 import type { LeaderContext, Partition } from './partition.ts';
 import type { Offer, OfferResult } from './wire/messages.ts';
@@ -15,11 +17,16 @@ import { counterPages } from './wire/pages.ts';
 export interface CounterOffersOptions extends LeaderContext {
   /** Returns the instance that decides on a partition, which may be this instance. */
   readonly leaderOf: (partition: number) => string | undefined;
+  readonly logger: Logger;
 }
 
-/** The pause between two attempts to offer a page, and their number. */
+/** The pause between two attempts to offer a page. */
 const RETRY_MS = 200;
-const ATTEMPTS = 20;
+/**
+ * The attempts outlast a takeover. With `leader`, a takeover begins only when the registration of
+ * a crashed peer has expired.
+ */
+const ATTEMPTS = (2 * REGISTRATION_MS) / RETRY_MS;
 
 /**
  * Of two counts, the higher one remains. They are not added, because both may contain the same
@@ -82,13 +89,19 @@ export class CounterOffers {
     }
   }
 
-  /** Offers a page until a leader has answered. */
+  /** Offers a page until a leader has answered, and warns if no leader does. */
   async #insist(offer: Offer): Promise<OfferResult> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       const result = await this.#offer(offer);
       if (result !== 'not-leader') return result;
       await sleep(this.#options.clock, RETRY_MS);
     }
+
+    const hint = 'their keys may get a new quota; check the connections to peers and to etcd';
+    this.#options.logger.warn(
+      { partition: offer.partition, counters: offer.counters.length, hint },
+      'data: saved counters are dropped, because their partition has no reachable leader',
+    );
     return 'not-leader';
   }
 

@@ -158,7 +158,11 @@ export class Leadership {
       onCopyComplete: () => this.#claimAllWanted(),
       isCutOffFrom: (peer) => this.#reachability.isCutOffFrom(peer),
     });
-    this.offers = new CounterOffers({ ...context, leaderOf: (number) => this.leaderOf(number) });
+    this.offers = new CounterOffers({
+      ...context,
+      leaderOf: (number) => this.leaderOf(number),
+      logger: this.#logger,
+    });
   }
 
   /** Begins to claim. Resolves when each partition has a leader, after at most a second. */

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { checkFleet } from '../../../tools/lab/simulation/check-fleet.ts';
 import { checkHistory } from '../../../tools/lab/simulation/check-history.ts';
 import { isAllowed } from '../../../tools/lab/simulation/check-quota.ts';
+import { checkData } from '../../../tools/lab/simulation/data-scenario.ts';
 import { drawPartition } from '../../../tools/lab/simulation/draw-fleet.ts';
 import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
@@ -274,5 +275,30 @@ describe('restarts of simulated peers', () => {
       assert.equal(played.requests.length, 40, `seed ${seed}`);
       assert.deepEqual(checkHistory(history, played), [], `seed ${seed}`);
     }
+  });
+});
+
+describe('data files after a crash of all instances', () => {
+  it('keep quotas while claims wait for the registration of an absent instance', async () => {
+    const clients = 12;
+    const history: History = {
+      ...WITH_PEERS,
+      epoch: Date.parse('2024-01-10T12:00Z'),
+      hasData: true,
+      limits: { a: { sharing: 'leader', rate: '1/1d' } },
+      events: [
+        ...requests(0, 9_314, clients, clients),
+        { at: 15_858, do: 'crash', on: 0, ms: 100 },
+        { at: 15_858, do: 'crash', on: 1, ms: 100 },
+        { at: 15_858, do: 'crash', on: 2, ms: 12_000 },
+        ...requests(1, 35_918, clients, clients),
+      ],
+      seed: 912_290_195,
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.deepEqual(checkData(history, played), []);
+    assert.equal(played.requests.filter(isAllowed).length, clients);
   });
 });

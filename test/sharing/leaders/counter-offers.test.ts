@@ -1,6 +1,7 @@
 /** Counters that return to a leader fill its gaps, and never undo what it has decided since. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { silentLogger } from '../../../src/core/logger.ts';
 import { CounterOffers } from '../../../src/sharing/leaders/counter-offers.ts';
 import type { Instance } from './protocol-bench.ts';
 import { Bench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
@@ -9,6 +10,7 @@ import { Bench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
 class Pair extends Bench {
   readonly leader = this.at(0);
   readonly peer = this.at(1);
+  readonly warnings: string[] = [];
   readonly #offers = this.#offersOn(this.peer);
 
   constructor() {
@@ -33,7 +35,9 @@ class Pair extends Bench {
   }
 
   #offersOn({ context }: Instance): CounterOffers {
-    return new CounterOffers({ ...context, leaderOf: () => this.leader.address });
+    const warn = (_fields: object, message: string): void => void this.warnings.push(message);
+    const logger = { ...silentLogger, warn };
+    return new CounterOffers({ ...context, logger, leaderOf: () => this.leader.address });
   }
 }
 
@@ -60,6 +64,15 @@ describe('the counters of a file', () => {
     await pair.offerFile(-1);
 
     assert.equal(pair.leader.used(), 4);
+    assert.deepEqual(pair.warnings, []);
+  });
+
+  it('are dropped with a warning if no instance leads', async () => {
+    const pair = new Pair();
+    pair.leader.partition.state = { name: 'following' };
+    await pair.offerFile(1);
+
+    assert.match(pair.warnings.join(), /saved counters are dropped/);
   });
 });
 
