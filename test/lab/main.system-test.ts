@@ -81,6 +81,14 @@ describe('the lab', () => {
     assert.match(picture, /4 instances.*54 to 66 ms.*>6[\d.]+ ms<.*exact limits, choose redis/s);
   });
 
+  it('simulates a round trip below a millisecond', async () => {
+    const fleet = ['--instances', '2', '--round-trip', '0.5ms', '--sharing', 'redis'];
+    const { code, stdout, stderr } = await runLab([...fleet, '--duration', '100ms', '--runs', '1']);
+
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, /round trips of 0\.45 to 0\.55 ms/);
+  });
+
   it('prints the mean of several runs as one row', async () => {
     const json = join(folder, 'runs.json');
     const args = ['--sharing', 'local,mesh', '--instances', '2', '--duration', '200ms'];
@@ -153,6 +161,8 @@ describe('the lab', () => {
     [['--scenario', 'duoble'], /--scenario: unknown name "duoble" \(did you mean "double"\?\)/],
     [['--sharing', 'mesh,gosip'], /--sharing: unknown name "gosip" \(did you mean "gossip"\?\)/],
     [['--instances', '1'], /--instances: "1" is not a whole number from 2 to 500/],
+    [['--round-trip', '2'], /--round-trip: "2" .*a unit, such as 2ms/],
+    [['--round-trip', '0.0ms'], /--round-trip: "0.0ms" is not a positive duration/],
     [['--sharing', 'local', '--svg'], /--svg: local is not drawn/],
     [['--log', 'access.log'], /--log needs your limits \(add --config\)/],
     [['--config', 'sluice.yaml'], /need a log \(add --log\)/],

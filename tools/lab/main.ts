@@ -127,8 +127,7 @@ async function runScenario(flags: Flags): Promise<void> {
   }
   const scenario = oneOf(Object.keys(SCENARIOS), flags.scenario, '--scenario');
   const defaultSizes = flags.svg === undefined ? DEFAULT_INSTANCES : DEFAULT_PLOT_INSTANCES;
-  const roundTripMs =
-    flags.roundTrip === undefined ? undefined : durationFrom(flags.roundTrip, '--round-trip', 1);
+  const roundTripMs = flags.roundTrip === undefined ? undefined : roundTripFrom(flags.roundTrip);
   const runs = variantsOf(flags, defaultSizes).map((it) => ({ ...it, scenario, roundTripMs }));
   checkWindow(runs, SCENARIOS[scenario]?.limit.rate);
   checkFiles(flags, runs);
@@ -138,7 +137,8 @@ async function runScenario(flags: Flags): Promise<void> {
   const { results, rows } = await printTable(runs);
   await print(formatConclusion(rows));
   if (flags.legend) {
-    await print(`${LEGEND}\n--svg draws a chart. --log and --config simulate your own traffic.\n`);
+    const chartHint = flags.svg === undefined ? '--svg draws a chart. ' : '';
+    await print(`${LEGEND}\n${chartHint}--log and --config simulate your own traffic.\n`);
   }
 
   if (flags.json !== undefined) {
@@ -175,7 +175,7 @@ async function runLog(logs: readonly string[], flags: Flags): Promise<void> {
   if (logs.filter((file) => file === '-').length > 1) throw usageError('- may be given only once');
   const variants = variantsOf(flags, DEFAULT_LOG_INSTANCES);
   const durationMs = durationFrom(flags.duration ?? DEFAULT_LOG_DURATION, '--duration', 100);
-  const roundTripMs = durationFrom(flags.roundTrip ?? DEFAULT_ROUND_TRIP, '--round-trip', 1);
+  const roundTripMs = roundTripFrom(flags.roundTrip ?? DEFAULT_ROUND_TRIP);
   const host = flags.host === undefined ? undefined : normalizeHost(flags.host);
   if (flags.host !== undefined && !host) {
     throw usageError(`--host: ${JSON.stringify(flags.host)} is not a valid host`);
@@ -320,6 +320,16 @@ function durationFrom(text: string, flag: string, min: number): number {
   const ms = parseDuration(text.trim());
   if (ms !== undefined && ms >= min) return ms;
   throw usageError(`${flag}: ${JSON.stringify(text)} is not a duration of at least ${min}ms`);
+}
+
+/** Unlike other durations, a round trip may have fractions of a millisecond, as `ping` prints. */
+function roundTripFrom(text: string): number {
+  const trimmed = text.trim();
+  const ms = /^\d*\.\d+ms$/.test(trimmed) ? Number.parseFloat(trimmed) : parseDuration(trimmed);
+  if (ms !== undefined && ms > 0) return ms;
+
+  const hint = 'use a number and a unit, such as 2ms or 0.5ms';
+  throw usageError(`--round-trip: ${JSON.stringify(text)} is not a positive duration (${hint})`);
 }
 
 /**

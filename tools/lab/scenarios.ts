@@ -139,6 +139,8 @@ export function scenarioWorkload(name: string, options: WorkloadOptions): Worklo
   const policy = { algorithm: 'sliding-window', limit: count, windowMs, buckets: 36 } as const;
   const workload = { policy, settings: limit, events, durationMs, delays, loss };
   if (options.roundTripMs === undefined) return workload;
+
+  // Empty settings select Sluice's default timeouts, which the user's own fleet would have.
   return { ...workload, timeouts: { redis: {}, peers: {} } };
 }
 
