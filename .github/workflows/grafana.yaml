@@ -1,5 +1,5 @@
 # UNTESTED: neither this workflow nor its script has run against a real Grafana yet.
-# See "Grafana dashboards" in CONTRIBUTING.md.
+# See "Grafana dashboards" in helm/README.md.
 name: Grafana
 
 on:

@@ -1,6 +1,7 @@
 name: Release
 
-# A tag, such as v0.1.0, tests and builds everything. It is published when a maintainer approves: see CONTRIBUTING.md.
+# A tag, such as v0.1.0, tests and builds everything. It is published when a maintainer approves:
+# see tools/release/README.md.
 # Started by hand on a branch, this workflow publishes nothing.
 on:
   push:

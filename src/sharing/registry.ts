@@ -1,6 +1,6 @@
 /**
  * The one place where sharing strategies are registered. Each name in `core/sharings.ts` needs an
- * entry here, or the types do not compile. CONTRIBUTING.md shows how to add a strategy.
+ * entry here, or the types do not compile. src/README.md shows how to add a strategy.
  */
 import assert from 'node:assert/strict';
 import type { Sharing } from '../core/sharings.ts';

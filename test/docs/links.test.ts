@@ -72,7 +72,8 @@ describe('links in the documentation', () => {
   });
 
   it('and paths in the pages for contributors exist, including folders and patterns', () => {
-    const errors = ['ARCHITECTURE.md', 'CONTRIBUTING.md'].flatMap((page) =>
+    const readmes = globSync('{src,test,helm,tools/{demo,lab,release}}/README.md', { cwd: ROOT });
+    const errors = ['ARCHITECTURE.md', 'CONTRIBUTING.md', ...readmes].flatMap((page) =>
       Array.from(readPage(page).text.matchAll(PATH_IN_CODE), ([, path = '']) => path)
         .filter((path) => globSync(path.replace(/<\w+>/, '*'), { cwd: ROOT }).length === 0)
         .map((path) => `${page}: ${path}`),

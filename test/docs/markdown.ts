@@ -36,7 +36,13 @@ const PLACES = [
   'SECURITY.md',
   'STYLE.md',
   'CHANGELOG.md',
+  'src/README.md',
+  'test/README.md',
+  'helm/README.md',
   'tools/bench/README.md',
+  'tools/demo/README.md',
+  'tools/lab/README.md',
+  'tools/release/README.md',
   'helm/sluice/README.md',
 ];
 

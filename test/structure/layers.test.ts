@@ -47,7 +47,9 @@ describe('the layers of src/', () => {
   }
 
   it('are all listed', () => {
-    const names = readdirSync(new URL('../../src', import.meta.url));
+    const names = readdirSync(new URL('../../src', import.meta.url)).filter(
+      (name) => name !== 'README.md',
+    );
     assert.deepEqual(names.filter((name) => !name.startsWith('.')).sort(), LAYERS.toSorted());
   });
 

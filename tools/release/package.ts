@@ -21,7 +21,7 @@ const tag = `v${version}`;
 if (env['GITHUB_REF_TYPE'] === 'tag' && env['GITHUB_REF_NAME'] !== tag)
   throw new Error(
     `the tag ${env['GITHUB_REF_NAME']} is not the version in package.json, ` +
-      `${version} (see CONTRIBUTING.md)`,
+      `${version} (see tools/release/README.md)`,
   );
 
 const repository = env['GITHUB_REPOSITORY'] ?? 'OWNER/REPOSITORY';

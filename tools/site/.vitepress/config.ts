@@ -25,7 +25,7 @@ export default withMermaid({
   base,
 
   srcDir: ROOT,
-  srcExclude: ['build/**', 'test/**'],
+  srcExclude: ['build/**', 'test/*/**'],
   outDir: join(ROOT, 'build/site'),
   cacheDir: join(SITE, 'node_modules/.cache'),
   rewrites: pagePath,
