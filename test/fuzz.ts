@@ -11,6 +11,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { env, execPath, stdout } from 'node:process';
 import { Argument, Command, InvalidArgumentError } from 'commander';
+import { FLAGS } from './run.ts';
 
 const TARGETS = {
   http1: [
@@ -38,9 +39,6 @@ const ROOT = join(import.meta.dirname, '..');
 const DEFAULT_SECONDS = 180;
 /** fast-check uses 32 bits of a seed. This leaves room for the seeds of later rounds. */
 const MAX_FIRST_SEED = 1_000_000_000;
-/** Enforces the deadlines of `npm test`, so a test that hangs or leaks fails its round. */
-const PRELOAD = '--import=./test/support/preload.ts';
-const TEST_OPTIONS = ['--test', PRELOAD, '--test-concurrency=1', '--test-timeout=240000'];
 
 function wholeNumber(text: string): number {
   if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Use a whole number, such as 60.');
@@ -49,7 +47,7 @@ function wholeNumber(text: string): number {
 
 /** Runs the tests of a target once, at full size. Prints their output only if they fail. */
 function passesRound(target: Target, seed: number): boolean {
-  const round = spawnSync(execPath, [...TEST_OPTIONS, ...TARGETS[target]], {
+  const round = spawnSync(execPath, [...FLAGS.fuzz, ...TARGETS[target]], {
     cwd: ROOT,
     env: { ...env, SLUICE_RUNS: '1', SLUICE_SEED: String(seed) },
     stdio: ['ignore', 'pipe', 'inherit'],

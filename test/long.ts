@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { env, execPath } from 'node:process';
 import { Argument, program } from 'commander';
+import { FLAGS } from './run.ts';
 
 /** The files of each part. The nightly workflow has a job for each. */
 export const PARTS = {
@@ -21,20 +22,13 @@ type Part = keyof typeof PARTS;
 
 const MAX_SEED = 1_000_000_000;
 
-const TEST_OPTIONS = [
-  '--test',
-  '--import=./test/support/preload.ts',
-  '--test-concurrency=1',
-  '--test-timeout=3600000',
-];
-
 function run(part: Part | undefined): void {
   const seed = env['SLUICE_SEED'] || String(randomInt(MAX_SEED));
   const command = part === undefined ? 'npm run test:long' : `npm run test:long -- ${part}`;
   process.stdout.write(`Repeat this run with: SLUICE_SEED=${seed} ${command}\n`);
 
   const patterns = part === undefined ? Object.values(PARTS) : [PARTS[part]];
-  const { status } = spawnSync(execPath, [...TEST_OPTIONS, ...patterns], {
+  const { status } = spawnSync(execPath, [...FLAGS.long, ...patterns], {
     env: { SLUICE_RUNS: '1', ...env, SLUICE_SEED: seed },
     stdio: 'inherit',
   });

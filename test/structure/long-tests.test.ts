@@ -8,7 +8,7 @@ import { PARTS } from '../long.ts';
 import { serversFor } from '../support/servers.ts';
 
 it('npm run test:long installs the programs with which its tests partition networks', () => {
-  assert.match(manifest.scripts['pretest:long'], /prepare\.ts --long$/);
+  assert.match(manifest.scripts['test:long'], /prepare\.ts --long && /);
   for (const name of ['ip', 'nft'] as const) assert.ok(serversFor('long').includes(name), name);
 });
 

@@ -18,6 +18,14 @@ import { writeGroups } from '../support/groups.ts';
 const ROOT = join(import.meta.dirname, '../..');
 const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
 
+const NPM_TEST = [
+  // The preparation would install the servers that PATH lacks.
+  scripts.test.replace(/^.* && /, ''),
+  '--test-timeout=5000',
+  // Other tests are using the bundle.
+  '--test-global-setup=./no-setup.js',
+].join(' ');
+
 const IMPORTS = `
   import { spawn } from 'node:child_process';
   import { createServer } from 'node:net';
@@ -29,22 +37,18 @@ const IMPORTS = `
 async function run(
   source: string,
   env: NodeJS.ProcessEnv = {},
-  script: string = scripts.test,
+  command = NPM_TEST,
 ): Promise<{ status: number; output: string; failedTests: string }> {
   using project = mkdtempDisposableSync(join(tmpdir(), 'sluice test scripts '));
   mkdirSync(join(project.path, 'test'));
   symlinkSync(join(ROOT, 'test/support'), join(project.path, 'test/support'));
+  symlinkSync(join(ROOT, 'test/run.ts'), join(project.path, 'test/run.ts'));
+  writeFileSync(join(project.path, 'no-setup.js'), '');
   writeFileSync(join(project.path, 'package.json'), JSON.stringify({ type: 'module', scripts }));
   writeFileSync(join(project.path, 'test/example.test.ts'), IMPORTS + source);
   writeGroups(project.path);
   writeFileSync(join(project.path, '.cache/failed-tests.txt'), '');
 
-  const command = script
-    // The preparation would install the servers that PATH lacks.
-    .replace(/^.* && /, '')
-    .replace(/--test-timeout=\d+/, '--test-timeout=5000')
-    // Other tests are using the bundle.
-    .replace(/--test-global-setup=\S+/, '');
   const runner = spawn('/bin/sh', ['-c', `${command} 2>&1`], {
     cwd: project.path,
     env: { PATH: dirname(process.execPath), SLUICE_TEST_CLEANUP_MS: '3000', ...env },
@@ -152,6 +156,17 @@ describe('npm test', { concurrency: 2 }, () => {
     assert.equal(status, 0, output);
     assert.match(output, ENDS_WITH_REDIS);
     assert.deepEqual(output.match(/(?<=✔ ).*(?= \()/g), ['needs nothing', 'a mixed suite']);
+  });
+
+  it('refuses test:files without a file, and passes flags on with one', async () => {
+    const source = `it('first', () => {}); it('second', () => {});`;
+    const command = 'node --run test:files -- --test-name-pattern first';
+    const refused = await run(source, {}, command);
+    assert.equal(refused.status, 1, refused.output);
+    assert.match(refused.output, /^no test file found.*\n$/);
+
+    const { output } = await run(source, {}, `${command} 'test/*.test.ts'`);
+    assert.match(output, /^✔ first.*\nℹ tests 1\n/);
   });
 
   it('prints one line for each reason to skip, and no tick', async () => {

@@ -24,7 +24,7 @@ function run(tool: string, flag: string) {
   return spawnSync(process.execPath, [tool, flag], { cwd: ROOT, encoding: 'utf8' });
 }
 
-for (const tool of [...TOOLS_WITH_SCRIPT, ...TOOLS_WITHOUT_SCRIPT]) {
+for (const tool of new Set([...TOOLS_WITH_SCRIPT, ...TOOLS_WITHOUT_SCRIPT])) {
   it(`${tool} prints its usage, and rejects an unknown flag without a stack`, () => {
     const help = run(tool, '--help');
     assert.equal(help.status, 0, help.stderr);
