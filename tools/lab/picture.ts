@@ -35,6 +35,10 @@ const MEASURES: readonly Measure[] = [
   },
 ];
 
+/** A picture in a design document is read without our pages. */
+const TERMS =
+  'Excess: allowed above the limit. False denials: denied, although an exact limiter would allow.';
+
 /**
  * Returns an SVG image: bars and advice for one number of instances, or lines for several. It
  * leaves out `local`, whose excess would flatten all other values.
@@ -55,7 +59,7 @@ export function drawPicture(rows: readonly Result[], notes: readonly string[]): 
   ].filter((condition) => condition !== false);
   return drawBarChart({
     title: `Cost of sharing a rate limit between ${instances} instances (lower is better)`,
-    assumptions: [...notes, conditions.join(' ')],
+    assumptions: [...notes, conditions.join(' '), TERMS],
     panels: MEASURES.map(({ title, barOf }) => ({
       title,
       bars: shared.map((row) => ({
