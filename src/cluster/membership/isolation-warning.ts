@@ -1,4 +1,4 @@
-/** Tells the operator that an instance reaches none of its peers. */
+/** Warns the operator that an instance reaches none of its peers. */
 import type { Logger } from '../../core/logger.ts';
 import type { MemberList } from './member-list.ts';
 

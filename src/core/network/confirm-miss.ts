@@ -13,7 +13,7 @@ export function isMiss(error: unknown): error is NodeJS.ErrnoException {
 }
 
 /**
- * Returns whether a name server confirms a miss. The resolver of the system is no proof: if another
+ * Returns whether a name server confirms a miss. The system resolver is not proof: if another
  * source follows `dns` in nsswitch.conf, such as `myhostname`, glibc reports an outage as a miss.
  */
 export async function confirmMiss(miss: NodeJS.ErrnoException): Promise<boolean> {

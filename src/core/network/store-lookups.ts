@@ -31,7 +31,7 @@ interface NameSearch {
  * If the first name server is down, each lookup takes 5 s, and no attempt to connect waits that
  * long. An answer that comes too late for its attempt therefore serves the next attempt.
  *
- * Unlike with upstreams, the addresses of earlier connections are no fallback, because they can
+ * Unlike with upstreams, the addresses of earlier connections are not a fallback, because they can
  * belong to a demoted primary. All sockets of one object must ask for the same address family.
  */
 export class StoreLookups {

@@ -23,8 +23,8 @@ export const REGISTRATION_MS = 5 * INTERVAL_MS;
 const SAFE_PART = 0.9;
 const TIMEOUT_MS = 1_000;
 /**
- * An instance that has withdrawn registers with this suffix after its address. It is no candidate,
- * but its peers see that it still runs, and so do not start its counters again from zero.
+ * An instance that has withdrawn registers with this suffix after its address. It is not a
+ * candidate, but its peers see that it still runs, and so do not restart its counters from zero.
  */
 const WITHDRAWN = '/withdrawn';
 
