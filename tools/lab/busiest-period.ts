@@ -14,7 +14,7 @@ import type { Progress } from '../../src/replay/progress.ts';
 import { ReplayTime } from '../../src/replay/replay-time.ts';
 import { VirtualInstance } from '../../src/replay/virtual-instance.ts';
 import type { Check, Decision } from '../../src/sharing/strategy.ts';
-import type { LabPolicy, LoggedTraffic } from './workload.ts';
+import type { LabPolicy, LoggedTraffic } from './logged-traffic.ts';
 import { settingsOf } from './workload.ts';
 
 interface LogOptions {

@@ -14,7 +14,7 @@ import type {
 import { slidingWindow } from '../../src/algorithms/sliding-window.ts';
 import type { TokenBucketPolicy, TokenBucketState } from '../../src/algorithms/token-bucket.ts';
 import { tokenBucket } from '../../src/algorithms/token-bucket.ts';
-import type { LoggedTraffic } from './workload.ts';
+import type { LoggedTraffic } from './logged-traffic.ts';
 
 interface EarlierCharge {
   /** Milliseconds since the measurement began, always negative. */

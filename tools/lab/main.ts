@@ -12,12 +12,12 @@ import { formatDuration, parseDuration, parseRate } from '../../src/core/units.t
 import { progressLines } from '../../src/replay/progress.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { formatConclusion } from './conclusion.ts';
+import type { LoggedTraffic } from './logged-traffic.ts';
 import { describeScenario, SCENARIOS } from './scenarios.ts';
 import type { Run } from './simulate.ts';
 import { formatHead, formatRow, LEGEND, meanOf } from './table.ts';
 import type { Result } from './threads.ts';
 import { simulateAll } from './threads.ts';
-import type { LoggedTraffic } from './workload.ts';
 
 interface Flags {
   readonly list?: boolean;

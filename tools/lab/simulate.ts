@@ -1,11 +1,12 @@
 /** Plays a workload with one sharing strategy and measures its cost and accuracy. */
 import { isReplicated, usesPeers } from '../../src/core/sharings.ts';
 import { accuracyOf, isAllowed } from './accuracy.ts';
+import type { LoggedTraffic } from './logged-traffic.ts';
 import { scenarioWorkload } from './scenarios.ts';
 import type { History, HistoryEvent } from './simulation/history.ts';
 import type { PlayedHistory } from './simulation/play-history.ts';
 import { playHistory } from './simulation/play-history.ts';
-import type { LoggedTraffic, Workload, WorkloadOptions } from './workload.ts';
+import type { Workload, WorkloadOptions } from './workload.ts';
 import { loggedWorkload, settingsOf } from './workload.ts';
 
 /** Plain data, because it is sent to another thread. */

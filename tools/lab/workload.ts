@@ -1,19 +1,12 @@
 /** What a run of the lab plays: one rate, its requests, and the network. */
-import type { CalendarWindowPolicy } from '../../src/algorithms/calendar-window.ts';
-import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { isReplicated } from '../../src/core/sharings.ts';
 import type { SharingName } from '../../src/core/types.ts';
 import { formatDuration } from '../../src/core/units.ts';
 import { MAX_COST } from '../../src/limiter/demands/request-cost.ts';
 import { earlierCharges } from './earlier-usage.ts';
+import type { LabPolicy, LoggedTraffic, Timeouts } from './logged-traffic.ts';
 import type { History, HistoryEvent } from './simulation/history.ts';
-
-/** A rate that the lab can simulate. A period of the calendar is played as a fixed window. */
-export type LabPolicy = Exclude<WindowedPolicy, CalendarWindowPolicy>;
-
-/** Blocks as in the configuration file. A block without `timeout` has the default of Sluice. */
-type Timeouts = Readonly<Record<'redis' | 'peers', { readonly timeout?: string }>>;
 
 /** Times are in milliseconds since the measurement began. */
 export interface Workload {
@@ -46,24 +39,6 @@ export interface WorkloadOptions {
   readonly perSecond?: number | undefined;
   /** The clients of a scenario send requests for this long before the measurement. Default: 0. */
   readonly precedingMs?: number | undefined;
-}
-
-/** The requests of an access log that one rate has checked. Clients are numbers, not keys. */
-export interface LoggedTraffic {
-  readonly policy: LabPolicy;
-  /** Unix milliseconds, shifted for a period of the calendar so that it ends with a window. */
-  readonly startsAt: number;
-  readonly durationMs: number;
-  readonly roundTripMs: number;
-  readonly timeouts: Timeouts;
-  /** The counter of each client just before its first request. */
-  readonly states: readonly WindowedState[];
-  /** `at` is in milliseconds since `startsAt`. */
-  readonly requests: readonly {
-    readonly at: number;
-    readonly client: number;
-    readonly cost: number;
-  }[];
 }
 
 /** A packet takes this part more or less than half of the round trip. */

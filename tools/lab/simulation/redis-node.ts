@@ -1,12 +1,13 @@
 /** The process of a simulated Redis node. Its keys and commands are in redis-data.ts. */
+
+import type { Clock } from '../../../src/core/clock.ts';
 import { RedisData } from './redis-data.ts';
-import type { World } from './world.ts';
 
 /** A simulated Redis node, which can crash, hang, and have a wrong clock. */
 export class RedisNode {
   readonly name: string;
   readonly data: RedisData;
-  readonly #world: World;
+  readonly #clock: Clock;
   /** Its clock minus true time. */
   skewMs = 0;
   /** Increases with each crash. Connections from before a crash are closed. */
@@ -17,15 +18,15 @@ export class RedisNode {
   /** Called after a crash, for each connection. */
   readonly onCrash = new Set<() => void>();
 
-  constructor(world: World, name: string) {
+  constructor(clock: Clock, name: string) {
     this.name = name;
-    this.#world = world;
+    this.#clock = clock;
     this.data = new RedisData(() => this.now);
   }
 
   /** The time by its clock, in Unix milliseconds. */
   get now(): number {
-    return this.#world.clock.now() + this.skewMs;
+    return this.#clock.now() + this.skewMs;
   }
 
   /** Handles a packet now, or as soon as the node continues. */

@@ -47,7 +47,10 @@ export class World {
     this.seed = options.seed;
     this.#options = options;
     this.#random = seededRandom(options.seed);
-    this.nodes = Array.from({ length: options.nodes }, (_, i) => new RedisNode(this, `redis-${i}`));
+    this.nodes = Array.from(
+      { length: options.nodes },
+      (_, i) => new RedisNode(this.clock, `redis-${i}`),
+    );
   }
 
   get isTraced(): boolean {
