@@ -7,9 +7,13 @@ import { fileURLToPath } from 'node:url';
 import { parse } from 'yaml';
 import { createFamilies } from '../../src/telemetry/metrics/metric-families.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
+import { readSections } from '../docs/markdown.ts';
 import { scrapeText } from '../support/metrics.ts';
 import { requireServer } from '../support/servers.ts';
 
+const RUNBOOK_TITLES = readSections('docs/guides/respond-to-an-incident.md').map(
+  ({ title }) => title,
+);
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const RULES = 'helm/sluice/rules/sluice.rules.yaml';
 const TESTS = 'test/alerts/sluice.rules.test.yaml';
@@ -75,11 +79,7 @@ describe('alerts and recording rules', () => {
   });
 
   it('have a section in the runbook for each alert, in the same order', () => {
-    const sections = [
-      ...readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8').matchAll(
-        /^## (\w+)$/gm,
-      ),
-    ].map((m) => m[1]);
+    const sections = RUNBOOK_TITLES.filter((title) => /^\w+$/.test(title));
     assert.deepEqual(
       sections,
       alerts.map(({ alert }) => alert),
@@ -91,9 +91,7 @@ describe('alerts and recording rules', () => {
   });
 
   it('follow the symptoms in the runbook', () => {
-    const runbook = readFileSync(`${ROOT}docs/guides/respond-to-an-incident.md`, 'utf8');
-    const headings = Array.from(runbook.matchAll(/^## (.+)$/gm), ([, heading]) => heading);
-    assert.deepEqual(headings.slice(0, -alerts.length), [
+    assert.deepEqual(RUNBOOK_TITLES.slice(0, -alerts.length), [
       'The service is slow',
       'Customers report 429s',
       'The limit is exceeded',

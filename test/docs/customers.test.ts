@@ -7,7 +7,7 @@ import { startApp } from '../support/app.ts';
 import type { Reply } from '../support/http.ts';
 import { request, startUpstream } from '../support/http.ts';
 import { startIssuer } from '../support/issuer.ts';
-import { readPage, readRecipe } from './markdown.ts';
+import { readRecipe, readSections } from './markdown.ts';
 
 const PAGES = ['docs/reference/customers.md', 'docs/reference/keys.md'];
 
@@ -16,10 +16,9 @@ const tested = new Set<string>();
 
 /** Returns the titles of the sections of a page that have a complete configuration. */
 function recipesOf(page: string): string[] {
-  return readPage(page)
-    .text.split('\n## ')
-    .filter((section) => section.includes('```yaml\n'))
-    .map((section) => section.slice(0, section.indexOf('\n')));
+  return readSections(page)
+    .filter(({ blocks }) => blocks.some(({ info }) => info === 'yaml'))
+    .map(({ title }) => title);
 }
 
 describe('the pages on customers', () => {

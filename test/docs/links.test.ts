@@ -6,8 +6,10 @@ import { describe, it } from 'node:test';
 import type { Page } from './markdown.ts';
 import { allPages, parsePage, ROOT, readPage } from './markdown.ts';
 
-/** Files of the reader that pages mention. */
-const OUTSIDE = ['sluice.yaml', '/etc/sluice/sluice.yaml'];
+/** Matches a file in a folder of the project. Other names may be files of the reader. */
+const FILE_IN_CODE =
+  /`((?:src|test|tools|lua|helm|docs|config|bin|\.github)\/[\w./-]+\.(?:ts|lua|yaml|md))`/g;
+const HTTPS_OR_LOOPBACK = /^(https:|http:\/\/(127\.0\.0\.1|localhost)(:\d+)?([/?#]|$))/;
 
 const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
 /** Matches a path from the root of the repository, such as `test/vectors/<name>.json`. */
@@ -19,7 +21,7 @@ function faultOf(page: Page, target: string): string | undefined {
   // GitHub's page of releases, relative to the README.
   if (target === '../../releases/latest') return undefined;
   if (/^[a-z]+:/.test(target))
-    return /^(https|http:\/\/127\.0\.0\.1)/.test(target) ? undefined : 'not a https link';
+    return HTTPS_OR_LOOPBACK.test(target) ? undefined : 'not a https link';
   const [path = '', anchor] = target.split('#', 2);
   const file = path === '' ? page.path : relative(ROOT, join(ROOT, dirname(page.path), path));
   if (file.startsWith('..')) return 'is outside of the repository';
@@ -54,18 +56,22 @@ describe('links in the documentation', () => {
     ]);
   });
 
-  it('and file names in code refer to existing files', () => {
+  it('may use plain HTTP only for loopback', () => {
+    const text = '[a](http://localhost:9088)\n[b](http://localhost.example) [c](file:///a)\n';
+    assert.deepEqual(errors(parsePage('README.md', text)), [
+      'README.md:2: http://localhost.example: not a https link',
+      'README.md:2: file:///a: not a https link',
+    ]);
+  });
+
+  it('and file names that start with a folder of the project refer to existing files', () => {
     const sources = readdirSync(ROOT, { recursive: true, encoding: 'utf8' }).filter(
       (path) => !/(^|\/)(node_modules|\.git|dist|build)\//.test(path),
     );
     const errors = allPages().flatMap(({ path, text }) =>
-      [...text.matchAll(/`([\w./-]+\.(?:ts|lua|yaml|md))`/g)]
+      [...text.matchAll(FILE_IN_CODE)]
         .map(([, name = '']) => name)
-        .filter(
-          (name) =>
-            !OUTSIDE.includes(name) &&
-            !sources.some((each) => each === name || each.endsWith(`/${name}`)),
-        )
+        .filter((name) => !sources.some((each) => each === name || each.endsWith(`/${name}`)))
         .map((name) => `${path}: ${name}`),
     );
     assert.deepEqual(errors, []);

@@ -2,8 +2,16 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Token } from 'markdown-it';
+import MarkdownIt from 'markdown-it';
 
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+
+// Without HTML, the parser also reads comments, where the README keeps text for the release.
+const markdown = new MarkdownIt({ html: false });
+// The tests check every link as it is written, so the parser must not drop or encode any.
+markdown.validateLink = () => true;
+markdown.normalizeLink = (target) => target;
 
 export interface Block {
   /** The info string after the opening fence: `yaml partial`, `sh`. */
@@ -18,11 +26,33 @@ export interface Link {
   readonly line: number;
 }
 
+interface Heading {
+  readonly level: number;
+  /** The text of the heading, without markup. */
+  readonly title: string;
+  readonly line: number;
+}
+
+/** The part of a page from one heading of level 2 to the next. */
+interface Section {
+  readonly title: string;
+  readonly blocks: readonly Block[];
+}
+
+/** The first paragraph of an item in a numbered list. */
+interface NumberedItem {
+  /** The text of the paragraph, without markup. */
+  readonly text: string;
+  readonly links: readonly Link[];
+}
+
 export interface Page {
   /** Relative to the repository. */
   readonly path: string;
   readonly blocks: readonly Block[];
   readonly links: readonly Link[];
+  readonly headings: readonly Heading[];
+  readonly numberedItems: readonly NumberedItem[];
   readonly anchors: ReadonlySet<string>;
   /** Rows of all tables with trimmed cells, without header and delimiter rows. */
   readonly rows: readonly (readonly string[])[];
@@ -65,74 +95,86 @@ export function readPage(path: string): Page {
  * title or in its subsections. Throws if the page has no such section or block.
  */
 export function readRecipe(title: string, path: string, kind = 'yaml'): string {
-  const { text, blocks } = readPage(path);
-  const headings = [...text.matchAll(/^(#{2,6}) (.+)$/gm)].map((match) => ({
-    level: match[0].indexOf(' '),
-    title: match[2],
-    line: text.slice(0, match.index).split('\n').length,
-  }));
-  const start = headings.find((heading) => heading.title === title);
+  const page = readPage(path);
+  const start = page.headings.find((heading) => heading.level > 1 && heading.title === title);
   if (start === undefined) throw new Error(`${path} has no section "${title}"`);
 
-  const next = headings.find(({ line, level }) => line > start.line && level <= start.level);
-  const endLine = next?.line ?? Number.POSITIVE_INFINITY;
-  const block = blocks.find(
-    ({ info, line }) => info === kind && line > start.line && line < endLine,
-  );
+  const block = blocksUnder(start, page).find(({ info }) => info === kind);
   if (block === undefined) throw new Error(`"${title}" in ${path} has no ${kind} block`);
   return block.text;
+}
+
+export function readSections(path: string): readonly Section[] {
+  const page = readPage(path);
+  return page.headings
+    .filter(({ level }) => level === 2)
+    .map((heading) => ({ title: heading.title, blocks: blocksUnder(heading, page) }));
+}
+
+function blocksUnder(start: Heading, { headings, blocks }: Page): Block[] {
+  const next = headings.find(({ line, level }) => line > start.line && level <= start.level);
+  const endLine = next?.line ?? Number.POSITIVE_INFINITY;
+  return blocks.filter(({ line }) => line > start.line && line < endLine);
 }
 
 export function parsePage(path: string, text: string): Page {
   const blocks: Block[] = [];
   const links: Link[] = [];
+  const headings: Heading[] = [];
+  const numberedItems: NumberedItem[] = [];
   const rows: string[][] = [];
+
+  const tokens = markdown.parse(text, {});
+  let line = 1;
+  for (const [index, token] of tokens.entries()) {
+    // A cell has no position of its own, and keeps the line of its row.
+    if (token.map !== null) line = token.map[0] + 1;
+    links.push(...linksIn(token, line));
+
+    const previous = tokens[index - 1];
+    const beforePrevious = tokens[index - 2];
+    if (token.type === 'fence') {
+      blocks.push({ info: token.info.trim(), text: token.content, line });
+    } else if (previous?.type === 'heading_open') {
+      headings.push({ level: Number(previous.tag.slice(1)), title: plainText(token), line });
+    } else if (previous?.type === 'tr_open' && token.type === 'td_open') {
+      rows.push([]);
+    } else if (previous?.type === 'td_open') {
+      rows.at(-1)?.push(token.content);
+    } else if (beforePrevious?.type === 'list_item_open' && beforePrevious.markup === '.') {
+      numberedItems.push({ text: plainText(token), links: linksIn(token, line) });
+    }
+  }
+
   const anchors = new Set<string>();
-  let open:
-    | { fence: string; indent: number; info: string; line: number; lines: string[] }
-    | undefined;
-  let tableRow = 0;
-  text.split('\n').forEach((line, i) => {
-    const fence = /^( *)(```+)(.*)$/.exec(line);
-    if (open !== undefined) {
-      if (fence?.[2] === open.fence && fence[3]?.trim() === '') {
-        blocks.push({ info: open.info, text: `${open.lines.join('\n')}\n`, line: open.line });
-        open = undefined;
-      } else open.lines.push(line.slice(Math.min(open.indent, line.search(/\S|$/))));
-      return;
-    }
-    if (fence !== null) {
-      const [, indent = '', mark = '', info = ''] = fence;
-      open = { fence: mark, indent: indent.length, info: info.trim(), line: i + 1, lines: [] };
-      return;
-    }
-    const heading = /^#{1,6} (.+)$/.exec(line)?.[1];
-    if (heading !== undefined) anchors.add(unique(slug(heading), anchors));
-    for (const [, target = ''] of withoutCode(line).matchAll(/\]\(([^)\s]+)\)/g))
-      links.push({ target, line: i + 1 });
-    tableRow = line.startsWith('|') ? tableRow + 1 : 0;
-    if (tableRow > 2) rows.push(cellsOf(line));
-  });
-  return { path, blocks, links, anchors, rows, text };
+  for (const { title } of headings) anchors.add(unique(slug(title), anchors));
+  return { path, blocks, links, headings, numberedItems, anchors, rows, text };
 }
 
-/** Removes inline code, because it cannot contain links. The text of a link can contain code. */
-function withoutCode(line: string): string {
-  return line.replace(/`[^`]*`/g, '`');
+/** Returns the links and images of a paragraph, a heading or a cell. */
+function linksIn(token: Token, firstLine: number): Link[] {
+  const links: Link[] = [];
+  let line = firstLine;
+  for (const child of token.children ?? []) {
+    if (isLineBreak(child)) line++;
+    const target = child.attrGet('href') ?? child.attrGet('src');
+    if (typeof target === 'string') links.push({ target, line });
+  }
+  return links;
 }
 
-function cellsOf(line: string): string[] {
-  return line
-    .replace(/^\||\|\s*$/g, '')
-    .split(/(?<!\\)\|/)
-    .map((cell) => cell.trim().replaceAll('\\|', '|'));
+function plainText(token: Token): string {
+  return (token.children ?? []).map((child) => (isLineBreak(child) ? ' ' : child.content)).join('');
+}
+
+function isLineBreak({ type }: Token): boolean {
+  return type === 'softbreak' || type === 'hardbreak';
 }
 
 /** The anchor that GitHub generates for a heading. */
 function slug(heading: string): string {
   return heading
     .toLowerCase()
-    .replace(/\[([^\]]*)\]\([^)]*\)/g, '$1')
     .replace(/[^\p{L}\p{N}\- _]/gu, '')
     .trim()
     .replaceAll(' ', '-');

@@ -6,19 +6,18 @@ import { filesWithSharings } from '../../tools/bench/sharing/published-sharings.
 import { readPage } from './markdown.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
-const LINK_TARGET = /\]\((?<path>[^)#]+)[^)]*\)/g;
 
 it('each number in a claim of the README is on the page that the claim links to', () => {
-  const claims = readPage('README.md').text.match(/(?<=^\d\. )\*\*.+$/gm) ?? [];
+  const claims = readPage('README.md').numberedItems;
   assert.ok(claims.length > 0);
 
   for (const claim of claims) {
-    const pages = Array.from(claim.matchAll(LINK_TARGET), ([, path = '']) => readPage(path));
+    const pages = claim.links.map(({ target }) => readPage(target.replace(/#.*/, '')));
     const published = new Set(pages.flatMap(({ text }) => text.match(NUMBER) ?? []));
-    const claimed = claim.replaceAll(LINK_TARGET, ']').match(NUMBER) ?? [];
+    const claimed = claim.text.match(NUMBER) ?? [];
 
     const missing = claimed.filter((number) => !published.has(number));
-    assert.deepEqual(missing, [], claim);
+    assert.deepEqual(missing, [], claim.text);
   }
 });
 

@@ -9,7 +9,7 @@ import { spawnOwned } from '../support/child.ts';
 import { freePort } from '../support/free-port.ts';
 import { requireServer } from '../support/servers.ts';
 import type { Block } from './markdown.ts';
-import { parsePage, ROOT, readPage } from './markdown.ts';
+import { ROOT, readSections } from './markdown.ts';
 
 const PAGE = 'docs/tutorial/README.md';
 const PORT = /\b(?:3000|6380|808[0-2]|908[6-8])\b/g;
@@ -50,13 +50,19 @@ function startShell() {
 
 /** Returns the blocks between the installation and the demo, with free ports. */
 async function readSteps(): Promise<readonly Block[]> {
-  const { text } = readPage(PAGE);
-  const steps = text.slice(text.indexOf('## Get your first 429'), text.indexOf('## Next steps'));
+  const sections = readSections(PAGE);
+  const first = sections.findIndex(({ title }) => title === 'Get your first 429');
+  const end = sections.findIndex(({ title }) => title === 'Next steps');
+  assert.ok(first >= 0 && end > first, `${PAGE} lacks the first or the last section`);
+  const steps = sections.slice(first, end).flatMap(({ blocks }) => blocks);
 
+  const shownPorts = new Set(steps.flatMap(({ text }) => text.match(PORT) ?? []));
   const ports = new Map<string, number>();
-  for (const port of new Set(steps.match(PORT))) ports.set(port, await freePort());
-  const withFreePorts = steps.replaceAll(PORT, (port) => String(ports.get(port)));
-  return parsePage(PAGE, withFreePorts).blocks;
+  for (const port of shownPorts) ports.set(port, await freePort());
+  return steps.map((step) => ({
+    ...step,
+    text: step.text.replaceAll(PORT, (port) => String(ports.get(port))),
+  }));
 }
 
 /** Returns commands that wait for the servers that `commands` start, as a reader does. */

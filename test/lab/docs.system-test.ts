@@ -20,8 +20,14 @@ it('the documentation shows what the lab prints and draws', async (t) => {
   rmSync(join(copy, IMAGE));
   const pages = allPages().filter((it) => it.path.startsWith('docs/') && it.text.includes(COMMAND));
   assert.ok(pages.length > 0);
-  for (const { path, text } of pages) {
-    writeFileSync(join(copy, path), text.replace(/^(\$ npm run -s lab.*\n)[^`]*/gm, '$1'));
+  for (const { path, text, blocks } of pages) {
+    let withoutResults = text;
+    for (const block of blocks.filter((each) => each.text.startsWith(COMMAND))) {
+      const [command] = block.text.split('\n');
+      withoutResults = withoutResults.replace(block.text, `${command}\n`);
+    }
+    assert.notEqual(withoutResults, text, `${path} shows no result`);
+    writeFileSync(join(copy, path), withoutResults);
   }
 
   await promisify(execFile)(process.execPath, [join(ROOT, 'tools/lab/update-docs.ts')], {

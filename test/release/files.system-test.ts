@@ -19,6 +19,7 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
+import { parsePage } from '../docs/markdown.ts';
 import { eventually } from '../support/eventually.ts';
 import { startGateway } from '../support/gateway-process.ts';
 import { request } from '../support/http.ts';
@@ -83,8 +84,9 @@ describe('the files of a release', () => {
 
     it('include notes whose links work outside the repository', () => {
       const notes = readFileSync(join(dir, 'notes.md'), 'utf8');
-      assert.match(notes, /^### Added$/m);
-      for (const [, link = ''] of notes.matchAll(/\]\(([^)]*)\)/g)) assert.match(link, /^https:/);
+      const { headings, links } = parsePage('notes.md', notes);
+      assert.ok(headings.some(({ level, title }) => level === 3 && title === 'Added'));
+      for (const { target } of links) assert.match(target, /^https:/);
     });
 
     it('require a tag with the version of the package', async () => {

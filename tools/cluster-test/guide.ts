@@ -1,9 +1,7 @@
 /** Reads the commands and values of a guide, so that the test runs what users copy. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { parse } from 'yaml';
-import { ROOT } from './sandbox.ts';
+import { readPage } from '../../test/docs/markdown.ts';
 
 /** Values of the chart, with the parts that the test extends. */
 export interface GuideValues {
@@ -19,9 +17,8 @@ export class Guide {
   readonly #blocks: readonly string[];
 
   constructor(name: string) {
-    const text = readFileSync(join(ROOT, 'docs/guides', name), 'utf8');
     this.#name = name;
-    this.#blocks = Array.from(text.matchAll(/^```.+\n([^`]*)^```/gm), ([, block = '']) => block);
+    this.#blocks = readPage(`docs/guides/${name}`).blocks.map(({ text }) => text);
   }
 
   /** Returns the first code block that contains `text`. Throws if there is none. */

@@ -1,7 +1,7 @@
 /** Reads the guides that grow one file step by step. Each step shows the whole file. */
 import { parse } from 'yaml';
 import { MID_MONTH } from '../../support/endless-window.ts';
-import { readPage } from '../markdown.ts';
+import { readSections } from '../markdown.ts';
 
 export const GUIDES = {
   website: 'docs/guides/protect-a-website.md',
@@ -21,16 +21,13 @@ export interface Step {
 
 /** Returns the steps of a guide that change its file. A step has a heading such as `## 2. Ban`. */
 export function readSteps(guide: string): readonly Step[] {
-  const { text, blocks } = readPage(guide);
-  const lines = text.split('\n');
-
-  return blocks
-    .filter(({ info }) => info === 'yaml')
-    .flatMap((block) => {
-      const heading = lines.slice(0, block.line).findLast((line) => line.startsWith('## '));
-      const title = /^## \d+\. (.+)$/.exec(heading ?? '')?.[1];
-      return title === undefined ? [] : [{ title, text: block.text }];
-    });
+  return readSections(guide).flatMap((section) => {
+    const title = /^\d+\. (.+)$/.exec(section.title)?.[1];
+    if (title === undefined) return [];
+    return section.blocks
+      .filter(({ info }) => info === 'yaml')
+      .map(({ text }) => ({ title, text }));
+  });
 }
 
 /** Returns the steps from the one with this title on, which must all keep its promises. */

@@ -14,14 +14,14 @@ import { startApp } from '../../support/app.ts';
 import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
 import { request, startUpstream } from '../../support/http.ts';
 import { startTokenServer } from '../../support/token-server.ts';
-import { ROOT, readPage, readRecipe } from '../markdown.ts';
+import { ROOT, readPage, readRecipe, readSections } from '../markdown.ts';
 import { configOf } from './guide.ts';
 
 const PAGE = readPage('docs/guides/recipes.md');
 const FIRST_FILE = PAGE.blocks[0]?.text ?? assert.fail('the page starts with a file');
 const APPLICATION_URL = 'http://127.0.0.1:3000';
 
-const untested = new Set(Array.from(PAGE.text.matchAll(/^## (.+)$/gm), ([, title]) => title));
+const untested = new Set(readSections(PAGE.path).map(({ title }) => title));
 after(() => assert.deepEqual([...untested], [], 'every recipe has a test'));
 
 let application: Upstream;
