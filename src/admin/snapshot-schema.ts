@@ -28,8 +28,11 @@ const Queue = Type.Object(
   { description: 'On this instance. Left out if no request has waited in the last minute.' },
 );
 
+const RoutesLeftOut = Type.Integer({ description: 'Routes beyond those listed.' });
+
 const Limit = Type.Object({
   ...LimitSummarySchema.properties,
+  routesLeftOut: RoutesLeftOut,
   allowedPerSecond: PerSecond,
   deniedPerSecond: PerSecond,
   shadowDeniedPerSecond: PerSecond,
@@ -54,6 +57,7 @@ const Slowness = Type.Object(
   {
     since: Type.String({ format: 'date-time' }),
     routes: Type.Array(Type.String(), { description: 'The routes on which it is slow.' }),
+    routesLeftOut: RoutesLeftOut,
     seconds: Type.Number({
       description: 'Median wait of the late requests, on the route that has slowed down most.',
     }),
@@ -69,6 +73,7 @@ const SecondsOfSteps = Type.Array(Type.Union([Type.Number(), Type.Null()]));
 const Upstream = Type.Object({
   name: Type.String(),
   routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
+  routesLeftOut: RoutesLeftOut,
   requestsPerSecond: PerSecond,
   failedShare: Type.Optional(
     Type.Number({

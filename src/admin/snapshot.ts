@@ -211,7 +211,7 @@ function snapshotLimits(
       : traffic.ofLimit(limit.name);
     return {
       ...limit,
-      routes: lines(limit.routes),
+      ...boundedRoutes(limit.routes),
       allowedPerSecond: now.allowed,
       deniedPerSecond: now.denied,
       shadowDeniedPerSecond: now.shadowDenied,
@@ -257,10 +257,20 @@ function queueOf(
   return { length, waited: { p50, p99 } };
 }
 
-/** Bounds the number and the length of texts, and says how many were left out. */
+/** Bounds the number and the length of texts. */
+function bounded(texts: readonly string[]): string[] {
+  return texts.slice(0, MAX_LINES).map((text) => text.slice(0, MAX_LINE_LENGTH));
+}
+
+/** Bounds the lines of a message. Its last line then has the number of lines left out. */
 function lines(texts: readonly string[]): string[] {
-  const shown = texts.slice(0, MAX_LINES).map((text) => text.slice(0, MAX_LINE_LENGTH));
+  const shown = bounded(texts);
   return texts.length > MAX_LINES ? [...shown, `and ${texts.length - MAX_LINES} more`] : shown;
+}
+
+function boundedRoutes(names: readonly string[]): Pick<SnapshotLimit, 'routes' | 'routesLeftOut'> {
+  const routes = bounded(names);
+  return { routes, routesLeftOut: names.length - routes.length };
 }
 
 /** All upstreams, or those with the most failures if there are too many. */
@@ -278,7 +288,7 @@ function snapshotUpstreams(
     const { requests, failedShare, seconds } = rates.upstream(name);
     return {
       name,
-      routes: lines((routes.get(name) ?? []).map((route) => route.name)),
+      ...boundedRoutes((routes.get(name) ?? []).map((route) => route.name)),
       requestsPerSecond: requests,
       ...definedFields({ failedShare, latency: seconds, slow: slownessOf(deps, name) }),
       servers: mostFailing(servers, MAX_SERVERS, failures).map(serverReport),
@@ -294,7 +304,7 @@ function slownessOf(deps: AdminDeps, upstream: string): Snapshot['upstreams'][nu
   return {
     ...slow,
     since: timeText(slow.since),
-    routes: lines(slow.routes),
+    ...boundedRoutes(slow.routes),
     ...definedFields({ client: leadingClientReport(upstream, deps) }),
   };
 }

@@ -132,6 +132,16 @@ describe('a snapshot', () => {
     assert.deepEqual(withTop(await instance.snapshot()).at(-1), 'l11');
   });
 
+  it('lists 50 routes of a limit, and counts the others', async () => {
+    const names = Array.from({ length: 60 }, (_, i) => `r${i}`);
+    const listed = names.slice(0, 50);
+    const all = [listed, names].map((routes, i) => ({ ...LIMIT, name: `l${i}`, routes }));
+    await using instance = await watched({ limits: () => all });
+    const [complete, cut] = (await instance.snapshot()).limits;
+    assert.deepEqual([complete?.routes, complete?.routesLeftOut], [listed, 0]);
+    assert.deepEqual([cut?.routes, cut?.routesLeftOut], [listed, 10]);
+  });
+
   it('names throttled customers, since when and on which routes', async () => {
     const clock = new VirtualClock();
     const top = new TopKeys(clock);

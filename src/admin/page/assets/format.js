@@ -136,10 +136,11 @@ export function plural(n, one, many = `${one}s`) {
 
 /**
  * @param {readonly string[]} names
+ * @param {number} leftOut the number of further names that the API has left out of a long list
  * @returns {string} a, b, c and 9 more
  */
-export function listed(names) {
-  const more = names.length - 3;
+export function listed(names, leftOut = 0) {
+  const more = names.length + leftOut - 3;
   return names.slice(0, 3).join(', ') + (more > 0 ? ` and ${count(more)} more` : '');
 }
 

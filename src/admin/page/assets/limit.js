@@ -182,6 +182,6 @@ function detailsOf(limit) {
   if (ipv6Prefix !== undefined) parts.push(`IPv6 /${ipv6Prefix}`);
   if (overrideCount > 0) parts.push(plural(overrideCount, 'override'));
   if (mode === 'shadow') parts.push('shadow mode');
-  if (routes.length > 0) parts.push(`routes: ${listed(routes)}`);
+  if (routes.length > 0) parts.push(`routes: ${listed(routes, limit.routesLeftOut)}`);
   return parts.join(' · ');
 }

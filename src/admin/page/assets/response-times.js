@@ -49,7 +49,7 @@ export class ResponseTimes {
 export function slownessProblems({ name, slow }, { at, crowd }) {
   if (slow === undefined) return [];
 
-  const { seconds, usualSeconds, since, unanswered, routes, client } = slow;
+  const { seconds, usualSeconds, since, unanswered, routes, routesLeftOut, client } = slow;
   const times = `${secondsText(seconds)} instead of ${secondsText(usualSeconds)}`;
   const waiting = unanswered > 0 ? `; ${unansweredText(unanswered)}` : '';
   // A limit for each client does not help against a crowd.
@@ -62,7 +62,7 @@ export function slownessProblems({ name, slow }, { at, crowd }) {
         `Requests wait ${times}, since ${timeOf(since, at)}${waiting}`,
         client && clientText(client),
         suspectsCrowd ? 'A sudden crowd of clients may be the cause' : undefined,
-        routes.length > 0 ? `Affected routes: ${listed(routes)}` : undefined,
+        routes.length > 0 ? `Affected routes: ${listed(routes, routesLeftOut)}` : undefined,
       ],
       link: suspectsCrowd ? SCRAPERS_RECIPE : TENANT_RECIPE,
     },

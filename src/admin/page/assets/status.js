@@ -262,9 +262,9 @@ function proxyProblem(address) {
  * @param {string} at
  * @returns {Problem[]}
  */
-function upstreamProblems({ name, servers, failedShare = 0, routes }, at) {
+function upstreamProblems({ name, servers, failedShare = 0, routes, routesLeftOut }, at) {
   const cause = likelyCause(servers, at);
-  const affected = `Affected routes: ${listed(routes)}`;
+  const affected = `Affected routes: ${listed(routes, routesLeftOut)}`;
   if (failedShare >= MAX_FAILED) {
     const title = `${name} fails ${Math.round(failedShare * 100)}% of its requests`;
     return [bad(title, affected, cause)];

@@ -119,12 +119,11 @@ function areDisjoint(a, b) {
 
 /**
  * A limit without routes decides on calls from other proxies, which may name any limits. The
- * snapshot cuts a long list of routes, and ends it with the number of those left out.
+ * snapshot cuts a long list of routes.
  * @param {Limit} limit
  */
-function hasKnownRoutes({ routes }) {
-  const last = routes.at(-1);
-  return last !== undefined && !/^and \d+ more$/.test(last);
+function hasKnownRoutes({ routes, routesLeftOut }) {
+  return routes.length > 0 && routesLeftOut === 0;
 }
 
 /**
