@@ -6,7 +6,6 @@
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
-import { CidrSet } from '../core/network/ip-address.ts';
 import { isPatternId, kindOfClient } from '../customers/client-id.ts';
 import { clientRankOf } from '../limiter/client-rank.ts';
 
@@ -32,7 +31,7 @@ export function whyBlockIsWide(
   files: AddressFiles,
 ): string | undefined {
   if (client.startsWith('ip=')) {
-    return whyNetworkIsWide(client.slice('ip='.length), config, files);
+    return whyNetworkIsWide(client.slice('ip='.length), files);
   }
   if (isPatternId(client)) return 'a pattern can fit many clients';
 
@@ -48,11 +47,7 @@ export function whyBlockIsWide(
  *
  * @param client the canonical ID, as for {@link whyBlockIsWide}
  */
-export function whyBlockNeedsConfirmation(
-  client: string,
-  config: Config,
-  files: AddressFiles,
-): string | undefined {
+export function whyBlockNeedsConfirmation(client: string, files: AddressFiles): string | undefined {
   if (!client.startsWith('ip=')) return undefined;
 
   const network = client.slice('ip='.length);
@@ -61,34 +56,22 @@ export function whyBlockNeedsConfirmation(
 
   const huge = address.includes(':') ? HUGE_IPV6_PREFIX : HUGE_IPV4_PREFIX;
   if (Number(prefix) <= huge) return `the network is a /${huge} or wider`;
-  return whyProxyIsBlocked(network, config, files);
+  return whyProxyIsBlocked(network, files);
 }
 
-function whyNetworkIsWide(
-  network: string,
-  config: Config,
-  files: AddressFiles,
-): string | undefined {
+function whyNetworkIsWide(network: string, files: AddressFiles): string | undefined {
   const [address = '', prefix] = network.split('/');
   // No scope can block an address that is a trusted proxy (`record-checks.ts`).
   if (prefix === undefined) return undefined;
 
   const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;
   if (Number(prefix) < widest) return `the network is wider than /${widest}`;
-  return whyProxyIsBlocked(network, config, files);
+  return whyProxyIsBlocked(network, files);
 }
 
-function whyProxyIsBlocked(
-  network: string,
-  { trustedProxies }: Config,
-  files: AddressFiles,
-): string | undefined {
+function whyProxyIsBlocked(network: string, files: AddressFiles): string | undefined {
   // A load balancer whose health checks are blocked sends no more requests to any instance.
-  const blocked = new CidrSet([network]);
-  const hasProxy =
-    files.hasProxyIn(network) ||
-    trustedProxies.some((proxies) => blocked.contains(proxies.replace(/\/.*/, '')));
-  return hasProxy ? 'the network contains a trusted proxy' : undefined;
+  return files.proxies.hasProxyIn(network) ? 'the network contains a trusted proxy' : undefined;
 }
 
 /** Returns the sources that identify a customer, or that alone are a limit's key for a client. */

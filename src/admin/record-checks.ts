@@ -9,7 +9,7 @@ import {
   wildcardErrorOf,
 } from '../config/user-agent-patterns.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
-import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
+import { canonicalIp } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
 import { formatRate } from '../core/units.ts';
 import {
@@ -46,7 +46,7 @@ export function idOfClient(
   deps: AdminDeps,
 ): ClientRecordId {
   const config = deps.config();
-  const { customers: [first] = [], trustedProxies } = config;
+  const { customers: [first] = [] } = config;
   const isBare = kind === 'customer' && first !== undefined && !text.includes('=');
   const client = readClientOrId(isBare ? `${formatSource(first)}=${text}` : text);
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
@@ -62,9 +62,7 @@ export function idOfClient(
   if (kind !== 'customer' && !isStored(id)) checkWildcards(kind, client.value, deps);
 
   const [, address] = /^ip=([^/]+)/.exec(id) ?? [];
-  const isProxy = (ip: string): boolean =>
-    new CidrSet(trustedProxies).contains(ip) || deps.addressFiles().isProxy(ip);
-  if (kind === 'block' && address && isProxy(address)) {
+  if (kind === 'block' && address && deps.addressFiles().proxies.contains(address)) {
     throw invalid(
       'this is a trusted proxy, whose health checks would fail',
       'block the address of the client instead',

@@ -78,7 +78,7 @@ function explainOffline(config: Config, request: ExplainedRequest): Explanation 
   }));
   const geoIp = GeoIp.read(config.geoip);
   const files = AddressFiles.read(config);
-  const router = new Router(routes, config.trustedProxies, config.clientIpHeader, geoIp, files);
+  const router = new Router(routes, config.clientIpHeader, geoIp, files);
   return explainRequest(router, request);
 }
 

@@ -186,7 +186,6 @@ function buildLimit(
     plan: planSources && forAllIssuers(planSources, file.jwt),
     plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
-    ban: limit.ban && { ...limit.ban, trustedProxies: withoutFiles(file.trustedProxies) },
     sharing: sharingOf(limit, file),
     cost: costOf(limit.cost),
     ipv6Prefix: limit.ownIpv6Prefix ?? file.ipv6Prefix,

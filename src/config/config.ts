@@ -148,8 +148,6 @@ export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
     readonly except: readonly ConditionMap[];
     readonly sharing: SharingName;
     readonly cost: CostConfig;
-    /** The addresses in `trustedProxies` are never banned. */
-    readonly ban: (LimitShape['ban'] & Pick<Config, 'trustedProxies'>) | undefined;
     /** The highest priority that a request can have on the routes with this limit. */
     readonly highestPriority: Priority;
     /** The different priorities of the routes with this limit. `undefined` stands for none. */

@@ -38,7 +38,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     settings,
     geoIp,
     addressFiles,
-    trustedProxies: new TrustedProxies(config.trustedProxies, config.clientIpHeader, addressFiles),
+    trustedProxies: new TrustedProxies(addressFiles.proxies, config.clientIpHeader),
     untrustedProxies: new UntrustedProxies(systemClock, logger),
     checked: new WeakMap(),
   };

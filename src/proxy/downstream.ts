@@ -47,7 +47,7 @@ export class Downstream {
     this.trace = trace;
 
     const { peer } = client;
-    const isPeerTrusted = client.trustedBy(trustedProxies);
+    const isPeerTrusted = client.trustedBy(trustedProxies.addresses);
     const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
     this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;

@@ -14,6 +14,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { RouteConfig } from '../config/config.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
+import { CidrSet } from '../core/network/ip-address.ts';
 import type { Ordered } from '../core/text/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index.ts';
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.ts';
@@ -58,17 +59,17 @@ export class Router {
   readonly addressFiles: AddressFiles | undefined;
   readonly #geoIp: GeoIp | undefined;
 
-  /** Indexes the routes. `trustedProxies` are CIDR blocks. Routed requests get the files. */
+  /** Routed requests get the files. Without `addressFiles`, no proxy is trusted. */
   constructor(
     routes: readonly Route[],
-    trustedProxies: readonly string[],
     clientIpHeader = 'x-forwarded-for',
     geoIp?: GeoIp,
     addressFiles?: AddressFiles,
   ) {
     this.#geoIp = geoIp;
     this.addressFiles = addressFiles;
-    this.trustedProxies = new TrustedProxies(trustedProxies, clientIpHeader, addressFiles);
+    const proxies = addressFiles?.proxies ?? new CidrSet([]);
+    this.trustedProxies = new TrustedProxies(proxies, clientIpHeader);
     for (const [order, route] of routes.entries()) this.#add(route, order);
   }
 

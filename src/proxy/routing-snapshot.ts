@@ -18,14 +18,13 @@ export const HTTPS_PORT = 443;
 export interface ProxySnapshot {
   readonly routes: readonly Route[];
   readonly upstreams: readonly UpstreamConfig[];
-  /** CIDR blocks. */
-  readonly trustedProxies: readonly string[];
   /** The header in which trusted proxies name the client. */
   readonly clientIpHeader?: string;
   /** The header with the ID of a request, in lower case. Without it, requests get no ID. */
   readonly requestIdHeader?: string | undefined;
   readonly geoIp?: GeoIp;
-  readonly addressFiles?: AddressFiles;
+  /** The files of IP addresses, and the trusted proxies. */
+  readonly addressFiles: AddressFiles;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
   /** The certificates of the listener. Without them, clients use plain HTTP. */
@@ -51,8 +50,8 @@ export class RoutingSnapshot {
    * their connections and health.
    */
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
-    const { routes, trustedProxies, clientIpHeader, geoIp, addressFiles } = options;
-    this.router = new Router(routes, trustedProxies, clientIpHeader, geoIp, addressFiles);
+    const { routes, clientIpHeader, geoIp, addressFiles } = options;
+    this.router = new Router(routes, clientIpHeader, geoIp, addressFiles);
     const hasLlmClients = routes.some(({ limits }) => limits.hasLlmClients);
     this.noRouteError = hasLlmClients ? NO_ROUTE_FOR_LLM_CLIENTS : HTTP_ERRORS.noRoute;
     this.ipv6Prefix = options.ipv6Prefix;

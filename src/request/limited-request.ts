@@ -35,7 +35,7 @@ export interface LimitedRequest {
   readonly receivedIp?: string;
   /** Finds the country and the autonomous system of `clientIp`. */
   readonly geoIp?: GeoIp | undefined;
-  /** The files of IP addresses that the configuration names. */
+  /** The files of IP addresses that the configuration names, and all its trusted proxies. */
   readonly addressFiles?: AddressFiles | undefined;
   /** The address of the connection. It differs from `clientIp` if a proxy has named its client. */
   readonly peerIp: string;

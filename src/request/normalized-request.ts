@@ -328,7 +328,7 @@ export function normalizeDescribed(
   const { method, target, framing } = described;
   const head = new RequestHead(described.fields);
   const peer = described.peer === undefined ? undefined : canonicalIp(described.peer);
-  const isPeerTrusted = peer !== undefined && trustedProxies.contains(peer);
+  const isPeerTrusted = peer !== undefined && trustedProxies.addresses.contains(peer);
   const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, head) : (peer ?? '');
   const version = head.hostCount === 0 ? '1.0' : '1.1';
   const request = new NormalizedRequest({ method, target, version, head, framing }, clientIp);

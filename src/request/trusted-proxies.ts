@@ -5,29 +5,22 @@
  * right, like X-Forwarded-For. If a repeated header were ignored, a blocked client could hide its
  * address by sending the header itself.
  */
-import type { AddressFiles } from '../core/network/address-files.ts';
-import { CidrSet, canonicalIp } from '../core/network/ip-address.ts';
+import type { CidrSet } from '../core/network/ip-address.ts';
+import { canonicalIp } from '../core/network/ip-address.ts';
 import { detached } from '../core/text/detached.ts';
 import type { RequestHead } from '../http/http-message.ts';
 import { joinedValues } from './flat-fields.ts';
 
 /** The networks of trusted proxies, and the header in which they name the client. */
-export class TrustedProxies extends CidrSet {
+export class TrustedProxies {
+  readonly addresses: CidrSet;
   /** The name of the header, in lower case. */
   readonly header: string;
-  override readonly canChange: boolean;
-  readonly #files: AddressFiles | undefined;
 
-  /** Trusts the addresses in the CIDR `blocks` and in `files` to name the client in `header`. */
-  constructor(blocks: readonly string[], header: string, files?: AddressFiles) {
-    super(blocks);
+  /** Trusts the `addresses` to name the client in `header`. */
+  constructor(addresses: CidrSet, header: string) {
+    this.addresses = addresses;
     this.header = header;
-    this.#files = files?.hasProxies ? files : undefined;
-    this.canChange = this.#files !== undefined;
-  }
-
-  override contains(ip: string): boolean {
-    return super.contains(ip) || this.#files?.isProxy(ip) === true;
   }
 
   /**
@@ -48,7 +41,7 @@ export class TrustedProxies extends CidrSet {
       // Stop at an invalid entry; the last valid one is the client.
       if (hop === undefined) return client;
       client = detached(hop);
-      if (!this.contains(hop)) return client;
+      if (!this.addresses.contains(hop)) return client;
       end = comma;
     }
     return client;

@@ -333,7 +333,6 @@ function snapshotOf(
     upstreams: isSupervisor
       ? upstreams.map((each) => ({ ...each, healthCheck: undefined }))
       : upstreams,
-    trustedProxies: config.trustedProxies,
     clientIpHeader: config.clientIpHeader,
     requestIdHeader: config.requestIdHeader,
     ...files,

@@ -6,10 +6,13 @@ import { explainRequest } from '../../src/admin/explain.ts';
 import type { Explanation } from '../../src/limiter/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { route } from '../proxy/helpers.ts';
+import { trusting } from '../support/address-files.ts';
 
 const ROUTER = new Router(
   [route({ name: 'api', match: { host: '*.example.com', path: '/v1/*', methods: ['GET'] } })],
-  ['10.0.0.0/8'],
+  'x-forwarded-for',
+  undefined,
+  trusting(['10.0.0.0/8']),
 );
 
 function explain(
@@ -45,7 +48,7 @@ describe('explaining a request', () => {
   });
 
   test('reports why the gateway would respond with 400', () => {
-    const router = new Router([route({ match: { path: '/v1/a' } })], []);
+    const router = new Router([route({ match: { path: '/v1/a' } })]);
     for (const [url, change, message] of [
       ['http://a/v1/%00', {}, /^The path has a control character/],
       ['http://a b/', {}, /^The request needs exactly one valid Host/],

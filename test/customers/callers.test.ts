@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../src/config/config.ts';
 import { readClient } from '../../src/config/key-sources.ts';
+import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Caller } from '../../src/customers/callers.ts';
 import { Callers } from '../../src/customers/callers.ts';
@@ -194,7 +195,7 @@ describe('blocked clients', () => {
       const statusWith = async (...agents: string[]) => {
         const fields = agents.flatMap((agent) => ['user-agent', agent]);
         const described = { method: 'GET', target: '/', fields, peer: '192.0.2.1' };
-        const noProxies = new TrustedProxies([], 'x-forwarded-for');
+        const noProxies = new TrustedProxies(new CidrSet([]), 'x-forwarded-for');
         return statusOf(await find(normalizeDescribed(described, noProxies)));
       };
 

@@ -7,6 +7,11 @@ import { test } from 'node:test';
 import { startAppWithForwardAuth } from '../support/app.ts';
 import { request } from '../support/http.ts';
 
+async function statusOf(port: number, client: string, url: string): Promise<number> {
+  const headers = { 'X-Original-Method': 'GET', 'X-Original-URL': url, 'X-Forwarded-For': client };
+  return (await request({ port, path: '/v1/check', headers })).status;
+}
+
 test('a file in block applies with and without a route', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'sluice-block-'));
   t.after(() => rm(directory, { recursive: true }));
@@ -16,17 +21,25 @@ test('a file in block applies with and without a route', async (t) => {
     block: [{ file }],
     routes: [{ match: { path: '/api' }, respond: {} }],
   });
-  const statusOf = async (client: string, url: string): Promise<number> => {
-    const headers = {
-      'X-Original-Method': 'GET',
-      'X-Original-URL': url,
-      'X-Forwarded-For': client,
-    };
-    return (await request({ port: app.forwardAuthPort, path: '/v1/check', headers })).status;
-  };
+  const port = app.forwardAuthPort;
 
   for (const url of ['http://a/api', 'http://a/other']) {
-    assert.equal(await statusOf('203.0.113.7', url), 403, url);
-    assert.equal(await statusOf('203.0.113.8', url), 200, url);
+    assert.equal(await statusOf(port, '203.0.113.7', url), 403, url);
+    assert.equal(await statusOf(port, '203.0.113.8', url), 200, url);
   }
+});
+
+test('a trusted proxy that is in no file is not banned', async () => {
+  await using app = await startAppWithForwardAuth({
+    trustedProxies: ['203.0.113.7'],
+    routes: [{ respond: {}, limits: ['trap'] }],
+    limits: { trap: { match: { path: '/.env' }, deny: true, key: 'ip', ban: '1h' } },
+  });
+  const port = app.forwardAuthPort;
+
+  assert.equal(await statusOf(port, '203.0.113.7', 'http://a/.env'), 403);
+  assert.equal(await statusOf(port, '203.0.113.8', 'http://a/.env'), 403);
+
+  assert.equal(await statusOf(port, '203.0.113.7', 'http://a/'), 200);
+  assert.equal(await statusOf(port, '203.0.113.8', 'http://a/'), 429);
 });

@@ -28,7 +28,7 @@ describe('deciding for another proxy', () => {
       seen.push(request);
       return DENIED;
     });
-    const router = new Router([route({ name: 'api', limits })], []);
+    const router = new Router([route({ name: 'api', limits })]);
     const headers = { 'x-key': 'v', accept: ['a'], gone: undefined };
     const denied = await decideForProxy(
       router,
@@ -53,7 +53,7 @@ describe('deciding for another proxy', () => {
   });
 
   test('refuses the headers that replace the path, because it cannot remove them', async () => {
-    const router = new Router([route({ limits: limitSet(() => UNLIMITED) })], []);
+    const router = new Router([route({ limits: limitSet(() => UNLIMITED) })]);
     const responseTo = async (name: string) =>
       (await decideForProxy(router, original({ headers: { [name]: '/x' } }))).response;
 
@@ -75,7 +75,7 @@ describe('deciding for another proxy', () => {
         rates: [{ count: 1, windowMs: 60_000 }],
       }),
     ]);
-    const router = new Router([route({ limits: set })], []);
+    const router = new Router([route({ limits: set })]);
     const denied: boolean[] = [];
     for (const uri of ['/api/a', '/other', '/API/b']) {
       const { response } = await decideForProxy(router, original({ uri }));
@@ -97,7 +97,7 @@ describe('deciding for another proxy', () => {
     } as const;
     const failures = { name: 'failures', charge: { status: [{ from: 401, to: 401 }] } };
     const { set } = bench([limit(key), limit(tokens), limit(failures)]);
-    const router = new Router([route({ limits: set })], []);
+    const router = new Router([route({ limits: set })]);
     for (let i = 0; i < 5; i++) {
       const decision = await decideForProxy(
         router,
@@ -108,7 +108,7 @@ describe('deciding for another proxy', () => {
   });
 
   test('denies with the CORS headers that the browser needs', async () => {
-    const router = new Router([route({ limits: limitSet(() => DENIED) })], []);
+    const router = new Router([route({ limits: limitSet(() => DENIED) })]);
     const { headers } = await decideForProxy(
       router,
       original({ headers: { origin: 'https://app.example.com' } }),
@@ -125,10 +125,9 @@ describe('deciding for another proxy', () => {
   });
 
   test('rejects a target that the application could read as one with another route', async () => {
-    const router = new Router(
-      [route({ match: { host: 'h', path: '/api/*' }, limits: limitSet(() => DENIED) })],
-      [],
-    );
+    const router = new Router([
+      route({ match: { host: 'h', path: '/api/*' }, limits: limitSet(() => DENIED) }),
+    ]);
     const statusOf = async (uri: string) =>
       (await decideForProxy(router, original({ uri }))).response?.status;
     for (const uri of [
@@ -152,7 +151,7 @@ describe('deciding for another proxy', () => {
   });
 
   test('allows a request without a route, and responds with 400 to an invalid one', async () => {
-    const router = new Router([route({ match: { methods: ['GET'] } })], []);
+    const router = new Router([route({ match: { methods: ['GET'] } })]);
     assert.equal(await decideForProxy(router, original({ method: 'POST' })), UNLIMITED);
     assert.equal(await decideForProxy(router, original()), UNLIMITED);
     const { response } = await decideForProxy(router, original({ uri: '/v1/%00' }));

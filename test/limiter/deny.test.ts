@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { validateConfig } from '../../src/config/load-config.ts';
+import { AddressFiles } from '../../src/core/network/address-files.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { ANONYMOUS, refusedCaller } from '../../src/customers/callers.ts';
@@ -34,13 +35,14 @@ function site(limits: object, settings?: object) {
   assert.ok('config' in result, JSON.stringify(result));
 
   const { config } = result;
+  const addressFiles = AddressFiles.read(config);
   const clock = new VirtualClock();
   const local = new LocalStrategy({ clock, telemetry: silentTelemetry, maxKeys: 100 });
   const strategies = new Map([['local', local] as const]);
   const { compiled } = bench([...config.limits.values()], { clock, strategies });
   const set = compiled.set(config.routes[0]?.limits ?? []);
   const decide = async (parts?: FactParts, caller = ANONYMOUS) =>
-    set.decide(facts(parts), { caller });
+    set.decide({ ...facts(parts), addressFiles }, { caller });
   const status = async (parts?: FactParts, caller = ANONYMOUS) =>
     (await decide(parts, caller)).response?.status ?? 200;
   return { compiled, set, decide, status };

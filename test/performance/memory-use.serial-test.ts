@@ -14,6 +14,7 @@ import { PeerFrameReader } from '../../src/cluster/transport/frame.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema.ts';
 import { BoundedCache } from '../../src/core/bounded-cache.ts';
+import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
@@ -69,7 +70,7 @@ test('a BoundedCache does not keep the text from which the key of a lookup was c
 test('the parts of a request do not keep its whole header in memory', () => {
   const kept: (string | undefined)[] = [];
   const size = 200_000;
-  const proxies = new TrustedProxies(['10.0.0.0/8'], 'x-real-ip');
+  const proxies = new TrustedProxies(new CidrSet(['10.0.0.0/8']), 'x-real-ip');
   const before = usedMemory().heapUsed;
   for (let i = 0; i < 100; i++) {
     const name = `a-name-that-is-long-${i}`;

@@ -24,6 +24,7 @@ import type { ProxySnapshot } from '../../src/proxy/routing-snapshot.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../src/request/normalized-request.ts';
+import { trusting } from '../support/address-files.ts';
 import { PATIENCE_MS } from '../support/patience.ts';
 
 export const SERVER: ServerConfig = {
@@ -146,7 +147,7 @@ export function snapshotOf(options: GatewayOptions): ProxySnapshot {
         ...options.upstream,
       },
     ],
-    trustedProxies: options.trustedProxies ?? [],
+    addressFiles: trusting(options.trustedProxies ?? []),
     ipv6Prefix: 56,
     tls: options.tls,
   };

@@ -76,7 +76,7 @@ describe('a limit on /login', () => {
   });
 
   test('is the same for explain and forward auth', async () => {
-    const router = new Router(routes([]), []);
+    const router = new Router(routes([]));
     const explain = (target: string): Explanation =>
       explainRequest(router, {
         method: 'GET',
@@ -149,22 +149,19 @@ describe('the limits of a route also apply without its format or front controlle
       upstream,
       limits: compiled.set(limits.map((name) => ({ name }))),
     });
-  const router = new Router(
-    [
-      routeOf('login', '/login', ['shared', 'login']),
-      routeOf('login-page', '/login.html', []),
-      routeOf('login-capital', '/Login.html', ['all']),
-      routeOf('v1.0', '/v1.0/*', ['all']),
-      routeOf('v1', '/v1', ['login']),
-      routeOf('other', '/other', ['login'], 'other'),
-      routeOf('users', '/users/*', ['login']),
-      routeOf('me', '/accounts/me', ['login']),
-      routeOf('account', '/accounts/{id}', ['all']),
-      routeOf('script', '/app.php', ['shared']),
-      routeOf('all', undefined, ['shared', 'all']),
-    ],
-    [],
-  );
+  const router = new Router([
+    routeOf('login', '/login', ['shared', 'login']),
+    routeOf('login-page', '/login.html', []),
+    routeOf('login-capital', '/Login.html', ['all']),
+    routeOf('v1.0', '/v1.0/*', ['all']),
+    routeOf('v1', '/v1', ['login']),
+    routeOf('other', '/other', ['login'], 'other'),
+    routeOf('users', '/users/*', ['login']),
+    routeOf('me', '/accounts/me', ['login']),
+    routeOf('account', '/accounts/{id}', ['all']),
+    routeOf('script', '/app.php', ['shared']),
+    routeOf('all', undefined, ['shared', 'all']),
+  ]);
 
   /** The route of the request, and its limits with their keys. */
   const CASES: Readonly<Record<string, string>> = {
@@ -240,7 +237,7 @@ describe('a path with an escaped slash that has two routes', () => {
     const match = { path: '/projects/{id}/issues.css', paths };
     const limits = listing({ name: 'a' });
     const issues = route({ name: 'issues', ...limits, ...first, match });
-    return new Router([issues, route({ ...limits, ...second, match: { paths } })], []);
+    return new Router([issues, route({ ...limits, ...second, match: { paths } })]);
   }
 
   async function statusOf(router: Router): Promise<number | undefined> {

@@ -18,10 +18,7 @@ type Match = Route['match'];
 
 /** Routes with their number as name, from 1. */
 function tableOf(matches: readonly Partial<Match>[]): Router {
-  return new Router(
-    matches.map((match, i) => route({ name: String(i + 1), match })),
-    [],
-  );
+  return new Router(matches.map((match, i) => route({ name: String(i + 1), match })));
 }
 
 /** The number of the route, from 1; undefined if none matches. */

@@ -89,7 +89,7 @@ describe('a credential has one counter, however it is spelled', () => {
     });
 
     it(`${kind} in explain and forward auth`, async () => {
-      const router = new Router([{ ...route(), limits: limitsBy(kind) }], []);
+      const router = new Router([{ ...route(), limits: limitsBy(kind) }]);
       for (const [i, { title, expected, request }] of CREDENTIAL_SPELLINGS[kind].entries()) {
         const sent = request(`k3y${i}x`, `other${i}`);
         if (expected === 'bad-request') {
@@ -113,7 +113,7 @@ describe('a credential has one counter, however it is spelled', () => {
   }
 
   it('a cookie whose value contains an equals sign', () => {
-    const router = new Router([{ ...route(), limits: limitsBy('cookie:sid') }], []);
+    const router = new Router([{ ...route(), limits: limitsBy('cookie:sid') }]);
     const keyOf = (cookie: string) =>
       explain(router, { query: '', headers: ['Cookie', cookie] }).limits[0]?.key;
     for (const value of [' YWJj=', '"YWJj="', '\xa0YWJj=', '\xe3\x80\x80YWJj=', ' "YWJj=" ']) {
@@ -122,7 +122,7 @@ describe('a credential has one counter, however it is spelled', () => {
   });
 
   it('Basic credentials in any Base64 that decoders accept', () => {
-    const router = new Router([{ ...route(), limits: limitsBy('header:authorization') }], []);
+    const router = new Router([{ ...route(), limits: limitsBy('header:authorization') }]);
     const keys = BASIC_SPELLINGS.map((spelled) => {
       const headers = ['Authorization', spelled('secret')];
       return explain(router, { query: '', headers }).limits[0]?.key;
@@ -133,7 +133,7 @@ describe('a credential has one counter, however it is spelled', () => {
 });
 
 it('forward auth denies a header that it cannot remove', async () => {
-  const router = new Router([{ ...route(), limits: limitsBy('header:x-api-key') }], []);
+  const router = new Router([{ ...route(), limits: limitsBy('header:x-api-key') }]);
   const { response } = await decideForProxy(router, original({ headers: { x_api_key: 'k' } }));
   assert.equal(response?.status, 400);
   assert.match(response.body, /x_api_key/);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
+import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 
@@ -9,7 +10,7 @@ import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
  * The client of a request that the trusted proxy 10.0.0.1 has sent, with these values of a header.
  */
 function clientOf(header: string, ...values: readonly string[]): string {
-  const proxies = new TrustedProxies(['10.0.0.0/8', '2001:db8::/32'], header);
+  const proxies = new TrustedProxies(new CidrSet(['10.0.0.0/8', '2001:db8::/32']), header);
   return proxies.clientOf(
     '10.0.0.1',
     new RequestHead(values.flatMap((value) => [header.toUpperCase(), value])),

@@ -263,7 +263,7 @@ function requireConfirmation({ query }: FastifyRequest, id: RecordId, deps: Admi
   const { confirmed } = query as Static<typeof BlockQuery>;
   if (id.kind !== 'block' || confirmed !== 'false') return;
 
-  const reason = whyBlockNeedsConfirmation(id.client, deps.config(), deps.addressFiles());
+  const reason = whyBlockNeedsConfirmation(id.client, deps.addressFiles());
   if (reason === undefined) return;
   throw new ProblemError({
     status: 409,

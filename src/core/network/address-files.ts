@@ -14,6 +14,7 @@ import type { Logger } from '../logger.ts';
 import { runAtOnce } from '../steps.ts';
 import { formatSize } from '../units.ts';
 import { AddressList, NOT_PUBLIC } from './address-list.ts';
+import { ProxyAddresses } from './proxy-addresses.ts';
 
 /** The absolute paths of the files, by the setting that names them. */
 export type AddressFilePaths = Readonly<
@@ -49,8 +50,9 @@ const SETTLE_MS = 500;
 
 /** Finds client addresses in the files of one configuration. */
 export class AddressFiles {
+  /** All trusted proxies of the configuration, including those that are not in a file. */
+  readonly proxies: ProxyAddresses;
   readonly #paths: AddressFilePaths;
-  readonly #writtenProxies: AddressList;
   readonly #files: ReadonlyMap<string, LoadedList>;
   #watchers: readonly FileWatcher[] = [];
 
@@ -80,8 +82,9 @@ export class AddressFiles {
 
   private constructor(settings: AddressSettings, files: ReadonlyMap<string, LoadedList>) {
     this.#paths = settings.addressFiles;
-    this.#writtenProxies = AddressList.of(settings.trustedProxies);
     this.#files = files;
+    const proxyFiles = this.#paths.trustedProxies.map((path) => this.#fileAt(path));
+    this.proxies = new ProxyAddresses(settings.trustedProxies, proxyFiles);
     for (const [path, { list }] of files) this.#requireEntries(path, list);
   }
 
@@ -104,25 +107,9 @@ export class AddressFiles {
     return Array.from(this.#files.values(), ({ path, version, text }) => ({ path, version, text }));
   }
 
-  /** Whether `trustedProxies` names a file. */
-  get hasProxies(): boolean {
-    return this.#paths.trustedProxies.length > 0;
-  }
-
   /** Whether one of these files contains an address in canonical form. */
   contains(paths: readonly string[], ip: string): boolean {
-    return paths.some((path) => this.#listAt(path).contains(ip));
-  }
-
-  /** Whether a file in `trustedProxies` contains the address. */
-  isProxy(ip: string): boolean {
-    return this.contains(this.#paths.trustedProxies, ip);
-  }
-
-  /** Whether a file in `trustedProxies` contains an address of a valid network. */
-  hasProxyIn(network: string): boolean {
-    const addresses = AddressList.of([network]);
-    return this.#paths.trustedProxies.some((path) => this.#listAt(path).overlaps(addresses));
+    return paths.some((path) => this.#fileAt(path).list.contains(ip));
   }
 
   /** Whether a file in `exempt` contains the address. */
@@ -137,9 +124,9 @@ export class AddressFiles {
    * @param receivedIp the address as `trustedProxies` compares it
    */
   blockingFile(ip: string, receivedIp = ip): string | undefined {
-    const path = this.#paths.block.find((each) => this.#listAt(each).contains(ip));
+    const path = this.#paths.block.find((each) => this.#fileAt(each).list.contains(ip));
     if (path === undefined || NOT_PUBLIC.contains(ip)) return undefined;
-    return this.#writtenProxies.contains(receivedIp) || this.isProxy(receivedIp) ? undefined : path;
+    return this.proxies.contains(receivedIp) ? undefined : path;
   }
 
   /** Reloads files when they change. If one is invalid, its previous content stays in use. */
@@ -182,10 +169,10 @@ export class AddressFiles {
     await Promise.all(this.#watchers.map((watcher) => watcher.close()));
   }
 
-  #listAt(path: string): AddressList {
+  #fileAt(path: string): LoadedList {
     const file = this.#files.get(path);
     assert(file !== undefined, 'all files of the configuration are in memory');
-    return file.list;
+    return file;
   }
 
   #requireEntries(path: string, list: AddressList): void {
@@ -195,11 +182,9 @@ export class AddressFiles {
   }
 
   #warnOfIgnoredBlocks(logger: Logger): void {
-    const proxies = this.#paths.trustedProxies.map((path) => this.#listAt(path));
-    const spared = [NOT_PUBLIC, this.#writtenProxies, ...proxies];
     for (const [path, file] of this.#files) {
       if (file.hasWarned || !this.#paths.block.includes(path)) continue;
-      if (!spared.some((list) => file.list.overlaps(list))) continue;
+      if (!file.list.overlaps(NOT_PUBLIC) && !this.proxies.overlaps(file.list)) continue;
 
       file.hasWarned = true;
       const message =

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalIp } from '../../../src/core/network/ip-address.ts';
+import { CidrSet, canonicalIp } from '../../../src/core/network/ip-address.ts';
 import { untranslated } from '../../../src/core/network/translated-address.ts';
 import { parseClient } from '../../../src/customers/client-id.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
@@ -26,7 +26,8 @@ test('trustedProxies compares a translated address before it is converted', () =
   const fields = ['x-forwarded-for', '64:ff9b::101:101'];
   const described = { method: 'GET', target: '/', fields, peer: '64:ff9b::808:808' };
   const clientBehind = (proxy: string): string =>
-    normalizeDescribed(described, new TrustedProxies([proxy], 'x-forwarded-for')).clientIp;
+    normalizeDescribed(described, new TrustedProxies(new CidrSet([proxy]), 'x-forwarded-for'))
+      .clientIp;
 
   assert.equal(clientBehind('8.8.8.8'), '8.8.8.8');
   assert.equal(clientBehind('64:ff9b::808:808'), '1.1.1.1');

@@ -11,6 +11,7 @@ import type { LimitSet } from '../../../src/limiter/request-decision.ts';
 import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { RouteLimits } from '../../../src/limiter/route-limits.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import { trusting } from '../../support/address-files.ts';
 import type { FactParts } from '../setup.ts';
 import { API_KEY, bench, facts, field, limit } from '../setup.ts';
 
@@ -23,7 +24,7 @@ const PREFLIGHT = {
 
 /** A limit of one request per second, with a ban of ten minutes. */
 function banning(after: number, extra: Partial<LimitConfig> = {}): LimitConfig {
-  const ban = { forMs: BAN_MS, after, trustedProxies: ['10.0.0.0/8'] };
+  const ban = { forMs: BAN_MS, after };
   return limit({ rates: [{ count: 1, windowMs: 1_000 }], ban, ...extra });
 }
 
@@ -32,6 +33,7 @@ function fleet(...limits: LimitConfig[]) {
   const clock = new VirtualClock();
   const deps = { clock, telemetry: silentTelemetry, logger: silentLogger };
   const strategy = new LocalStrategy({ ...deps, maxKeys: 1_000 });
+  const addressFiles = trusting(['10.0.0.0/8']);
 
   function start() {
     const strategies = new Map([['local', strategy] as const]);
@@ -39,7 +41,7 @@ function fleet(...limits: LimitConfig[]) {
     const compiled = limiter.compile(limits);
     let set = compiled.set(limits);
     const decide = async (parts?: FactParts, caller = ANONYMOUS) =>
-      set.decide(facts(parts), { caller });
+      set.decide({ ...facts(parts), addressFiles }, { caller });
 
     /** Sends requests, and returns for each whether it passes, is denied, or is banned. */
     async function send(count: number, parts?: FactParts): Promise<string> {

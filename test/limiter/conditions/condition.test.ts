@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
+import { CidrSet } from '../../../src/core/network/ip-address.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import { Claims } from '../../../src/request/claims.ts';
@@ -36,7 +37,7 @@ function conditional(match: Maps, except: Maps = {}, extra: Partial<LimitConfig>
 
 function requestOf({ method = 'GET', target = '/', fields = [], peer = '192.0.2.1' }: Sent) {
   const described = { method, target, fields: ['host', 'api.example', ...fields], peer };
-  return normalizeDescribed(described, new TrustedProxies([], 'x-forwarded-for'));
+  return normalizeDescribed(described, new TrustedProxies(new CidrSet([]), 'x-forwarded-for'));
 }
 
 /** Whether the second of two equal requests is denied. */
