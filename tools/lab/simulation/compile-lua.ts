@@ -1,12 +1,12 @@
 /**
  * Compiles the part of Lua 5.1 that Sluice's scripts use to JavaScript, which runs them as fast as
- * Redis does. Anything else is an error.
+ * Redis does. Anything else is an error. `lua/README.md` describes the subset.
  *
  * Strings have one character per byte, nil is undefined, and tables are arrays from index 1, whose
  * other keys have the prefix `$`. Each function returns an array of values.
  */
 import type { LuaValue, RunCommand } from './lua-library.ts';
-import { LIBRARY } from './lua-library.ts';
+import { GLOBALS, OPERATIONS } from './lua-library.ts';
 
 /** A Lua script as a function, which sends its Redis commands to `run`. */
 export type CompiledScript = (KEYS: LuaValue, ARGV: LuaValue, run: RunCommand) => LuaValue;
@@ -71,9 +71,10 @@ const UNARY = 7;
  */
 export function compileLua(source: string, name: string): CompiledScript {
   const body = new Compiler(source, name).compile();
-  const names = Object.keys(LIBRARY);
+  const library = { ...OPERATIONS, ...GLOBALS };
+  const names = Object.keys(library);
   const create = new Function(...names, `"use strict"; return (KEYS, ARGV, run) => {\n${body}\n};`);
-  return create(...Object.values(LIBRARY)) as CompiledScript;
+  return create(...Object.values(library)) as CompiledScript;
 }
 
 class Compiler {
@@ -143,7 +144,7 @@ class Compiler {
   }
   #find(name: string): string {
     const js = this.#scopes.findLast((scope) => scope.has(name))?.get(name);
-    if (js === undefined && !Object.hasOwn(LIBRARY, name)) this.#fail();
+    if (js === undefined && !Object.hasOwn(GLOBALS, name)) this.#fail();
     return js ?? name;
   }
 
@@ -152,7 +153,11 @@ class Compiler {
   #block(): string {
     this.#scopes.push(new Map());
     let out = '';
-    while (!BLOCK_ENDS.has(this.#token)) out += `${this.#statement()}\n`;
+    while (!BLOCK_ENDS.has(this.#token)) {
+      const mustBeLast = this.#token === 'return' || this.#token === 'break';
+      out += `${this.#statement()}\n`;
+      if (mustBeLast && !BLOCK_ENDS.has(this.#token)) this.#fail();
+    }
     this.#scopes.pop();
     return out;
   }
@@ -179,6 +184,11 @@ class Compiler {
     }
     const targets = this.#list(() => this.#operand());
     if (targets[0]?.type === 'several') return `${targets[0].js};`;
+    for (const [i, { js }] of targets.entries()) {
+      // In `i, list[i] = ...`, Lua would index with the old value, and JavaScript with the new one.
+      const isUsedLater = targets.slice(i + 1).some((later) => later.js.split(/\W/).includes(js));
+      if (isUsedLater || Object.hasOwn(GLOBALS, js)) this.#fail();
+    }
     this.#expect('=');
     const { before, values } = this.#values(targets.length);
     return `{ ${before} ${targets.map(({ js }, i) => `${js} = ${values[i]};`).join(' ')} }`;
@@ -199,7 +209,7 @@ class Compiler {
   /** Reads a list of expressions that are assigned to `count` variables, all at once. */
   #values(count: number): { readonly before: string; readonly values: readonly string[] } {
     const list = this.#list(() => this.#expression());
-    if (count === 1) return { before: '', values: list.map(one) };
+    if (count === 1 && list.length === 1) return { before: '', values: list.map(one) };
     const js = `v_${this.#variables++}`;
     if (list.at(-1)?.type === 'several' || list.length !== count) {
       return {
@@ -228,22 +238,25 @@ class Compiler {
     const names = this.#list(() => this.#identifier());
     this.#scopes.push(new Map());
     let head: string;
+    let copy = '';
     if (this.#accept('=')) {
-      const [from, to, step = { js: '1' }] = this.#list(() => this.#expression());
+      const [from, to, step] = this.#list(() => this.#expression());
       if (from === undefined || to === undefined) this.#fail();
-      const name = this.#declare(names[0] ?? '');
-      const start = `let ${name} = ${number(from)}, end = ${number(to)}`;
-      const comparison = step.js.includes('-') ? '>=' : '<=';
-      head = `${start}; ${name} ${comparison} end; ${name} += ${step.js}`;
+      const bounds = `let at = ${number(from)}, end = ${number(to)}`;
+      const start = `${bounds}, step = ${step === undefined ? 1 : number(step)}`;
+      head = `${start}; step > 0 ? at <= end : at >= end; at += step`;
+      // An assignment to the variable does not affect the loop.
+      copy = `let ${this.#declare(names[0] ?? '')} = at;`;
     } else {
       this.#expect('in');
+      if (this.#token !== 'pairs' && this.#token !== 'ipairs') this.#fail();
       const iterator = one(this.#expression());
       head = `const [${names.map((name) => this.#declare(name)).join(', ')}] of ${iterator}`;
     }
     this.#expect('do');
     const body = this.#blockUntilEnd();
     this.#scopes.pop();
-    return `for (${head}) { ${body} }`;
+    return `for (${head}) { ${copy} ${body} }`;
   }
 
   // Expressions
@@ -312,12 +325,11 @@ class Compiler {
   #suffixes(operand: Expression): Expression {
     let value = operand;
     for (;;) {
-      if (this.#accept('.')) value = { js: `${one(value)}.$${this.#identifier()}` };
+      if (this.#accept('.')) value = { js: `toTable(${one(value)}).$${this.#identifier()}` };
       else if (this.#accept('[')) {
         const index = this.#expression();
-        value = {
-          js: `${one(value)}[${index.type === 'number' ? index.js : `keyOf(${one(index)})`}]`,
-        };
+        const key = index.type === 'number' ? index.js : `keyOf(${one(index)})`;
+        value = { js: `toTable(${one(value)})[${key}]` };
         this.#expect(']');
       } else if (this.#accept('(')) {
         const args = this.#token === ')' ? [] : this.#list(() => this.#expression());
@@ -330,20 +342,20 @@ class Compiler {
   #table(): string {
     this.#expect('{');
     const fields: string[] = [];
-    let isNamed = false;
+    const items: Expression[] = [];
     while (!this.#accept('}')) {
       if (/^\s*=(?!=)/.test(this.#source.slice(this.#at, this.#at + 9))) {
-        isNamed = true;
         const name = this.#identifier();
         this.#expect('=');
         fields.push(`$${name}: ${one(this.#expression())}`);
       } else {
-        const value = this.#expression();
-        fields.push(this.#token === '}' ? spread(value) : one(value));
+        items.push(this.#expression());
       }
       if (this.#token !== '}') this.#expect(',');
     }
-    return isNamed ? `{ ${fields.join(', ')} }` : `[${['undefined', ...fields].join(', ')}]`;
+    if (fields.length === 0) return `[${['undefined', ...items.map(spread)].join(', ')}]`;
+    if (items.length > 0) this.#fail();
+    return `{ ${fields.join(', ')} }`;
   }
 }
 
@@ -351,7 +363,7 @@ function one({ js, type }: Expression): string {
   return type === 'several' ? `${js}[0]` : js;
 }
 
-function spread(value: Expression, i = 0, all: readonly Expression[] = [value]): string {
+function spread(value: Expression, i: number, all: readonly Expression[]): string {
   return value.type === 'several' && i === all.length - 1 ? `...${value.js}` : one(value);
 }
 
@@ -367,6 +379,10 @@ function truth(value: Expression): string {
 
 function number(value: Expression): string {
   return value.type === 'number' ? value.js : `toNumber(${one(value)})`;
+}
+
+function comparable(value: Expression): string {
+  return value.type === 'number' ? value.js : `toComparable(${one(value)})`;
 }
 
 function binary(operator: string, left: Expression, right: Expression): Expression {
@@ -389,9 +405,13 @@ function binary(operator: string, left: Expression, right: Expression): Expressi
     case '*':
     case '/':
       return { js: `(${number(left)} ${operator} ${number(right)})`, type: 'number' };
+    case '==':
+    case '~=': {
+      const js = `(${one(left)} ${operator === '==' ? '===' : '!=='} ${one(right)})`;
+      return { js, type: 'boolean', test: js };
+    }
     default: {
-      const comparison = { '==': '===', '~=': '!==' }[operator] ?? operator;
-      const js = `(${one(left)} ${comparison} ${one(right)})`;
+      const js = `(${comparable(left)} ${operator} ${comparable(right)})`;
       return { js, type: 'boolean', test: js };
     }
   }

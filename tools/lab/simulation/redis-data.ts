@@ -5,7 +5,7 @@
 import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import type { CompiledScript } from './compile-lua.ts';
 import { compileLua } from './compile-lua.ts';
-import type { LuaTable, LuaValue } from './lua-library.ts';
+import type { LuaValue } from './lua-library.ts';
 import { LuaError } from './lua-library.ts';
 
 /** Members of a sorted set by score. */
@@ -25,6 +25,15 @@ const WRONG_TYPE: LuaValue = {
 };
 /** Writes can be undone for this long. */
 const UNDO_MS = 10_000;
+/** Redis accepts more arguments for these commands, which the simulator must not ignore. */
+const MAX_ARGUMENTS: Readonly<Record<string, number>> = {
+  SET: 4,
+  DEL: 1,
+  PEXPIRE: 2,
+  ZADD: 3,
+  ZREM: 2,
+  ZRANGE: 4,
+};
 const compiled = new Map<string, CompiledScript>();
 
 /** The keys of one node, with their expiry and a log that can undo recent writes. */
@@ -88,7 +97,7 @@ export class RedisData {
   }
 
   readonly #command = (name: string, args: readonly LuaValue[]): LuaValue => {
-    const [key = '', a = '', b = '', c = ''] = args.map(String);
+    const [key = '', a = '', b = '', c = ''] = argumentsOf(name, args);
     if (name === 'TIME') {
       const now = this.now();
       return [
@@ -215,6 +224,8 @@ export class RedisData {
         );
       }
       case 'ZRANGE': {
+        if (c !== '' && c !== 'WITHSCORES')
+          throw new LuaError(`the simulated Redis does not support ZRANGE with ${c}`);
         const sorted = [...set].sort(([x, i], [y, j]) => i - j || (x < y ? -1 : 1));
         const last = integer(b);
         const range = sorted.slice(integer(a), last < 0 ? sorted.length + last + 1 : last + 1);
@@ -229,6 +240,14 @@ export class RedisData {
         throw new LuaError(`the simulated Redis does not support ${name}`);
     }
   }
+}
+
+function argumentsOf(command: string, args: readonly LuaValue[]): string[] {
+  if (args.length > (MAX_ARGUMENTS[command] ?? args.length))
+    throw new LuaError(`the simulated Redis does not support ${command} ${args.join(' ')}`);
+  if (args.some((value) => typeof value !== 'string' && typeof value !== 'number'))
+    throw new LuaError('ERR command arguments must be strings or integers');
+  return args.map(String);
 }
 
 function integer(text: string): number {
@@ -255,7 +274,9 @@ function replyOf(value: LuaValue): unknown {
   if (value === true) return 1;
   if (typeof value === 'number') return Math.trunc(value);
   if (typeof value !== 'object') return value;
-  if (!Array.isArray(value)) return (value as LuaTable)['$ok'];
-  const end = value.indexOf(undefined, 1);
-  return value.slice(1, end < 0 ? undefined : end).map(replyOf);
+  if ('$err' in value && typeof value.$err === 'string') throw new LuaError(value.$err);
+  if ('$ok' in value && typeof value.$ok === 'string') return value.$ok;
+  const list: unknown[] = [];
+  for (let i = 1; value[i] !== undefined; i++) list.push(replyOf(value[i]));
+  return list;
 }
