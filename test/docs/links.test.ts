@@ -78,7 +78,9 @@ describe('links in the documentation', () => {
   });
 
   it('and paths in the pages for contributors exist, including folders and patterns', () => {
-    const readmes = globSync('{src,test,helm,tools/{demo,lab,release}}/README.md', { cwd: ROOT });
+    const readmes = globSync('{src,lua,test,helm,tools/{demo,lab,release}}/README.md', {
+      cwd: ROOT,
+    });
     const errors = ['ARCHITECTURE.md', 'CONTRIBUTING.md', ...readmes].flatMap((page) =>
       Array.from(readPage(page).text.matchAll(PATH_IN_CODE), ([, path = '']) => path)
         .filter((path) => globSync(path.replace(/<\w+>/, '*'), { cwd: ROOT }).length === 0)

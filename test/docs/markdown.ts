@@ -67,6 +67,7 @@ const PLACES = [
   'STYLE.md',
   'CHANGELOG.md',
   'src/README.md',
+  'lua/README.md',
   'test/README.md',
   'helm/README.md',
   'tools/bench/README.md',
