@@ -21,14 +21,17 @@ async function shows(page: Page, selector: string, pattern: RegExp): Promise<voi
   );
 }
 
-/** An expression for the browser: whether the chart of latency has the color of its marks. */
+/**
+ * An expression for the browser: whether the chart of latency has the color of its marks. It reads
+ * the whole canvas, because the measured latency decides which rows the grid lines cover.
+ */
 const IS_SHADED = `{
   const legend = getComputedStyle(document.querySelector('#fallback-marks'), '::before');
   const color = legend.backgroundColor.match(/[0-9]+/g).join();
   const canvas = document.querySelector('#latency-chart canvas');
-  const row = new OffscreenCanvas(canvas.width, 1).getContext('2d');
-  row.drawImage(canvas, 0, -20);
-  row.getImageData(0, 0, canvas.width, 1).data.join().includes(color);
+  const copy = new OffscreenCanvas(canvas.width, canvas.height).getContext('2d');
+  copy.drawImage(canvas, 0, 0);
+  copy.getImageData(0, 0, canvas.width, canvas.height).data.join().includes(color);
 }`;
 
 describe('the overview of the dashboard', { timeout: 240_000 }, () => {
