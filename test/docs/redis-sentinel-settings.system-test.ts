@@ -40,15 +40,20 @@ it('counts after a failover, and explains the loss of the last replica', async (
   const count = () => reserveIn(gateway, checkOf('one', forever(1_000_000)));
   await eventually('the primary counts', count);
 
-  await (await redis.primary()).kill9();
+  const oldPrimary = await redis.primary();
+  await oldPrimary.kill9();
   await eventually('the new primary counts', count, { every: 50 });
 
-  const primary = await eventually('the sentinels agree', () => redis.primary());
+  const primary = await eventually('the sentinels agree on the new primary', async () => {
+    const named = await redis.primary();
+    return named !== oldPrimary && named;
+  });
+  const linesBefore = gateway.logs.length;
   for (const server of redis.servers) if (server !== primary) await server.kill9();
-  await eventually('the error has a hint', () =>
-    count().then(
-      () => false,
-      (error: unknown) => /NOREPLICAS.*min-replicas-to-write/.test(String(error)),
-    ),
-  );
+
+  // Once the circuit breaker is open, only the log names the cause. It warns at most every 10 s.
+  await eventually('the log has a hint', async () => {
+    await assert.rejects(count);
+    return /NOREPLICAS.*min-replicas-to-write/.test(gateway.logs.slice(linesBefore).join('\n'));
+  });
 });
