@@ -56,7 +56,7 @@ describe(GUIDE, () => {
         'redis://10.0.0.20:6379': `${redis.url}, timeout: ${PATIENCE}`,
         'http://127.0.0.1:3000': upstream.url,
         'http://10.0.0.21:2379': etcd.endpoint,
-        '0.0.0.0:7946': `127.0.0.1:${await freePort()}`,
+        '0.0.0.0:7946': `127.0.0.1:${await freePort()}\n  timeout: 5s`,
         // On a busy machine, a window of one minute could move on during a test.
         '/1m': '/1h',
       });

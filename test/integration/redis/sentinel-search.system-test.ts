@@ -21,7 +21,8 @@ it('stays with its primary if discovered sentinels now serve another installatio
   await using ours = await startRedisSentinel({ replicas: 0 });
   await using theirs = await startRedis();
   const primary = await ours.primary();
-  const addresses = ours.addresses.slice(0, 1);
+  // A sentinel is skipped after 500 ms, which a busy machine can miss. Each copy adds that time.
+  const addresses = Array.from({ length: 6 }, () => ours.addresses.slice(0, 1)).flat();
   await using _gateway = await gatewayOn(sentinelAddress({ ...ours, addresses }));
 
   for (const discovered of ours.sentinels.slice(1)) {
@@ -29,8 +30,8 @@ it('stays with its primary if discovered sentinels now serve another installatio
     await discovered.cli('SENTINEL', 'MONITOR', ours.name, '127.0.0.1', `${theirs.port}`, '2');
   }
 
-  await assertReturnsTo(primary);
-  await assertReturnsTo(primary);
+  // Searches that continued where the previous one has ended would reach a discovered sentinel.
+  for (let search = 0; search <= addresses.length; search++) await assertReturnsTo(primary);
   assert.equal(await theirs.cli('DBSIZE'), '0');
 });
 
