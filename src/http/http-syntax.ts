@@ -152,6 +152,7 @@ register(
   'X-Original-Method',
   'X-Original-Prefix',
   'Front-End-Https',
+  'X-Proxied-Https',
   'X-Url-Scheme',
   'X-Forwarded',
 );

@@ -379,6 +379,7 @@ describe('edge cases of HTTP', () => {
         'X-Forwarded-Prefix',
         'X-Forwarded-Scheme',
         'X-Forwarded-Ssl',
+        'X-Proxied-Https',
       ],
       ...[
         'X-Forwarded-Client-Cert',
