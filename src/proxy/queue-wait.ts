@@ -137,10 +137,8 @@ export class QueueWait implements Waiting, BodyReader {
     if (!this.#context.memory.isPlentiful) this.#downstream.body?.pause();
   }
 
-  /** The connection of an upgrade is handed over as soon as the request is complete. */
-  bodyBuffered(): void {
-    this.#watchUpgrade();
-  }
+  /** The complete body stays with the request, and the connection notices a disconnect. */
+  bodyBuffered(): void {}
 
   /** Leaves the rest of a large body to the upstream. */
   bodyStreams(): void {

@@ -20,7 +20,7 @@ import type {
 import { readDirectly } from '../connections/direct-reads.ts';
 import { parseProxyHeader } from '../connections/proxy-protocol.ts';
 import type { BodySource } from '../http-message.ts';
-import { ClientRequest, COLLECT_BYTES, RequestHead } from '../http-message.ts';
+import { ClientRequest, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
 import { PREFACE } from '../http2/frames.ts';
 import type { HttpError } from '../problems/http-errors.ts';
@@ -437,14 +437,17 @@ function allowsKeepAlive({ head: { connection }, version }: ClientRequest): bool
 }
 
 /**
- * Upgrades to h2c and TLS, and of requests with a body that is not buffered first, are not
- * supported. Their Upgrade field is ignored, as RFC 9110 allows. Apache HttpClient 5.4 sends
- * `Upgrade: TLS/1.2` with its requests.
+ * Whether the Upgrade field of a request is forwarded. RFC 9110 allows ignoring it, and Sluice does
+ * so in two cases:
+ *
+ * - The request has a body. uvicorn and aiohttp read the body of an upgrade as further requests,
+ *   which no limit would see.
+ * - The protocol is h2c or TLS. Apache HttpClient 5.4 sends `Upgrade: TLS/1.2` with its requests.
  */
 function mayUpgrade({ head, version }: ClientRequest): boolean {
   const { upgrade, connection, transferEncoding, contentLength = 0 } = head;
-  if (upgrade === undefined || version !== '1.1' || transferEncoding !== undefined) return false;
-  if (contentLength < 0 || contentLength > COLLECT_BYTES) return false;
+  if (upgrade === undefined || version !== '1.1') return false;
+  if (transferEncoding !== undefined || contentLength !== 0) return false;
   return listHas(connection, 'upgrade') && !/(^|[\s,])(h2c?|tls\/[\d.]+)([\s,]|$)/i.test(upgrade);
 }
 

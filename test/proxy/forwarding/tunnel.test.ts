@@ -17,6 +17,7 @@ import {
   startGateway,
   startRawUpstream,
   startUpstream,
+  stoppedClock,
   until,
   values,
 } from '../helpers.ts';
@@ -24,6 +25,9 @@ import {
 const UPGRADE = 'GET /chat HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n';
 const SWITCHED =
   'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: foo\r\nX: 1\r\n\r\n';
+
+/** Starts a timer that never runs. */
+const NEVER = () => ({ cancel: () => {} });
 
 function withLength(body: string): string {
   return `Content-Length: ${body.length}\r\n\r\n${body}`;
@@ -197,7 +201,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.equal(parseResponse(await raw.closed()).status, 502);
   });
 
-  test('an upgrade to h2c or TLS, or with a streamed body, is a normal request', async (t) => {
+  test('an upgrade to h2c or TLS, or with a body, is a normal request', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
     const h2c = await exchange(
@@ -218,6 +222,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.deepEqual(values((JSON.parse(tls.body) as Echoed).rawHeaders, 'upgrade'), []);
     for (const body of [
       'Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n',
+      withLength('x'),
       withLength('x'.repeat(65_537)),
     ]) {
       const text = `POST /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n${body}`;
@@ -227,32 +232,42 @@ describe('upgrades', { concurrency: true }, () => {
     }
   });
 
-  test('the body of an upgrade is sent at once, later bytes after the switch', async (t) => {
-    const received: string[] = [];
-    const upstream = await startRawUpstream(t, (socket) => {
-      const i = received.push('') - 1;
-      socket.on('data', (chunk) => {
-        received[i] += chunk.toString();
-        if (received[i]?.endsWith('end'))
-          socket.write(i === 0 ? SWITCHED : 'HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n');
-        if (received[i]?.endsWith('early')) socket.end('done');
-      });
-    });
-    // Reading pauses until the limits have decided.
-    const limits = limitSet(async () => UNLIMITED);
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], limits });
-    const body = `${'x'.repeat(65_533)}end`;
-    const request = `${UPGRADE.replace('GET', 'POST').slice(0, -2)}${withLength(body)}early`;
-    for (const [i, status] of [101, 200].entries()) {
-      const client = await RawClient.open(t, port);
-      client.send(request);
-      const response = parseResponse(await client.closed());
-      client.socket.destroy();
-      assert.deepEqual([response.status, response.body], [status, i === 0 ? 'done' : '']);
-      assert.ok(received[i]?.endsWith(i === 0 ? `\r\n\r\n${body}early` : `\r\n\r\n${body}`));
-      assert.equal((await event(i)).status, status);
-    }
+  test('a POST with Content-Length: 0 is upgraded, as that of kubectl exec', async (t) => {
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.once('data', () => socket.end(`${SWITCHED}done`)),
+    );
+    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const client = await RawClient.open(t, port);
+    client.send(`${UPGRADE.replace('GET', 'POST').slice(0, -2)}${withLength('')}`);
+    const { status, body } = parseResponse(await client.closed());
+    assert.deepEqual({ status, body }, { status: 101, body: 'done' });
   });
+
+  const refusals = {
+    'a 200': { method: 'GET', response: `200 OK\r\n${withLength('no')}` },
+    'a 500': { method: 'GET', response: `500 Error\r\n${withLength('no')}` },
+    'a 403 for HEAD': { method: 'HEAD', response: '403 Forbidden\r\nContent-Length: 2\r\n\r\n' },
+    'an NTLM challenge': {
+      method: 'GET',
+      response: `401 Unauthorized\r\nWWW-Authenticate: NTLM abc\r\n${withLength('no')}`,
+    },
+  };
+  for (const [name, { method, response }] of Object.entries(refusals)) {
+    test(`an upgrade refused with ${name} closes its upstream connection normally`, async (t) => {
+      let ending: string | undefined;
+      const upstream = await startRawUpstream(t, (socket) => {
+        socket.once('data', () => socket.write(`HTTP/1.1 ${response}`));
+        socket.on('end', () => (ending ??= 'close')).on('error', () => (ending ??= 'reset'));
+      });
+      // No timer runs, so the pool closes no idle connection.
+      const clock = { ...stoppedClock().clock, after: NEVER, every: NEVER };
+      const { port } = await startGateway(t, { servers: [upstream.origin], clock });
+      const client = await RawClient.open(t, port);
+      client.send(UPGRADE.replace('GET', method));
+      await until(() => ending !== undefined, 'the end of the upstream connection');
+      assert.equal(ending, 'close');
+    });
+  }
 
   test('a 101 without an upgrade request becomes a 502', async (t) => {
     const upstream = await startRawUpstream(t, (socket) =>

@@ -321,7 +321,7 @@ describe('upstream failures', () => {
         upstream: { ejectAfter: 1, timeoutMs },
         telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
       });
-      for (const rest of ['\r\n', 'Content-Length: 2\r\n\r\nhi'])
+      for (const rest of ['\r\n', 'Content-Length: 0\r\n\r\n'])
         assert.equal((await exchange(t, port, UPGRADE + rest)).status, status);
       assert.deepEqual(ejected, []);
 
