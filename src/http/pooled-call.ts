@@ -89,6 +89,16 @@ export class PooledCall implements UpstreamCall {
     return this.over ? 0 : (this.carrier?.buffered ?? 0);
   }
 
+  /**
+   * Removes the complete body from the request and returns it, so that a response that lasts for
+   * minutes does not keep it in memory. A retry is another call, with a request of its own.
+   */
+  takeBody(): Buffer | undefined {
+    const { body } = this.request;
+    this.request.body = undefined;
+    return body;
+  }
+
   write(chunk: Buffer): boolean {
     return this.over ? true : (this.carrier?.writeBody(chunk) ?? true);
   }

@@ -10,9 +10,26 @@ export const READ_BYTES = 73_728;
  */
 export const SHARED_READ_BUFFER = Buffer.allocUnsafeSlow(READ_BYTES);
 
+/** Heap bytes of a buffer with memory of its own, without its content. */
+export const BUFFER_OBJECT_BYTES = 200;
+
 /** A copy in a buffer of its own. `Buffer.from` would keep 64 KiB in memory for a few bytes. */
 export function ownCopy(bytes: Buffer): Buffer {
   return Buffer.from(new Uint8Array(bytes).buffer);
+}
+
+/** Joins chunks in a buffer of their own, for the same reason as {@link ownCopy}. */
+export function ownConcat(chunks: readonly Buffer[]): Buffer {
+  let length = 0;
+  for (const chunk of chunks) length += chunk.length;
+
+  const joined = Buffer.allocUnsafeSlow(length);
+  let at = 0;
+  for (const chunk of chunks) {
+    joined.set(chunk, at);
+    at += chunk.length;
+  }
+  return joined;
 }
 
 /** Freeing a smaller chunk takes longer than its garbage collection. */

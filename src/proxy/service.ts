@@ -97,9 +97,7 @@ class ServedRequest implements CarrierUser {
   get buffered(): number {
     if (this.pending === undefined) return 0;
 
-    let bytes = PENDING_BYTES + this.#request.target.length + this.pending.buffered;
-    for (const text of this.#request.head.raw) bytes += text.length;
-    return bytes;
+    return PENDING_BYTES + this.#request.buffered + this.pending.buffered;
   }
 
   clientDisconnected(): void {

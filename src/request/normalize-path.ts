@@ -15,6 +15,7 @@
  * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for
  * upstreams that compare paths in this way.
  */
+import { detached } from '../core/text/detached.ts';
 import type { PathMode } from '../core/text/patterns.ts';
 import { looseAscii, loosePath } from '../core/text/patterns.ts';
 import { hexValue } from '../http/characters.ts';
@@ -105,12 +106,33 @@ export function normalizePath(path: string): NormalPath | undefined {
   if (unescaped === undefined) return undefined;
 
   const forward = removeDotSegments(unescaped);
-  const normal = spellingsOf(forward, canonicalEscapes(forward), loosePath);
+  const canonical = canonicalEscapes(forward);
+  // Equal spellings share one string, because a request keeps them for as long as it lasts.
+  const normal = spellingsOf(forward, canonical === forward ? forward : canonical, loosePath);
   if (unescaped === path || forward !== unescaped || !ESCAPED_DOT_OR_TILDE.test(path))
     return normal;
 
   const escaped = decodeUnreserved(path, UNRESERVED_WITHOUT_DOT_AND_TILDE);
-  return normal && escaped ? { ...normal, escaped } : normal;
+  // Until it is copied, a string that was built with `+=` keeps an object for each character.
+  return normal && escaped ? { ...normal, escaped: detached(escaped) } : normal;
+}
+
+/** Estimates the memory of the spellings of a path. Equal spellings usually share a string. */
+export function spellingBytes(path: NormalPath): number {
+  const { forward, match, decoded, loose, dots, escaped = '' } = path;
+  // A path that needed no normalization is a part of the received target.
+  if (loose === undefined) return 0;
+
+  let bytes = forward.length + loose.match.length + escaped.length;
+  if (match !== forward) bytes += match.length;
+  if (loose.forward !== forward) bytes += loose.forward.length;
+  if (decoded !== match) bytes += decoded.length + loose.decoded.length;
+  if (dots === undefined) return bytes;
+
+  for (const reading of [dots.unresolved, ...dots.resolved]) {
+    if (reading !== undefined) bytes += reading.exact.length + reading.loose.length;
+  }
+  return bytes;
 }
 
 /**

@@ -15,7 +15,7 @@ import { readHost } from './host.ts';
 import type { LimitedRequest, RequestFields, SentField } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
-import { normalizePath, pathFor } from './normalize-path.ts';
+import { normalizePath, pathFor, spellingBytes } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
 import { paramValuesOf, sentParamOf } from './path-params.ts';
 import type { QueryParameter } from './query-parameters.ts';
@@ -126,6 +126,15 @@ export class NormalizedRequest implements LimitedRequest {
     this.spellings = path;
     this.#path = pathFor('loose', path);
     return undefined;
+  }
+
+  /** The bytes of memory that the normalized path and query hold, beyond the received request. */
+  get buffered(): number {
+    let bytes = spellingBytes(this.spellings) + this.search.length;
+    if (this.#readings === undefined) return bytes;
+
+    for (const { path } of this.#readings) bytes += spellingBytes(path);
+    return bytes;
   }
 
   /** Records the route that the router has found, its pattern, and how it compares paths. */

@@ -188,7 +188,7 @@ interface Connection {
 }
 
 /** Heap bytes of an idle connection. */
-const CONNECTION_BYTES = 6_000;
+export const CONNECTION_BYTES = 6_000;
 /**
  * Connections are checked whenever this fraction of the limit has been received. If they exceed the
  * limit, memory is freed until this fraction of the limit is available again.

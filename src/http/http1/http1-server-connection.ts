@@ -343,6 +343,8 @@ export class Http1ServerConnection
     this.#isReadClosed = true;
     this.#stopReading();
     this.#socket.off('end', this.#finished);
+    // The socket keeps this object in memory for as long as it is open.
+    this.#input = undefined;
     this.#owner.startHttp2(this.client, ownCopy(bytes));
   }
 

@@ -3,6 +3,7 @@
  * Latin-1 text.
  */
 import { Buffer } from 'node:buffer';
+import { ownCopy } from '../read-buffer.ts';
 
 /** What a client sends first (RFC 9113, 3.4). */
 export const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
@@ -168,7 +169,7 @@ export class FrameReader {
     }
 
     // The rest is copied, because it would keep the whole read buffer in memory.
-    if (at < bytes.length && !this.#isStopped) this.#partial = Buffer.from(bytes.subarray(at));
+    if (at < bytes.length && !this.#isStopped) this.#partial = ownCopy(bytes.subarray(at));
   }
 
   /**

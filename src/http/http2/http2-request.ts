@@ -60,7 +60,8 @@ export function readRequestHeader(received: readonly HeaderField[]): RequestHead
     target: undefined,
   };
   let host: string | undefined;
-  let cookieAt: number | undefined;
+  const cookies: string[] = [];
+  let cookieAt = 0;
   // The first field is reserved for Host.
   const fields = ['host', ''];
 
@@ -69,14 +70,23 @@ export function readRequestHeader(received: readonly HeaderField[]): RequestHead
     const value = withoutBlanks(field.value);
     const kind = cachedKindOf(field);
     if (kind === ORDINARY) fields.push(name, value);
-    else if (kind === COOKIE) cookieAt = addCookie(fields, cookieAt, value);
-    else if (kind === HOST && host === undefined) host = value;
+    else if (kind === COOKIE) {
+      if (cookies.length === 0) {
+        fields.push(name, value);
+        cookieAt = fields.length - 1;
+      }
+      cookies.push(value);
+    } else if (kind === HOST && host === undefined) host = value;
     else {
       // Pseudo-fields come before all other fields.
       const isTooLate = fields.length > 2 || host !== undefined;
       if (isTooLate || !setPseudoField(pseudo, kind, value)) return undefined;
     }
   }
+
+  // Clients may send each cookie in a field of its own (RFC 9113, 8.2.3). With `+=` instead of
+  // `join`, the value would keep two objects in memory for each cookie.
+  if (cookies.length > 1) fields[cookieAt] = cookies.join('; ');
   return requestOf(pseudo, host, fields);
 }
 
@@ -95,19 +105,6 @@ function setPseudoField(pseudo: PseudoFields, kind: number, value: string): bool
   else if (kind === AUTHORITY && pseudo.authority === undefined) pseudo.authority = value;
   else return false;
   return true;
-}
-
-/**
- * Joins cookies, because clients may send each in a field of its own (RFC 9113, 8.2.3). Returns the
- * index of the joined value in `fields`.
- */
-function addCookie(fields: string[], cookieAt: number | undefined, value: string): number {
-  if (cookieAt !== undefined) {
-    fields[cookieAt] += `; ${value}`;
-    return cookieAt;
-  }
-  fields.push('cookie', value);
-  return fields.length - 1;
 }
 
 /** Checks that the pseudo-fields are complete, and fills in or removes the reserved Host field. */

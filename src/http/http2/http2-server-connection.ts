@@ -17,7 +17,7 @@ import type {
 } from '../connections/client-connection.ts';
 import { HeldBytes } from '../held-bytes.ts';
 import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
-import { ClientRequest } from '../http-message.ts';
+import { ClientRequest, heapBytesOf } from '../http-message.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { MIN_DEADLINE_MS } from './flood-guard.ts';
@@ -41,7 +41,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   readonly #session: Http2Session;
   readonly #timer: ArrivalTimer;
   readonly #requests = new Set<Http2Request>();
-  /** The last request header. Clients often repeat it. */
+  /** The last request header that the decoder has kept. Clients often repeat it. */
   #lastFields: readonly HeaderField[] | undefined = undefined;
   #lastHeader: RequestHeader | undefined = undefined;
   /** The part of the preface that has arrived, until the preface is complete. */
@@ -98,12 +98,12 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
    */
   evict(excess: number): void {
     let left = excess;
-    for (const request of [...this.#requests].sort((a, b) => b.buffered - a.buffered)) {
-      const { buffered, isStalled } = request;
+    for (const request of [...this.#requests].sort((a, b) => b.totalBytes - a.totalBytes)) {
+      const { totalBytes, isStalled } = request;
       request.failed(HTTP_ERRORS.memory);
       // A request keeps its memory for as long as its client does not accept the error response.
       const isFreed = !this.#requests.has(request);
-      if (this.isShared || (isStalled && isFreed)) left -= buffered;
+      if (this.isShared || (isStalled && isFreed)) left -= totalBytes;
       if (left <= 0) return;
     }
     this.#close(ERROR.enhanceYourCalm);
@@ -163,16 +163,13 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.close();
   }
 
-  opened(stream: Http2Stream, { fields, isTooLarge, isLast }: HeaderBlock): StreamHandler {
+  opened(stream: Http2Stream, block: HeaderBlock): StreamHandler {
+    const { fields, isTooLarge, isLast } = block;
     this.#timer.arriving = false;
     if (this.#session.refusesStreams) return this.#refuseStream(stream);
     if (isTooLarge) return this.#refuse(stream, HTTP_ERRORS.headersTooLarge, fields);
 
-    if (fields !== this.#lastFields) {
-      this.#lastFields = fields;
-      this.#lastHeader = readRequestHeader(fields);
-    }
-    const header = this.#lastHeader;
+    const header = this.#readHeader(block);
     if (header === undefined) return this.#malformed(stream, fields);
     const { method, target, head } = header;
     if (!isForwardable(method)) return this.#refuse(stream, HTTP_ERRORS.method, fields);
@@ -181,8 +178,21 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     if (framing === 'malformed') return this.#malformed(stream, fields);
 
     const request = new Http2Request(this, stream, method, target, head, framing);
+    stream.handler = request;
     this.owner.serve(request, request.received, request.response);
-    return request;
+    // A few bytes of compressed headers open a stream, so received bytes do not show this memory.
+    if (!stream.isClosed) this.owner.memory.added(request.totalBytes);
+    // A request that has ended already is no longer the handler, and must not stay in memory.
+    return stream.handler;
+  }
+
+  #readHeader({ fields, isKept }: HeaderBlock): RequestHeader | undefined {
+    if (!isKept) return readRequestHeader(fields);
+    if (fields !== this.#lastFields) {
+      this.#lastFields = fields;
+      this.#lastHeader = readRequestHeader(fields);
+    }
+    return this.#lastHeader;
   }
 
   /** The client closes the connection itself. */
@@ -321,8 +331,16 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     return this.#connection.client;
   }
 
+  /** The bytes that the request holds in addition to its stream, which the session counts. */
   get buffered(): number {
-    return this.#held.size + this.#stream.queued + (this.#user?.buffered ?? 0);
+    const waitingTrailers = this.received.complete ? undefined : this.#trailers;
+    const trailerBytes = waitingTrailers === undefined ? 0 : heapBytesOf(waitingTrailers);
+    return this.#held.size + trailerBytes + (this.#user?.buffered ?? 0);
+  }
+
+  /** The bytes that the request and its stream hold together. */
+  get totalBytes(): number {
+    return this.buffered + this.#stream.buffered;
   }
 
   get mayHaveMissedDeadline(): boolean {
@@ -342,6 +360,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   endExchange(): void {
     this.#user = undefined;
+    // The request is not counted from now on, so a response that waits for a window must not keep
+    // it in memory.
+    const stream = this.#stream;
+    if (stream.queued > 0 && stream.isRemoteEnded) stream.handler = NOOP_STREAM_HANDLER;
+    else if (stream.queued > 0) stream.ignoreRest();
     this.#connection.leave(this);
   }
 

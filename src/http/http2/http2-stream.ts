@@ -7,15 +7,18 @@
  */
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
+import { BUFFER_OBJECT_BYTES, ownCopy } from '../read-buffer.ts';
 import { SMALL_FRAME_BYTES } from './flood-guard.ts';
 import { ERROR, headersFrames, MAX_FRAME_BYTES, MAX_WINDOW, windowUpdateFrame } from './frames.ts';
-import type { HeaderField, HpackEncoder } from './hpack.ts';
+import type { DecodedBlock, HeaderField, HpackEncoder } from './hpack.ts';
 import type { Multiplexer } from './multiplexer.ts';
 
 /** The bytes of a body that the peer may send on one stream before they are consumed. */
 export const STREAM_WINDOW = 262_144;
 /** To measure the connection, gRPC peers may send a WINDOW_UPDATE and a PING for each message. */
 const FRAMES_PER_MESSAGE = 2;
+/** Heap bytes of an open stream, without its handler. */
+const STREAM_BYTES = 500;
 const NO_DATA = Buffer.alloc(0);
 
 /** The trailers of a message that has none. */
@@ -30,10 +33,7 @@ export const NOOP_STREAM_HANDLER: StreamHandler = {
 };
 
 /** The decoded header of a request or response. */
-export interface HeaderBlock {
-  readonly fields: readonly HeaderField[];
-  /** Fields are missing, because the header exceeds the limit. */
-  readonly isTooLarge: boolean;
+export interface HeaderBlock extends DecodedBlock {
   /** The message has no further content. */
   readonly isLast: boolean;
 }
@@ -109,6 +109,13 @@ export class Http2Stream {
     this.isRemoteEnded = isRemoteEnded;
   }
 
+  /** The bytes of memory that the stream holds, without those of its handler. */
+  get buffered(): number {
+    // The part of the first chunk that was sent stays in memory until the rest is sent, too.
+    const sentBytes = this.#queue[0]?.byteOffset ?? 0;
+    return STREAM_BYTES + this.#queue.length * BUFFER_OBJECT_BYTES + sentBytes + this.queued;
+  }
+
   /** Encodes the headers of all streams of the connection. */
   get encoder(): HpackEncoder {
     return this.#mux.writer.encoder;
@@ -143,7 +150,7 @@ export class Http2Stream {
     }
 
     const isHeld = size > 0 && this.#sendData(chunk.subarray(0, size), false);
-    this.#queue.push(Buffer.from(chunk.subarray(size)));
+    this.#queue.push(ownCopy(chunk.subarray(size)));
     this.queued += chunk.length - size;
     if (isLast) this.#trailers = [];
     this.#mux.wait(this);

@@ -1,15 +1,16 @@
 /** Receives the body of a request, for the limits that read it and for the upstream. */
-import { Buffer } from 'node:buffer';
+import type { Buffer } from 'node:buffer';
 import type { CarrierUser } from '../../http/connections/client-connection.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
+import { BUFFER_OBJECT_BYTES, ownConcat } from '../../http/read-buffer.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Route } from '../router.ts';
 
 /**
- * Chunks are joined in groups of this size, because each costs 100 bytes, and clients can send
+ * Chunks are joined in groups of this size, because each is an object, and clients can send
  * single bytes.
  */
 const JOINED_CHUNKS = 128;
@@ -61,7 +62,8 @@ export class RequestBody implements BodyConsumer {
 
   /** The bytes that are held in memory. */
   get buffered(): number {
-    return this.#chunks === undefined ? 0 : this.#request.received;
+    if (this.#chunks === undefined) return 0;
+    return this.#request.received + this.#chunks.length * BUFFER_OBJECT_BYTES;
   }
 
   /** Whether a retry can still send the whole body. */
@@ -139,7 +141,7 @@ export class RequestBody implements BodyConsumer {
     this.#looseChunks++;
     if (this.#looseChunks < JOINED_CHUNKS) return;
     this.#looseChunks = 0;
-    chunks.push(Buffer.concat(chunks.splice(-JOINED_CHUNKS)));
+    chunks.push(ownConcat(chunks.splice(-JOINED_CHUNKS)));
   }
 
   /** Ends the streamed request with its trailers, or hands over the collected body. */
@@ -153,7 +155,7 @@ export class RequestBody implements BodyConsumer {
     } else if (this.#chunks !== undefined) {
       const [only] = this.#chunks;
       const content =
-        this.#chunks.length === 1 && only !== undefined ? only : Buffer.concat(this.#chunks);
+        this.#chunks.length === 1 && only !== undefined ? only : ownConcat(this.#chunks);
       this.#chunks = [content];
       this.#reader?.bodyBuffered(content);
     }
