@@ -1,0 +1,290 @@
+/**
+ * What a client makes Sluice hold must count toward the bound on all connections. Wherever a
+ * request can be held, it retains at most twice what is counted for it, plus 8 kB.
+ *
+ * If a feature lets requests wait at a new place, add a row to `PLACES`. If it keeps something new
+ * of a request, add a shape to `held-requests.ts`. Sluice runs in a process of its own, so that the
+ * memory of clients and upstreams is not measured.
+ */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer as createHttp1Server } from 'node:http';
+import { createServer as createHttp2Server } from 'node:http2';
+import type { AddressInfo, Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Readable } from 'node:stream';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { memoryBudget } from '../../src/core/memory-budget.ts';
+import { RawClient, until } from '../proxy/helpers.ts';
+import { eventually } from '../support/eventually.ts';
+import type { Gateway } from '../support/gateway-process.ts';
+import { FROM_SOURCES, startGateway } from '../support/gateway-process.ts';
+import { startIssuer } from '../support/issuer.ts';
+import { startRedis } from '../support/redis.ts';
+import type { Additions, Shape, Version } from './held-requests.ts';
+import { inputOf, SHAPES } from './held-requests.ts';
+import type { MemoryReading } from './memory-probe.ts';
+
+const SLACK_BYTES = 8_000;
+/** Each measurement is the mean of this many requests, each on its own connection. */
+const REQUESTS = 25;
+const VERSIONS: readonly Version[] = ['HTTP/1.1', 'HTTP/2'];
+const EVENT = 'data: {}\n\n';
+/** With this limit, Sluice reads each body completely before it decides. */
+const READS_BODY = { key: 'body:model|ip', rate: '100000/1m' };
+
+/** How to make Sluice hold requests at a place. */
+interface Setup extends Additions {
+  readonly config: object;
+  /** Makes further requests wait. It is called after the first requests have compiled the code. */
+  readonly stall?: () => void;
+  /** Whether the requests of all clients are there. By default, it is enough that they are read. */
+  readonly haveArrived?: (clients: readonly RawClient[]) => boolean;
+}
+
+/** A place at which a request, or what remains of it, can stay for long. */
+interface Place {
+  readonly name: string;
+  readonly start: (t: TestContext) => Promise<Setup>;
+  readonly only?: Version;
+  /** Whether the requests have ended there, and only their connections remain. */
+  readonly isIdle?: boolean;
+}
+
+const PLACES: readonly Place[] = [
+  {
+    name: 'behind a closed window',
+    only: 'HTTP/2',
+    start: async () => ({ config: ownResponses(), window: 0 }),
+  },
+  {
+    name: 'on an idle connection',
+    isIdle: true,
+    start: async () => ({ config: ownResponses(), haveArrived: haveEvents }),
+  },
+  {
+    name: 'on a stream that stays open after its response',
+    only: 'HTTP/2',
+    isIdle: true,
+    start: async () => ({ config: ownResponses(), staysOpen: true, haveArrived: haveEvents }),
+  },
+  {
+    name: 'while its signature is checked',
+    start: async (t) => {
+      const issuer = await startIssuer();
+      t.after(() => issuer[Symbol.asyncDispose]());
+      // Sluice remembers valid tokens, but checks a forged one each time.
+      const forged = (await issuer.sign()).replace(/[^.]{8}(?=.{8}$)/, 'AAAAAAAA');
+      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      return {
+        config: { ...site(origin, { key: 'jwt:sub|ip', rate: '100000/1m' }), jwt: issuer.jwt },
+        fields: ['authorization', `Bearer ${forged}`],
+      };
+    },
+  },
+  {
+    name: 'while Redis decides',
+    start: async (t) => {
+      const redis = await startRedis();
+      t.after(() => redis.stop());
+      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      return {
+        config: { ...site(origin), redis: { url: redis.url, timeout: '10s' } },
+        stall: () => redis.freeze(),
+      };
+    },
+  },
+  {
+    name: 'in a queue',
+    start: async (t) => {
+      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const limit = { key: 'global', algorithm: 'concurrency', max: 1, wait: '5m' };
+      return { config: site(origin, limit) };
+    },
+  },
+  {
+    name: 'until the upstream responds',
+    start: async (t) => {
+      const upstream = await startUpstream(t, 'HTTP/1.1', 'silent');
+      return {
+        config: site(upstream.origin),
+        haveArrived: (clients) => upstream.requests === clients.length,
+      };
+    },
+  },
+  ...VERSIONS.map((version) => ({
+    name: `during a long response of an ${version} upstream`,
+    start: async (t: TestContext) => {
+      const { origin } = await startUpstream(t, version, 'streaming');
+      const config = site(origin, READS_BODY, { http2: version === 'HTTP/2' });
+      return { config, haveArrived: haveEvents };
+    },
+  })),
+];
+
+for (const place of PLACES) {
+  test(`a request retains little more than is counted ${place.name}`, async (t) => {
+    const setup = await place.start(t);
+    const sluice = await ProbedSluice.start(t, setup);
+    const cases = SHAPES.flatMap((shape) =>
+      VERSIONS.filter((version) =>
+        [shape, place].every(({ only = version }) => only === version),
+      ).map((version) => ({ shape, version })),
+    );
+
+    // The first requests compile code, which stays in memory.
+    for (const { shape, version } of cases) await sluice.send(version, shape, 1);
+    await sluice.settled();
+    sluice.process.signal('SIGURG');
+    setup.stall?.();
+
+    // Earlier requests stay, so that each reading is also the baseline of the next one.
+    let before = await sluice.settled();
+    const excesses: string[] = [];
+    for (const { shape, version } of cases) {
+      await sluice.send(version, shape, REQUESTS);
+      const after = await sluice.settled();
+      const name = `${shape.name} over ${version}`;
+      assert.equal(after.busy - before.busy, place.isIdle ? 0 : REQUESTS, `${name} is held`);
+
+      const retained = Math.round((after.retained - before.retained) / REQUESTS);
+      const counted = Math.round((after.counted - before.counted) / REQUESTS);
+      const result = `${name} retains ${retained} bytes, and counts as ${counted}`;
+      if (retained > 2 * counted + SLACK_BYTES) excesses.push(result);
+      before = after;
+    }
+    assert.deepEqual(excesses, []);
+  });
+}
+
+test('512 MiB have room for 7,000 event streams of browsers without TLS', async (t) => {
+  const { origin } = await startUpstream(t, 'HTTP/1.1', 'streaming');
+  const sluice = await ProbedSluice.start(t, { config: site(origin), haveArrived: haveEvents });
+  const fields = Array.from({ length: 16 }, (_, i) => [`x-field-${i}`, 'v'.repeat(50)]).flat();
+  const shape = { name: 'a stream', target: '/api/Events?topic=news', fields, isIndexed: true };
+  // The image gives the heap half of the memory.
+  const budget = memoryBudget(512 * 2 ** 20, 256 * 2 ** 20).connections;
+
+  for (const version of VERSIONS) {
+    const before = await sluice.settled();
+    await sluice.send(version, shape, 1);
+    const counted = (await sluice.settled()).counted - before.counted;
+    t.diagnostic(`a stream over ${version} counts as ${counted} bytes`);
+    assert.ok(7_000 * counted < budget, `${counted} bytes for a stream over ${version}`);
+  }
+});
+
+/** Sluice with `memory-probe.ts`, and its clients. */
+class ProbedSluice {
+  readonly process: Gateway;
+  readonly #t: TestContext;
+  readonly #setup: Setup;
+  readonly #clients: RawClient[] = [];
+  #sentBytes = 0;
+
+  private constructor(t: TestContext, setup: Setup, process: Gateway) {
+    this.#t = t;
+    this.#setup = setup;
+    this.process = process;
+  }
+
+  static async start(t: TestContext, setup: Setup): Promise<ProbedSluice> {
+    const directory = mkdtempSync(join(tmpdir(), 'sluice-probe-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const pipe = join(directory, 'pipe');
+    execFileSync('mkfifo', [pipe]);
+
+    const [node, main] = FROM_SOURCES;
+    // Machine code that comes and goes would be mistaken for the memory of requests.
+    const flags = ['--no-opt', '--no-maglev', '--no-sparkplug', '--no-flush-bytecode'];
+    const probe = join(import.meta.dirname, 'memory-probe.ts');
+    const process = await startGateway({
+      program: [node, ...flags, '--expose-gc', '--import', probe, main],
+      env: { UV_THREADPOOL_SIZE: '1', PROBE_PIPE: pipe },
+      config: {
+        listen: '127.0.0.1:0',
+        admin: { listen: '127.0.0.1:0' },
+        log: { access: 'off' },
+        workers: 1,
+        ...setup.config,
+      },
+    });
+    t.after(() => process.kill9());
+    return new ProbedSluice(t, setup, process);
+  }
+
+  /** Opens `count` connections, and sends one request on each. */
+  async send(version: Version, shape: Shape, count: number): Promise<void> {
+    const input = inputOf(version, shape, this.#setup);
+    for (let i = 0; i < count; i++) {
+      const client = await RawClient.open(this.#t, this.process.port);
+      client.send(input);
+      this.#clients.push(client);
+      this.#sentBytes += input.length;
+    }
+  }
+
+  /** Waits until all requests are at their place, and returns the memory then. */
+  async settled(): Promise<MemoryReading> {
+    await until(() => this.#setup.haveArrived?.(this.#clients) ?? true, 'the requests arrive');
+    return eventually('Sluice has read all requests', async () => {
+      const reading = await this.#read();
+      assert.equal(reading.received, this.#sentBytes);
+      return reading;
+    });
+  }
+
+  async #read(): Promise<MemoryReading> {
+    const readings = (): string[] => this.process.stderr().match(/(?<=^reading ).*\n/gm) ?? [];
+    const { length } = readings();
+    this.process.signal('SIGWINCH');
+    return JSON.parse(await eventually('a reading', () => readings()[length], { every: 5 }));
+  }
+}
+
+function haveEvents(clients: readonly RawClient[]): boolean {
+  return clients.every(({ text }) => text.includes(EVENT));
+}
+
+/** Returns a configuration with one upstream and one limit. */
+function site(origin: string, limit: object = READS_BODY, upstream: object = {}): object {
+  return {
+    upstreams: { app: { servers: [origin], maxConnections: 10_000, ...upstream } },
+    routes: [{ upstream: 'app', limits: ['only'] }],
+    limits: { only: limit },
+  };
+}
+
+/** Returns a configuration with which Sluice responds itself. */
+function ownResponses(): object {
+  return { routes: [{ respond: { status: 200, body: EVENT } }] };
+}
+
+/** Starts an upstream that reads requests, and then is silent or begins an event stream. */
+async function startUpstream(
+  t: TestContext,
+  version: Version,
+  behavior: 'silent' | 'streaming',
+): Promise<{ readonly origin: string; readonly requests: number }> {
+  const upstream = { origin: '', requests: 0 };
+  const server =
+    version === 'HTTP/2'
+      ? createHttp2Server({ maxHeaderListPairs: 1_000, maxSessionMemory: 1_000 })
+      : createHttp1Server({ maxHeaderSize: 100_000 });
+  server.on('connection', (socket: Socket) => t.after(() => socket.destroy()));
+  server.on('request', (request: Readable, response) => {
+    request.on('error', () => {}).resume();
+    request.on('end', () => {
+      upstream.requests++;
+      if (behavior === 'silent') return;
+      response.writeHead(200, { 'content-type': 'text/event-stream' }).write(EVENT);
+    });
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  t.after(() => void server.close());
+  upstream.origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return upstream;
+}
