@@ -87,6 +87,8 @@ export interface Telemetry {
   /** A node of Redis has lost data, or may have lost data in a restart or a failover. */
   storeRollback(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
+  /** This many requests were refused, or connections evicted, because memory was nearly full. */
+  loadShed(action: ShedAction, count: number): void;
   /** A failing server was taken out of rotation. */
   upstreamEjected(upstream: string, server: string): void;
   upstreamRetry(upstream: string): void;
@@ -128,6 +130,7 @@ export const silentTelemetry: Telemetry = {
   uncertainCharges() {},
   storeRollback() {},
   connectionClosed() {},
+  loadShed() {},
   upstreamEjected() {},
   upstreamRetry() {},
   upstreamWaited() {},
@@ -363,3 +366,6 @@ export interface ServerState {
   /** Kept when later requests succeed. */
   readonly lastError: { readonly error: UpstreamError; readonly at: number } | undefined;
 }
+
+/** How load is shed when the measured memory is nearly full. */
+export type ShedAction = 'refused' | 'evicted';

@@ -11,6 +11,7 @@ import type {
 } from '../http/connections/client-connection.ts';
 import type { ClientRequest } from '../http/http-message.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
+import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 
 /**
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of
@@ -51,7 +52,15 @@ export interface ServiceOptions {
    * Request headers of up to this size are accepted, even if `server.maxHeaderBytes` is smaller.
    */
   readonly headerBytes?: number;
+  /** Whether requests get a 503 while memory is nearly full. Default: they are always served. */
+  readonly shedsLoad?: boolean;
 }
+
+/** Answers a request that is refused because memory is nearly full. */
+export const refuseForMemory: Service = (_request, _client, respond) => {
+  const { status, body } = HTTP_ERRORS.memory;
+  respond(status, ['Content-Type', 'application/problem+json', 'Retry-After', '1'], body);
+};
 
 /** Returns the function with which the connections of a listener pass requests to `service`. */
 export function serveWith(

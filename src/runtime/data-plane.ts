@@ -13,6 +13,7 @@ import { mapInSteps } from '../core/clock.ts';
 import { SluiceError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { availableMemory, memoryBudget } from '../core/memory-budget.ts';
+import { MemoryGauge, processMemory } from '../core/memory-gauge.ts';
 import type { AddressFileText } from '../core/network/address-files.ts';
 import { AddressFiles } from '../core/network/address-files.ts';
 import { GeoIp } from '../core/network/geoip.ts';
@@ -139,6 +140,7 @@ export class DataPlane {
       server: config.server,
       snapshot: snapshotOf(config, routesOf(config, limiter.limits), files, options.isSupervisor),
       connectionBytes: memory.connections,
+      gauge: new MemoryGauge(clock, processMemory(clock, processes)),
       maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
@@ -235,7 +237,7 @@ export class DataPlane {
       decideForProxy(gateway.router, original, limiter.limits, crowd);
     const service = forwardAuthService(decide, () => this.#forwardAuthRules, deps);
 
-    const options = { headerBytes: MAX_AUTH_HEADER_BYTES };
+    const options = { headerBytes: MAX_AUTH_HEADER_BYTES, shedsLoad: true };
     await gateway.serveAt(address, service, 'forwardAuth.listen', options);
   }
 

@@ -195,6 +195,22 @@ tests:
               summary: a loses counters before they expire
               description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
 
+  - name: one instance sheds load for a moment, and another never does
+    interval: 1m
+    input_series:
+      - { series: 'sluice_load_shed_total{job="sluice",instance="a",action="refused"}', values: '0x4 40x20' }
+      - { series: 'sluice_load_shed_total{job="sluice",instance="a",action="evicted"}', values: '0x4 3x20' }
+      - { series: 'sluice_load_shed_total{job="sluice",instance="b",action="refused"}', values: '0x25' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: SluiceSheddingLoad
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, instance: a }
+            exp_annotations:
+              summary: a is running out of memory
+              description: The instance has refused requests or closed connections to stay alive.
+      - { eval_time: 20m, alertname: SluiceSheddingLoad, exp_alerts: [] }
+
   - name: one instance cannot save its data, and another has failed once
     interval: 1m
     input_series:

@@ -12,6 +12,7 @@ import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import type { Logger } from '../../src/core/logger.ts';
 import { silentLogger } from '../../src/core/logger.ts';
+import type { MemoryGauge } from '../../src/core/memory-gauge.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import type { RequestEvent, Telemetry } from '../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
@@ -123,6 +124,7 @@ export interface GatewayOptions {
   clock?: Clock;
   logger?: Logger;
   connectionBytes?: number;
+  gauge?: MemoryGauge;
 }
 
 export interface RunningGateway {
@@ -171,6 +173,7 @@ export async function startGateway(
     server: { ...SERVER, ...options.server },
     snapshot: snapshotOf(options),
     connectionBytes: options.connectionBytes ?? 100_000_000,
+    gauge: options.gauge,
   });
   const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 });
   t.after(() => gateway.drain(0));

@@ -240,6 +240,12 @@ groups:
         annotations:
           summary: 'Workers of {{ $labels.instance }} crash repeatedly'
           description: '{{ $value | humanize }} workers exited in 15 minutes. Each time, the requests in flight on the worker fail.'
+      - alert: SluiceSheddingLoad
+        expr: sum by (cluster, namespace, job, instance) (increase(sluice_load_shed_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is running out of memory'
+          description: The instance has refused requests or closed connections to stay alive.
       - alert: SluiceEventLoopLag
         expr: histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le) (rate(sluice_event_loop_lag_seconds_bucket[5m]))) > 0.1
         for: 10m

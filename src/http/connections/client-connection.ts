@@ -154,8 +154,11 @@ export interface RequestCarrier {
   readonly client: ClientConnection;
   beginExchange(user: CarrierUser): void;
   endExchange(user: CarrierUser): void;
-  /** Aborts the request without a response. */
-  cutOff(): void;
+  /**
+   * Aborts the request without a response.
+   * @param reason `refused` signals to an HTTP/2 client that it can safely repeat the request
+   */
+  cutOff(reason?: 'refused'): void;
 }
 
 /** The exchange that a carrier is in use for. */

@@ -208,11 +208,19 @@ export class ConnectionMemory {
   readonly #maxBytes: number;
   readonly #connections: Iterable<Connection>;
   readonly #telemetry: Telemetry;
+  readonly #onChecked: (() => void) | undefined;
   /** The total at the last check. */
   #checkedBytes = 0;
   #uncheckedBytes = 0;
 
-  constructor(maxBytes: number, connections: Iterable<Connection>, telemetry: Telemetry) {
+  /** @param onChecked is called after each check, so also whenever much data has arrived */
+  constructor(
+    maxBytes: number,
+    connections: Iterable<Connection>,
+    telemetry: Telemetry,
+    onChecked?: () => void,
+  ) {
+    this.#onChecked = onChecked;
     this.#maxBytes = maxBytes;
     this.#connections = connections;
     this.#telemetry = telemetry;
@@ -232,17 +240,23 @@ export class ConnectionMemory {
   /** Sums up the memory of all connections, and evicts connections if it exceeds the limit. */
   check(): void {
     this.#uncheckedBytes = 0;
-    let total = 0;
-    for (const connection of this.#connections) total += CONNECTION_BYTES + connection.buffered;
+    const total = estimatedBytes(this.#connections);
     this.#checkedBytes = total;
-    if (total > this.#maxBytes) this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION));
+    if (total > this.#maxBytes)
+      this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION), this.#connections);
+    this.#onChecked?.();
+  }
+
+  /** Frees a share of what `candidates` hold, and returns how many of them it has evicted. */
+  evictShare(share: number, candidates: readonly Connection[]): number {
+    return this.#free(estimatedBytes(candidates) * share, candidates);
   }
 
   /** Evicts connections, first the largest of the client that holds the most memory. */
-  #free(bytes: number): void {
+  #free(bytes: number, candidates: Iterable<Connection>): number {
     const usages: { connection: Connection; bytes: number; client: { bytes: number } }[] = [];
     const clients = new Map<string, { bytes: number }>();
-    for (const connection of this.#connections) {
+    for (const connection of candidates) {
       const held = CONNECTION_BYTES + connection.buffered;
       const client = clients.get(connection.peer) ?? { bytes: 0 };
       client.bytes += held;
@@ -252,11 +266,20 @@ export class ConnectionMemory {
     usages.sort((a, b) => b.client.bytes - a.client.bytes || b.bytes - a.bytes);
 
     let left = bytes;
+    let evicted = 0;
     for (const usage of usages) {
-      if (left <= 0) return;
+      if (left <= 0) break;
       this.#telemetry.connectionClosed('memory');
       usage.connection.evict(left);
       left -= usage.bytes;
+      evicted++;
     }
+    return evicted;
   }
+}
+
+function estimatedBytes(connections: Iterable<Connection>): number {
+  let total = 0;
+  for (const connection of connections) total += CONNECTION_BYTES + connection.buffered;
+  return total;
 }

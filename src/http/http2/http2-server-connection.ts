@@ -368,8 +368,8 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     this.#connection.leave(this);
   }
 
-  cutOff(): void {
-    this.#stream.reset(ERROR.cancel);
+  cutOff(reason?: 'refused'): void {
+    this.#stream.reset(reason === 'refused' ? ERROR.refusedStream : ERROR.cancel);
   }
 
   failed(error: HttpError): void {
