@@ -84,6 +84,8 @@ export interface Additions {
   readonly window?: number;
   /** Whether the client never ends its HTTP/2 stream. */
   readonly staysOpen?: boolean;
+  /** What an HTTP/1.1 client sends behind its request. */
+  readonly rest?: string;
 }
 
 /** Returns all that a client sends on a new connection, as Latin-1 text. */
@@ -95,7 +97,7 @@ export function inputOf(version: Version, shape: Shape, additions: Additions): s
 
   if (version === 'HTTP/1.1') {
     const lines = fields.map((text, index) => (index % 2 === 0 ? `${text}: ` : `${text}\r\n`));
-    return `${method} ${target} HTTP/1.1\r\nHost: h\r\n${lines.join('')}\r\n${body}`;
+    return `${method} ${target} HTTP/1.1\r\nHost: h\r\n${lines.join('')}\r\n${body}${additions.rest ?? ''}`;
   }
 
   let block = headerBlock([':method', method, ':scheme', 'http', ':authority', 'h']);

@@ -18,12 +18,21 @@ import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
+import { HpackDecoder, HpackEncoder } from '../../src/http/http2/hpack.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { NormalizedRequest } from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
 import { network } from '../cluster/transport/networks.ts';
 import { startInstance } from '../conformance/transport.ts';
-import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
+import {
+  FRAMES,
+  frame,
+  get,
+  headerBlock,
+  headers,
+  POST,
+  RawHttp2Client,
+} from '../http/http2/raw-client.ts';
 import { limitSet, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
 import { createCertificates } from '../support/certificates.ts';
 
@@ -89,6 +98,49 @@ test('the parts of a request do not keep its whole header in memory', () => {
   }
   assert.ok(usedMemory().heapUsed - before < 20 * size);
   assert.equal(kept.length, 600);
+});
+
+test('an HPACK decoder keeps no fields that have left its table', () => {
+  const decoder = new HpackDecoder();
+  const literalToIndex = `\x40${headerBlock(['a', 'b'.repeat(16_000)]).slice(1)}`;
+  const before = usedBytes();
+  for (let i = 0; i < 250; i++) decoder.decode(Buffer.from(literalToIndex, 'latin1'), 16_384);
+  const keptBytes = usedBytes() - before;
+
+  assert.ok(keptBytes < 1_000_000, `${keptBytes} bytes are kept of 4,000,000`);
+  // The decoder must still be in use here. Otherwise, it could have been collected as a whole.
+  assert.equal(decoder.decode(Buffer.of(0x82), 16_384)?.fields[0]?.value, 'GET');
+});
+
+test('an HPACK encoder keeps little of the headers that it has sent', () => {
+  for (const valueBytes of [20, 60_000]) {
+    const encoder = new HpackEncoder();
+    const before = usedBytes();
+    for (let i = 0; i < 100; i++) {
+      const header = Buffer.from(`x-field-number-${i}`.padEnd(64_000)).toString('latin1');
+      encoder.field(header.slice(0, 20).trim(), header.slice(20, 20 + valueBytes));
+    }
+    const keptBytes = usedBytes() - before;
+
+    assert.ok(keptBytes < 1_000_000, `${keptBytes} bytes are kept of 6,400,000`);
+    assert.equal(encoder.start(), '');
+  }
+});
+
+test('small parts of bodies do not each keep a pooled buffer of Node.js', async (t) => {
+  const { port } = await startGateway(t, { servers: ['http://127.0.0.1:9'] });
+  const client = await RawHttp2Client.connect(t, port);
+  client.send(headers(1, [...POST, 'content-length', '1000'], 0));
+  const before = usedMemory().arrayBuffers;
+  for (let i = 1; i <= 50; i++) {
+    client.send(frame(FRAMES.data, 0, 1, 'x') + PING);
+    await until(() => client.text.split('12345678').length > i, 'a reply');
+    // Other traffic uses up the rest of the pooled buffer.
+    for (let part = 0; part < 4; part++) Buffer.allocUnsafe(Buffer.poolSize / 4);
+  }
+  const keptBytes = usedMemory().arrayBuffers - before;
+
+  assert.ok(keptBytes < 10 * Buffer.poolSize, `${keptBytes} bytes are kept for a body of 50`);
 });
 
 test('100,000 customers need at most 50 MB', () => {

@@ -52,6 +52,8 @@ interface Place {
   readonly only?: Version;
   /** Whether the requests have ended there, and only their connections remain. */
   readonly isIdle?: boolean;
+  /** Returns whether a request can get there. By default, all can. */
+  readonly accepts?: (shape: Shape) => boolean;
 }
 
 const PLACES: readonly Place[] = [
@@ -70,6 +72,26 @@ const PLACES: readonly Place[] = [
     only: 'HTTP/2',
     isIdle: true,
     start: async () => ({ config: ownResponses(), staysOpen: true, haveArrived: haveEvents }),
+  },
+  {
+    name: 'while its body arrives',
+    only: 'HTTP/2',
+    accepts: ({ body }) => body !== undefined,
+    start: async () => ({ config: site('http://127.0.0.1:9'), staysOpen: true }),
+  },
+  {
+    name: 'until the upstream accepts its upgrade',
+    only: 'HTTP/1.1',
+    accepts: ({ body }) => body === undefined,
+    start: async (t) => {
+      const upstream = await startUpstream(t, 'HTTP/1.1', 'silent');
+      return {
+        config: site(upstream.origin),
+        fields: ['connection', 'upgrade', 'upgrade', 'websocket'],
+        rest: 'a'.repeat(40_000),
+        haveArrived: (clients) => upstream.requests === clients.length,
+      };
+    },
   },
   {
     name: 'while its signature is checked',
@@ -129,7 +151,7 @@ for (const place of PLACES) {
   test(`a request retains little more than is counted ${place.name}`, async (t) => {
     const setup = await place.start(t);
     const sluice = await ProbedSluice.start(t, setup);
-    const cases = SHAPES.flatMap((shape) =>
+    const cases = SHAPES.filter((shape) => place.accepts?.(shape) ?? true).flatMap((shape) =>
       VERSIONS.filter((version) =>
         [shape, place].every(({ only = version }) => only === version),
       ).map((version) => ({ shape, version })),

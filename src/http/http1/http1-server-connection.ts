@@ -404,7 +404,7 @@ export class Http1ServerConnection
     else if (!this.#response.shouldKeepAlive) this.#isReadClosed = true;
 
     if (this.#response === undefined || !mayUpgrade(request)) return;
-    request.upgrade = { socket: this.#socket, head: Buffer.from(this.#input ?? []) };
+    request.upgrade = { socket: this.#socket, head: ownCopy(this.#input ?? Buffer.alloc(0)) };
     this.#input = undefined;
     this.#paused = false;
     this.#stopReading();

@@ -1,6 +1,7 @@
 /** Carries a connection that has switched from HTTP to another protocol, such as WebSocket. */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
+import { HeldBytes } from '../../http/held-bytes.ts';
 
 /** Maximum bytes buffered from the client until the upstream has accepted the upgrade. */
 const EARLY_BYTES = 65_536;
@@ -11,8 +12,7 @@ export class Tunnel {
   readonly #onClosed: () => void;
   #upstream: Duplex | undefined;
   /** What the client has sent before the upstream accepted the upgrade. */
-  #early: Buffer[] = [];
-  #earlyBytes = 0;
+  readonly #early = new HeldBytes();
   #isOver = false;
   /** The bytes received from the client. */
   bytesIn = 0;
@@ -37,6 +37,13 @@ export class Tunnel {
     client.resume();
   }
 
+  /** The bytes that wait in either direction, except in the socket of the client. */
+  get buffered(): number {
+    const upstream = this.#upstream;
+    if (upstream === undefined) return this.#early.size;
+    return upstream.writableLength + upstream.readableLength;
+  }
+
   /**
    * Begins to copy, because the upstream has accepted the upgrade.
    *
@@ -56,8 +63,7 @@ export class Tunnel {
     upstream.on('error', () => this.destroy());
     upstream.on('close', () => this.#upstreamClosed());
 
-    for (const chunk of this.#early) upstream.write(chunk);
-    this.#early = [];
+    if (this.#early.size > 0) upstream.write(this.#early.takeAll());
     if (head.length > 0) this.#fromUpstream(head);
     upstream.resume();
     client.resume();
@@ -99,8 +105,7 @@ export class Tunnel {
       return;
     }
     this.#early.push(chunk);
-    this.#earlyBytes += chunk.length;
-    if (this.#earlyBytes >= EARLY_BYTES) this.#client.pause();
+    if (this.#early.size >= EARLY_BYTES) this.#client.pause();
   }
 
   #fromUpstream(chunk: Buffer): void {
