@@ -28,10 +28,10 @@ import type { Cost } from './cost-probe.ts';
  * commit together may cost at most 3% of the time. Lower a budget after a gain.
  */
 const BUDGETS = {
-  'without a limit': { calls: 361, bytes: 15_400 },
-  'with a limit in Redis': { calls: 764, bytes: 36_900 },
-  'from a browser, with a limit in Redis': { calls: 969, bytes: 47_000 },
-  'that is denied': { calls: 358, bytes: 16_000 },
+  'without a limit': { calls: 368, bytes: 15_400 },
+  'with a limit in Redis': { calls: 771, bytes: 36_900 },
+  'from a browser, with a limit in Redis': { calls: 976, bytes: 47_000 },
+  'that is denied': { calls: 365, bytes: 16_000 },
 } satisfies Record<string, Cost>;
 
 interface Scenario {

@@ -88,6 +88,11 @@ export class ArrivalTimer {
     this.#since = now;
   }
 
+  /** Extends the time limits by a time in which Sluice has not read the connection. */
+  postpone(ms: number): void {
+    this.#since += ms;
+  }
+
   /** @param slackMs the recorded times can be too early by up to this much */
   isLate(now: number, slackMs: number, inHead: boolean): boolean {
     const { headMs, requestMs } = this.#limits;

@@ -14,6 +14,7 @@ import { rawErrorResponse } from '../problems/http-errors.ts';
 import type { HandshakeQueue } from '../tls/handshake-queue.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
 import type { ConnectionMemory, OpenConnection } from './connection-limits.ts';
+import type { ReadTurns } from './read-turns.ts';
 
 /** Memory of a TLS session, measured with OpenSSL 3.5. */
 const TLS_BYTES = 40_000;
@@ -36,8 +37,11 @@ export class ClientConnection {
   isRedirected = false;
   /** From this time on, the client is asked to open a new connection. In monotonic milliseconds. */
   readonly expiresAt: number;
+  /** Input waits unread, because the address has caused enough work for this turn. */
+  awaitsTurn = false;
   #isTrusted = false;
   #trustedIn: CidrSet | undefined = undefined;
+  #abandonWait: (() => void) | undefined = undefined;
 
   constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>, expiresAt: number) {
     this.socket = socket;
@@ -51,13 +55,36 @@ export class ClientConnection {
     socket.on('error', () => {});
     socket.on('close', () => {
       this.registration.remove();
+      this.#abandonWait?.();
       this.protocol?.closed();
     });
   }
 
-  /** No request is being served. */
+  /** No request is being served, and none waits unread. */
   get idle(): boolean {
-    return this.protocol?.idle ?? true;
+    return !this.awaitsTurn && (this.protocol?.idle ?? true);
+  }
+
+  /** The address under which {@link ReadTurns} counts the work of this connection. */
+  get address(): string {
+    return this.registration.client ?? this.peer;
+  }
+
+  /**
+   * Calls `resume` when the connection may read again, unless it is closed by then. Until then, it
+   * is not closed to make room for another connection.
+   */
+  awaitTurn(owner: ConnectionOwner, resume: (waitedMs: number) => void): void {
+    const since = owner.clock.monotonic();
+    this.registration.begin();
+    this.awaitsTurn = true;
+    this.#abandonWait = owner.turns.wait(this.address, () => {
+      this.awaitsTurn = false;
+      this.#abandonWait = undefined;
+      if (this.socket.destroyed) return;
+      resume(owner.clock.monotonic() - since);
+      if (this.idle) this.registration.end();
+    });
   }
 
   /** Bytes held for its requests and responses, and for TLS. */
@@ -186,6 +213,8 @@ export interface ConnectionOwner extends ResponseContext {
   readonly limits: ReadingLimits;
   /** All listeners of a process share this queue, because they share the event loop. */
   readonly handshakes: HandshakeQueue;
+  /** Each service has turns of its own, so that proxied requests do not delay its callers. */
+  readonly turns: ReadTurns;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
   /** The gateway is shutting down: all clients are asked to open new connections. */

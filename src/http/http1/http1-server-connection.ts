@@ -19,6 +19,7 @@ import type {
 } from '../connections/client-connection.ts';
 import { readDirectly } from '../connections/direct-reads.ts';
 import { parseProxyHeader } from '../connections/proxy-protocol.ts';
+import { headerWork, REQUEST_WORK } from '../connections/read-turns.ts';
 import type { BodySource } from '../http-message.ts';
 import { ClientRequest, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
@@ -73,6 +74,8 @@ export class Http1ServerConnection
   #isReadClosed = false;
   /** The last response was complete at this time, and the client may still be sending. */
   #lingersSince: number | undefined = undefined;
+  /** The client has ended its input while requests were waiting for their turn. */
+  #hasEndWaiting = false;
   #reading = false;
   #paused = false;
   readonly #timer: ArrivalTimer;
@@ -98,7 +101,8 @@ export class Http1ServerConnection
 
   /** Handles the end of the client's input. A response in progress is still sent. */
   readonly #finished = (): void => {
-    if (this.#request !== undefined) this.#socket.destroy();
+    if (this.client.awaitsTurn) this.#hasEndWaiting = true;
+    else if (this.#request !== undefined) this.#socket.destroy();
     else if (this.#response === undefined) this.#socket.destroySoon();
     else this.#socket.end();
   };
@@ -136,7 +140,7 @@ export class Http1ServerConnection
   endExchange(user: CarrierUser): void {
     if (this.#user !== user) return;
     this.#user = undefined;
-    this.client.registration.end();
+    if (!this.client.awaitsTurn) this.client.registration.end();
   }
 
   cutOff(): void {
@@ -153,6 +157,8 @@ export class Http1ServerConnection
 
   /** Ends what has exceeded its time limit. Recorded times may be up to `slackMs` too early. */
   checkTimeouts(now: number, slackMs: number): void {
+    if (this.client.awaitsTurn) return;
+
     const timer = this.#timer;
     if (this.#lingersSince !== undefined) {
       if (now - this.#lingersSince > LINGER_MS + slackMs) this.#close();
@@ -272,11 +278,33 @@ export class Http1ServerConnection
     while (this.#input !== undefined && !this.#isReadClosed) {
       if (this.#request !== undefined) {
         if (!this.#readBody(this.#request, this.#input)) return;
-      } else if (this.#response !== undefined || !this.#readHead(this.#input)) return;
+      } else if (this.#response !== undefined || !this.#takeTurn() || !this.#readHead(this.#input))
+        return;
     }
   }
 
-  /** Bounds the unparsed input: pauses the body of a request, or rejects pipelined requests. */
+  /** Returns whether a request may begin now. If not, reading continues in a later turn. */
+  #takeTurn(): boolean {
+    const { client } = this;
+    if (client.awaitsTurn) return false;
+    if (!this.#owner.turns.mustWait(client.address)) return true;
+
+    this.#awaitTurn();
+    return false;
+  }
+
+  #awaitTurn(): void {
+    this.client.awaitTurn(this.#owner, (waitedMs) => {
+      this.#timer.postpone(waitedMs);
+      this.#read();
+      if (this.#hasEndWaiting) this.#finished();
+    });
+  }
+
+  /**
+   * Bounds the unparsed input: pauses the body of a request and requests that wait for their turn,
+   * or rejects pipelined requests.
+   */
   #limitInput(): void {
     const heldBytes = this.#input?.length ?? 0;
     const awaitsResponse = this.#response !== undefined && this.#request === undefined;
@@ -286,7 +314,8 @@ export class Http1ServerConnection
       this.#break(HTTP_ERRORS.pipelining);
     }
 
-    const pause = !this.#isReadClosed && heldBytes >= HELD_BYTES && this.#request !== undefined;
+    const isBodyHeld = heldBytes >= HELD_BYTES && this.#request !== undefined;
+    const pause = !this.#isReadClosed && (isBodyHeld || this.client.awaitsTurn);
     if (pause === this.#paused) return;
     this.#paused = pause;
     if (pause) this.#socket.pause();
@@ -328,6 +357,7 @@ export class Http1ServerConnection
 
     const bodyAt = end + HEAD_END.length;
     this.#input = bytes.length === bodyAt ? undefined : bytes.subarray(bodyAt);
+    this.#owner.turns.charge(this.client.address, REQUEST_WORK + headerWork(bodyAt, parsed.target));
     this.#begin(parsed);
     return true;
   }
@@ -345,6 +375,9 @@ export class Http1ServerConnection
     this.#socket.off('end', this.#finished);
     // The socket keeps this object in memory for as long as it is open.
     this.#input = undefined;
+    // The HTTP/2 connection decides by itself when to pause.
+    if (this.#paused) this.#socket.resume();
+    this.#paused = false;
     this.#owner.startHttp2(this.client, ownCopy(bytes));
   }
 

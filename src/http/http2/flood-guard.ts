@@ -39,6 +39,8 @@ export class FloodGuard {
   #framesFullAt = 0;
   #resetsFullAt = 0;
   #deadlinesFullAt = 0;
+  /** Until this time, the frames that are read may have waited for their turn. */
+  #catchesUpAt = 0;
 
   /** @param onFlood is called whenever a charge for frames or resets exceeds its allowance */
   constructor(clock: Clock, onFlood: (reason: string) => void) {
@@ -69,6 +71,20 @@ export class FloodGuard {
   chargeMissedDeadline(): void {
     this.#deadlinesFullAt = this.#charge(this.#deadlinesFullAt, MISSED_DEADLINE_COST);
     this.#resetsFullAt -= RESET_COST * UNIT_MS;
+  }
+
+  /** Records that this side has left the input of the connection unread for `ms` milliseconds. */
+  onDelayed(ms: number): void {
+    if (ms < MIN_DEADLINE_MS) return;
+    this.#catchesUpAt = Math.max(this.#catchesUpAt, this.#clock.monotonic() + ms);
+  }
+
+  /**
+   * Whether a reset may be the result of a delay. A client gives up requests that wait unread, and
+   * their resets are then read right after their headers, as in an attack.
+   */
+  get isCatchingUp(): boolean {
+    return this.#catchesUpAt > 0 && this.#clock.monotonic() < this.#catchesUpAt;
   }
 
   /** Whether new streams have to be refused, because missed deadlines exceed their allowance. */

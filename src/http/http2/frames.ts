@@ -95,6 +95,8 @@ const NO_BYTES = Buffer.alloc(0);
 
 /** Receives the frames that a {@link FrameReader} finds. */
 export interface FrameHandler {
+  /** Comes before each frame. If it returns false, the frame is kept, and offered again later. */
+  mayRead(type: number): boolean;
   /**
    * A DATA frame begins.
    * @param length of its content
@@ -148,7 +150,8 @@ export class FrameReader {
   /** Passes on the input that was kept since `pause`. */
   resume(): void {
     this.#isPaused = false;
-    if (this.#partial !== undefined) this.read(NO_BYTES);
+    // Even without input, the end of an empty DATA frame may be left to pass on.
+    this.read(NO_BYTES);
   }
 
   /** Passes the frames in `chunk` to the handler, and keeps a copy of an incomplete rest. */
@@ -174,7 +177,7 @@ export class FrameReader {
 
   /**
    * Reads a whole frame, or the header of a DATA frame. Returns the index behind what it has read,
-   * or `at` if the frame is incomplete or invalid.
+   * or `at` if the frame is incomplete or invalid, or has to wait.
    */
   #readFrame(bytes: Buffer, at: number): number {
     if (bytes.length - at < HEADER_BYTES) return at;
@@ -194,7 +197,7 @@ export class FrameReader {
     // A padded frame begins with one byte for the length of its padding.
     let start = isPadded ? payloadAt + 1 : payloadAt;
     const neededEnd = type === DATA ? start : frameEnd;
-    if (bytes.length < neededEnd) return at;
+    if (bytes.length < neededEnd || !this.#handler.mayRead(type)) return at;
 
     // An empty HEADERS frame lacks that byte, and is rejected below.
     const end = isPadded ? frameEnd - (bytes[payloadAt] ?? 0) : frameEnd;

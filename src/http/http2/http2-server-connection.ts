@@ -127,6 +127,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.#session.endLingering();
     this.#checkInput(now);
     if (this.owner.draining || now >= this.client.expiresAt) this.#announceEnd();
+    if (this.client.awaitsTurn) return;
 
     if (this.idle && !this.#session.isLingering) {
       const timer = this.#timer;
@@ -195,6 +196,24 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     return this.#lastHeader;
   }
 
+  onWork(work: number): void {
+    this.owner.turns.charge(this.client.address, work);
+  }
+
+  takeTurn(): boolean {
+    if (!this.owner.turns.mustWait(this.client.address)) return true;
+    this.#awaitTurn();
+    return false;
+  }
+
+  #awaitTurn(): void {
+    this.client.awaitTurn(this.owner, (waitedMs) => {
+      this.#timer.postpone(waitedMs);
+      for (const request of this.#requests) request.postpone(waitedMs);
+      this.#session.onTurn(waitedMs);
+    });
+  }
+
   /** The client closes the connection itself. */
   peerEnded(): void {}
 
@@ -219,7 +238,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   /** Forgets a request whose exchange has ended. */
   leave(request: Http2Request): void {
     if (!this.#requests.delete(request) || !this.idle) return;
-    this.client.registration.end();
+    if (!this.client.awaitsTurn) this.client.registration.end();
     this.#timer.idle(this.owner.coarseNow);
     if (this.client.registration.isOverLimit) this.close();
   }
@@ -374,6 +393,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   failed(error: HttpError): void {
     this.#user?.requestFailed(error);
+  }
+
+  /** Extends the time limits of the request by a time in which its connection was not read. */
+  postpone(ms: number): void {
+    this.#timer.postpone(ms);
   }
 
   checkTimeouts(now: number, slackMs: number): void {

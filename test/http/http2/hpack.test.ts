@@ -221,6 +221,7 @@ test('headers are decoded and encoded as by Node.js, with any table size', async
     const decoder = new HpackDecoder();
     const encoder = new HpackEncoder();
     const reader = new FrameReader({
+      mayRead: () => true,
       dataFrame: () => {},
       data: () => {},
       dataFrameEnd: () => {},

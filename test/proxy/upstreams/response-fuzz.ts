@@ -467,6 +467,7 @@ function onRequests(
   const paths = new Map<number, string>();
   let preface = PREFACE.length;
   const reader = new FrameReader({
+    mayRead: () => true,
     dataFrame: () => {},
     data: () => {},
     dataFrameEnd: () => {},

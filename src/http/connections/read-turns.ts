@@ -1,0 +1,108 @@
+/** Keeps the requests of one address from holding up a turn of the event loop. */
+import type { Clock } from '../../core/clock.ts';
+
+// Work is estimated from the input. A unit is about a microsecond, or one small frame of HTTP/2.
+
+/** The work of beginning a request, without that of its header. */
+export const REQUEST_WORK = 50;
+/** Reading this many bytes of a header is one unit of work. */
+export const HEADER_BYTES_PER_UNIT = 64;
+/** A request target is also split into segments, and normalized for routes and limits. */
+const TARGET_BYTES_PER_UNIT = 32;
+/** Bytes outside ASCII are escaped one by one. Honest clients rarely send them in a target. */
+const NON_ASCII_TARGET_BYTES_PER_UNIT = 2;
+const NON_ASCII = /[\x80-\xff]/;
+
+/**
+ * The work that one address may cause in a turn. It is enough for more than 256 requests of a
+ * browser, so that the requests of a load balancer still fill a batch to Redis.
+ */
+const ADDRESS_WORK = 25_000;
+/** The work that one connection may cause before the other connections get their turn. */
+export const CONNECTION_WORK = 1_000;
+
+/** Returns the work of a request header, which has `headerBytes` after its decompression. */
+export function headerWork(headerBytes: number, target: string): number {
+  const perUnit = NON_ASCII.test(target) ? NON_ASCII_TARGET_BYTES_PER_UNIT : TARGET_BYTES_PER_UNIT;
+  return headerBytes / HEADER_BYTES_PER_UNIT + target.length / perUnit;
+}
+
+/** Lets a connection read again. It never throws. */
+type Resume = () => void;
+
+/**
+ * Bounds the work that the connections of one address cause in a turn of the event loop. Beyond the
+ * bound, they leave their input unread, and continue in the next turn, one after the other. Nothing
+ * is refused, and the last request of a turn may exceed the bound.
+ *
+ * The total of all addresses is not bounded, because visitors would then wait behind a flood.
+ */
+export class ReadTurns {
+  readonly #clock: Clock;
+  /** The work of each address in this turn. */
+  #work = new Map<string, number>();
+  #totalWork = 0;
+  /** The waiting connections by address. What is next comes first. */
+  readonly #waiting = new Map<string, Set<Resume>>();
+  /** The work at which an address has to wait. It is lower while its connections take turns. */
+  #maxWork = ADDRESS_WORK;
+  #isScheduled = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Records work that a connection of `address` has caused. */
+  charge(address: string, work: number): void {
+    this.#work.set(address, (this.#work.get(address) ?? 0) + work);
+    this.#totalWork += work;
+    // A little work is carried into the next turn, which saves a task for each lone request.
+    if (this.#totalWork >= CONNECTION_WORK) this.#schedule();
+  }
+
+  /** Whether a connection of `address` has to {@link wait} before it begins a request. */
+  mustWait(address: string): boolean {
+    return (this.#work.get(address) ?? 0) >= this.#maxWork;
+  }
+
+  /**
+   * Calls `resume` when it is the turn of a connection, which may then begin at least one request.
+   * Returns a function that abandons the wait.
+   */
+  wait(address: string, resume: Resume): () => void {
+    const connections = this.#waiting.get(address) ?? new Set();
+    this.#waiting.set(address, connections.add(resume));
+    this.#schedule();
+    return () => connections.delete(resume);
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#clock.endOfTurn(() => this.#beginTurn());
+  }
+
+  #beginTurn(): void {
+    this.#isScheduled = false;
+    this.#work = new Map();
+    this.#totalWork = 0;
+
+    for (const [address, connections] of this.#waiting) {
+      this.#takeTurns(address, connections);
+      if (connections.size === 0) this.#waiting.delete(address);
+      else this.#schedule();
+    }
+  }
+
+  /** Resumes connections while their address may work. One that waits again goes to the back. */
+  #takeTurns(address: string, connections: Set<Resume>): void {
+    for (const resume of connections) {
+      const work = this.#work.get(address) ?? 0;
+      if (work >= ADDRESS_WORK) break;
+      this.#maxWork = Math.min(ADDRESS_WORK, work + CONNECTION_WORK);
+      connections.delete(resume);
+      resume();
+    }
+    this.#maxWork = ADDRESS_WORK;
+  }
+}

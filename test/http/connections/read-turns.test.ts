@@ -1,0 +1,402 @@
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { describe, test } from 'node:test';
+import type { Clock } from '../../../src/core/clock.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { ERROR } from '../../../src/http/http2/frames.ts';
+import type { GatewayOptions } from '../../proxy/helpers.ts';
+import {
+  DENIED,
+  limitSet,
+  RawClient,
+  startGateway,
+  stoppedClock,
+  until,
+} from '../../proxy/helpers.ts';
+import {
+  END_HEADERS,
+  END_STREAM,
+  FRAMES,
+  frame,
+  GET,
+  get,
+  headerBlock,
+  headers,
+  POST,
+  PREFACE,
+  RawHttp2Client,
+  uint32,
+} from '../http2/raw-client.ts';
+
+/** A request with this path takes a millisecond, because each of its bytes is escaped. */
+const LONG_PATH = `/${'\xff'.repeat(4_000)}`;
+/** The most requests with {@link LONG_PATH} that one address may begin in a turn. */
+const LONG_PATHS_PER_TURN = 12;
+const PING = frame(FRAMES.ping, 0, 0, '12345678');
+const CANCEL = uint32(8);
+
+function ids(count: number): number[] {
+  return Array.from({ length: count }, (_, index) => 2 * index + 1);
+}
+
+/** Requests for {@link LONG_PATH}. All but the first refer to it with one byte. */
+function longPaths(count: number): string {
+  const start = headerBlock([':method', 'GET', ':scheme', 'http', ':authority', 'h']);
+  const indexed = `\x40${headerBlock([':path', LONG_PATH]).slice(1)}`;
+  const request = (id: number): string =>
+    frame(FRAMES.headers, END_STREAM | END_HEADERS, id, start + (id === 1 ? indexed : '\xbe'));
+  return ids(count).map(request).join('');
+}
+
+function http1(path: string): string {
+  return `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
+}
+
+/**
+ * Starts a gateway that denies all requests, but never decides on a POST. After `holdTurn`, only
+ * the test ends turns and runs timers, so everything that clients send arrives in one turn.
+ */
+async function start(t: TestContext, options: GatewayOptions = {}) {
+  const { clock: stopped, skip } = stoppedClock();
+  let tasks: (() => void)[] | undefined;
+  let tick = (): void => {};
+  const clock: Clock = {
+    ...stopped,
+    endOfTurn: (task) => void (tasks?.push(task) ?? systemClock.endOfTurn(task)),
+    every(ms, task) {
+      tick = task;
+      return { cancel: stopped.every(ms, () => tasks === undefined && task()).cancel };
+    },
+  };
+  const runFreely = (): void => {
+    for (const task of tasks ?? []) systemClock.endOfTurn(task);
+    tasks = undefined;
+  };
+  t.after(runFreely);
+
+  /** The paths of the requests that have begun, without those of the visitor. */
+  const begun: string[] = [];
+  let visits = 0;
+  const limits = limitSet(({ method, path }) => {
+    if (path === '/visitor') visits++;
+    else begun.push(path);
+    return method === 'POST' ? new Promise(() => {}) : DENIED;
+  });
+  const running = await startGateway(t, { clock, limits, ...options });
+
+  return {
+    ...running,
+    begun,
+    runFreely,
+    holdTurn(): void {
+      tasks = [];
+    },
+    /** Ends the turn, and returns how many requests begin as a result. */
+    endTurn(): number {
+      const before = begun.length;
+      for (const task of tasks?.splice(0) ?? []) task();
+      return begun.length - before;
+    },
+    /** Lets time pass without the end of a turn, and checks the timeouts. */
+    stall(ms: number): void {
+      skip(ms);
+      for (let ticks = 0; ticks < 10; ticks++) tick();
+    },
+    /** Waits until the gateway has seen what was sent, because it has read a later visitor. */
+    async visit(): Promise<void> {
+      const earlier = visits;
+      const visitor = await RawClient.open(t, running.port, '127.0.0.1');
+      visitor.send(`PROXY TCP4 192.0.2.9 192.0.2.1 1 1\r\n${http1('/visitor')}`);
+      await until(() => visits > earlier, 'the visitor');
+      visitor.socket.destroy();
+    },
+    /** Opens a connection of the one address whose work the tests count. */
+    async open(): Promise<RawHttp2Client> {
+      const client = new RawHttp2Client(
+        (await RawClient.open(t, running.port)).socket.setNoDelay(),
+      );
+      client.send('PROXY TCP4 192.0.2.7 192.0.2.1 1 1\r\n');
+      return client;
+    },
+  };
+}
+
+type Target = Awaited<ReturnType<typeof start>>;
+
+/** The PROXY protocol gives clients their addresses, also where loopback has only one. */
+function startBehindProxy(t: TestContext, options: GatewayOptions = {}): Promise<Target> {
+  const server = { ...options.server, proxyProtocol: true };
+  return start(t, { ...options, server, trustedProxies: ['127.0.0.1'] });
+}
+
+async function openHttp2(target: Target): Promise<RawHttp2Client> {
+  const client = await target.open();
+  client.send(PREFACE + frame(FRAMES.settings, 0, 0));
+  await client.frame(FRAMES.settings);
+  return client;
+}
+
+function openMany(target: Target, count: number): Promise<RawHttp2Client[]> {
+  return Promise.all(ids(count).map(() => openHttp2(target)));
+}
+
+/** Begins a turn in which the address has no work left. */
+async function useUpTurn(target: Target): Promise<void> {
+  const flooder = await openHttp2(target);
+  target.holdTurn();
+  flooder.send(longPaths(LONG_PATHS_PER_TURN + 1));
+  await target.visit();
+}
+
+function responses(client: RawClient): number {
+  return client.text.split('HTTP/1.1 429').length - 1;
+}
+
+describe('one address begins a bounded number of requests in a turn', () => {
+  test('with long paths by index on many HTTP/2 connections', async (t) => {
+    const target = await startBehindProxy(t);
+    const clients = await openMany(target, 10);
+
+    target.holdTurn();
+    for (const client of clients) client.send(longPaths(10));
+    await target.visit();
+
+    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    while (target.begun.length < 100) {
+      const count = target.endTurn();
+      assert.ok(count > 0 && count <= LONG_PATHS_PER_TURN, `${count} requests in a turn`);
+    }
+    target.runFreely();
+    for (const client of clients) assert.equal(await client.status(19), 429);
+  });
+
+  test('with pipelined HTTP/1.1 requests', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await target.open();
+
+    target.holdTurn();
+    client.send(http1(LONG_PATH).repeat(100));
+    await target.visit();
+
+    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    target.runFreely();
+    await until(() => responses(client) === 100, 'all responses');
+  });
+
+  test('with one long path on each of many HTTP/1.1 connections', async (t) => {
+    const target = await startBehindProxy(t);
+    const clients = await Promise.all(ids(30).map(() => target.open()));
+
+    target.holdTurn();
+    for (const client of clients) client.send(http1(LONG_PATH));
+    await target.visit();
+
+    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    assert.equal(target.endTurn(), LONG_PATHS_PER_TURN);
+    target.runFreely();
+    await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+  });
+
+  test('with headers that are too large to begin a request', async (t) => {
+    const target = await startBehindProxy(t);
+    const clients = await openMany(target, 20);
+    const field = `\x40${headerBlock(['x', 'x'.repeat(4_000)]).slice(1)}`;
+    const request = (id: number): string =>
+      frame(
+        FRAMES.headers,
+        END_STREAM | END_HEADERS,
+        id,
+        (id === 1 ? field : '') + '\xbe'.repeat(9),
+      );
+    const refused = (): number => target.events.filter(({ status }) => status === 431).length;
+
+    target.holdTurn();
+    for (const client of clients) client.send(ids(15).map(request).join(''));
+    await target.visit();
+
+    assert.ok(refused() <= 100, `${refused()} headers in a turn`);
+    target.runFreely();
+    await until(() => refused() === 300, 'all refusals');
+  });
+});
+
+test('the requests of a load balancer still fill a batch to Redis in each turn', async (t) => {
+  const target = await startBehindProxy(t);
+  const clients = await openMany(target, 60);
+  const fields = [...GET, 'user-agent', 'u'.repeat(120), 'cookie', 'c'.repeat(700)];
+  const requests = ids(15).map((id) => headers(id, fields));
+
+  target.holdTurn();
+  for (const client of clients) client.send(requests.join(''));
+  await target.visit();
+
+  for (const count of [target.begun.length, target.endTurn()])
+    assert.ok(count >= 256, `${count} requests in a turn`);
+});
+
+test('the connections of an address take turns', async (t) => {
+  const target = await startBehindProxy(t);
+  const flooders = await openMany(target, 3);
+  const neighbor = await openHttp2(target);
+  target.holdTurn();
+  for (const flooder of flooders) flooder.send(longPaths(15));
+  await target.visit();
+  neighbor.send(get(1, '/neighbor'));
+  await target.visit();
+
+  target.endTurn();
+
+  assert.equal(target.begun.indexOf('/neighbor'), LONG_PATHS_PER_TURN + flooders.length);
+});
+
+describe('a wait for a turn', () => {
+  test('causes no timeout', async (t) => {
+    const target = await startBehindProxy(t, { server: { minBodyRate: 0 } });
+    const http2Client = await openHttp2(target);
+    const http1Client = await target.open();
+    await useUpTurn(target);
+    http2Client.send(get(1));
+    http1Client.send('GET / HTTP/1.1\r\n');
+    await target.visit();
+
+    target.stall(100_000);
+    target.endTurn();
+    target.stall(0);
+
+    target.runFreely();
+    http1Client.send('Host: h\r\n\r\n');
+    assert.equal(await http2Client.status(1), 429);
+    assert.match(await http1Client.until((text) => text !== ''), /^HTTP\/1.1 429/);
+  });
+
+  test('does not count toward the time limits of an upload', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await openHttp2(target);
+    client.send(headers(1, POST, 0) + PING);
+    await client.frame(FRAMES.ping);
+    await useUpTurn(target);
+    client.send(get(3, '/other'));
+    await target.visit();
+
+    target.stall(100_000);
+    target.endTurn();
+    target.stall(0);
+
+    target.runFreely();
+    assert.equal(await client.status(3), 429);
+    assert.deepEqual(client.ofType(FRAMES.headers, 1), []);
+  });
+
+  test('keeps the input apart from that of other connections', async (t) => {
+    const target = await start(t);
+    const clients = await Promise.all(ids(8).map(() => RawClient.open(t, target.port)));
+    const paths = clients.map((_, index) => `/${index}${'a'.repeat(4_000)}`);
+
+    for (const [index, client] of clients.entries())
+      client.send(http1(paths[index] ?? '').repeat(100));
+
+    await until(() => target.begun.length === 800, 'all requests');
+    for (const path of paths)
+      assert.equal(target.begun.filter((each) => each === path).length, 100);
+  });
+
+  test('does not make canceled requests look like a flood', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await openHttp2(target);
+    await useUpTurn(target);
+    const canceled = ids(600).map((id) => headers(id, POST) + frame(FRAMES.reset, 0, id, CANCEL));
+    client.send(canceled.join('') + get(3_001));
+    await target.visit();
+
+    target.stall(1_000);
+    target.runFreely();
+
+    assert.equal(await client.status(3_001), 429);
+
+    // Once the connection has caught up, the same resets are an attack.
+    target.stall(1_001);
+    const attack = ids(1_200).map((id) => id + 4_000);
+    client.send(
+      attack.map((id) => headers(id, POST) + frame(FRAMES.reset, 0, id, CANCEL)).join(''),
+    );
+    assert.equal(await client.goawayError(), ERROR.enhanceYourCalm);
+  });
+
+  test('does not delay the frames of running streams', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await openHttp2(target);
+    await useUpTurn(target);
+
+    client.send(frame(FRAMES.data, 0, 0, 'DATA needs a stream'));
+
+    assert.equal(await client.goawayError(), ERROR.protocol);
+  });
+
+  test('keeps a connection from being closed to make room', async (t) => {
+    const target = await startBehindProxy(t, { server: { maxConnectionsPerClient: 2 } });
+    const client = await target.open();
+    await useUpTurn(target);
+    client.send(http1('/'));
+    await target.visit();
+
+    await target.open();
+    await target.visit();
+    target.runFreely();
+
+    await client.until(() => responses(client) === 1);
+  });
+
+  test('loses no request of a client that has ended its input', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await target.open();
+    await useUpTurn(target);
+
+    client.socket.end(http1('/').repeat(3));
+    await target.visit();
+    target.runFreely();
+
+    await client.closed();
+    assert.equal(responses(client), 3);
+  });
+
+  test('lets a new connection begin with HTTP/2', async (t) => {
+    const target = await startBehindProxy(t);
+    await useUpTurn(target);
+    const client = await target.open();
+    client.send(PREFACE + frame(FRAMES.settings, 0, 0) + get(1));
+    await target.visit();
+
+    target.runFreely();
+    assert.equal(await client.status(1), 429);
+    client.send(PING);
+    await client.frame(FRAMES.ping);
+  });
+
+  test('counts the unread input as memory', async (t) => {
+    const closed: string[] = [];
+    const target = await startBehindProxy(t, {
+      connectionBytes: 400_000,
+      telemetry: { connectionClosed: (reason) => void closed.push(reason) },
+    });
+    const clients = await openMany(target, 20);
+    await useUpTurn(target);
+
+    for (const client of clients) client.send(get(1, `/${'a'.repeat(10_000)}`).repeat(3));
+    await target.visit();
+    target.stall(0);
+
+    assert.ok(closed.includes('memory'));
+  });
+});
+
+test('a request ends with an empty DATA frame after which its connection pauses', async (t) => {
+  const target = await start(t);
+  const client = await RawHttp2Client.connect(t, target.port);
+  client.send(headers(1, [...POST, 'content-length', '2000'], 0) + PING);
+  await client.frame(FRAMES.ping);
+
+  // The request is shorter than announced, so a reset shows that its end was noticed.
+  client.send(frame(FRAMES.data, 0, 1, 'x').repeat(999) + frame(FRAMES.data, END_STREAM, 1));
+
+  assert.equal(await client.resetError(1), ERROR.protocol);
+});
