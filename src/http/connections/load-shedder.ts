@@ -10,8 +10,14 @@ import type { ShedAction, Telemetry } from '../../core/telemetry.ts';
 const SCARCE_SHARE = 0.75;
 /** Above this share, no request may begin. With 90%, bursts still reached the limit of the heap. */
 const EXHAUSTED_SHARE = 0.84;
-/** Memory is also measured after this many requests, because a burst lets no timer run. */
-const REQUESTS_PER_MEASUREMENT = 32;
+/**
+ * Memory is also measured after a number of requests, because a burst lets no timer run. The number
+ * shrinks with the room that is left, so that requests of 200 kB fill less than half of that room,
+ * even in a heap of 128 MiB.
+ */
+const MAX_UNMEASURED_REQUESTS = 256;
+/** Even in full memory, this many requests pass between two measurements. */
+const MIN_UNMEASURED_REQUESTS = 32;
 /** The share of the clients' memory that is evicted if exhausted memory still grows. */
 const EVICTED_ON_GROWTH = 1 / 8;
 /** The minimum duration of a step. */
@@ -72,7 +78,7 @@ export class LoadShedder {
   readonly #logThrottle: LogThrottle;
   #shedding: Shedding | undefined = undefined;
   #isExhausted = false;
-  #unmeasuredRequests = 0;
+  #requestsUntilMeasurement = MIN_UNMEASURED_REQUESTS;
 
   constructor(deps: LoadShedderDeps) {
     this.#deps = deps;
@@ -81,7 +87,7 @@ export class LoadShedder {
 
   /** Counts a new request, and returns whether memory is so scarce that it may be refused. */
   onRequest(): boolean {
-    if (++this.#unmeasuredRequests >= REQUESTS_PER_MEASUREMENT) this.measure();
+    if (--this.#requestsUntilMeasurement <= 0) this.measure();
     return this.#isExhausted || this.#shedding !== undefined;
   }
 
@@ -97,13 +103,16 @@ export class LoadShedder {
     return isRefused;
   }
 
-  /** Measures the memory, and begins, continues or ends shedding. Call it at least every second. */
+  /** Measures the memory, and begins, continues or ends shedding. Call it about every second. */
   measure(): void {
     const { clock, gauge } = this.#deps;
     const shedding = this.#shedding;
     const isStepOver = shedding !== undefined && clock.monotonic() >= shedding.endsAt;
     const { share, isExact } = gauge.read(isStepOver);
-    this.#unmeasuredRequests = 0;
+    this.#requestsUntilMeasurement = Math.max(
+      MIN_UNMEASURED_REQUESTS,
+      Math.floor(MAX_UNMEASURED_REQUESTS * (EXHAUSTED_SHARE - share)),
+    );
     this.#isExhausted = share > EXHAUSTED_SHARE;
     if (share < PLENTIFUL_SHARE) this.#shedding = undefined;
     // Garbage may cause refusals until the next collection, but never an eviction.
