@@ -56,9 +56,25 @@ export const NOOP_UPSTREAM_HANDLER: UpstreamHandler = {
   onFailure: () => {},
 };
 
+const NO_REQUEST: UpstreamRequest = {
+  method: '',
+  target: '',
+  host: '',
+  fields: [],
+  upgrade: undefined,
+  body: undefined,
+  streaming: false,
+  length: undefined,
+  awaitsTrailers: false,
+  fresh: false,
+  session: undefined,
+};
+/** An upgrade can hold more slots than other requests, and has to return as many. */
+const NO_UPGRADE: UpstreamRequest = { ...NO_REQUEST, upgrade: '' };
+
 /** One request that has a slot or waits for one. After it has ended, its methods have no effect. */
 export class PooledCall implements UpstreamCall {
-  readonly request: UpstreamRequest;
+  request: UpstreamRequest;
   handler: UpstreamHandler;
   readonly share: ClientShare;
   readonly #owner: CallOwner;
@@ -128,6 +144,13 @@ export class PooledCall implements UpstreamCall {
     this.over = true;
     if (this.carrier === undefined) this.#owner.forget(this);
     else this.carrier.abandon();
+    if (!this.isSent) this.#forgetRequest();
+  }
+
+  /** A connection that is being opened keeps the call for its slot, but not the request. */
+  #forgetRequest(): void {
+    this.handler = NOOP_UPSTREAM_HANDLER;
+    this.request = this.request.upgrade === undefined ? NO_REQUEST : NO_UPGRADE;
   }
 
   fail(kind: FailureKind, reused: boolean, cause: string, code: string): void {
