@@ -40,6 +40,8 @@ export type CallerRefusal =
   | { readonly kind: 'customers-unavailable' }
   // Too many new tokens are waiting for the check of their signature.
   | { readonly kind: 'too-many-tokens' }
+  // The client has left while its token waited for a check, so the token may be valid or not.
+  | { readonly kind: 'abandoned' }
   // Servers could read the credential differently.
   | { readonly kind: 'ambiguous'; readonly detail: string }
   // A bug has interrupted the search.
@@ -188,7 +190,8 @@ export class Callers {
 
     if (tokens === undefined) return 'absent';
     const isRead = needs.readsToken || this.#hasCustomersInToken || this.#readers.needsToken;
-    return isRead ? tokens.read(request.header('authorization'), request.clientIp) : 'absent';
+    if (!isRead) return 'absent';
+    return tokens.read(request.header('authorization'), request.clientIp, request);
   }
 
   /** Whether a client could pass a block or an enforced limit by hiding who it is. */
@@ -218,6 +221,10 @@ export class Callers {
 
     const isExempt =
       files?.isExempt(request.clientIp) || this.#isListed('exemption', exempt, request, identity);
+    if (token === 'abandoned') {
+      return { claims, customer, isUnverified, isExempt, refusal: { kind: 'abandoned' } };
+    }
+
     const isStranger = needs.requiresCustomer && customer === undefined;
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     const caller = { claims, customer, isUnverified, isExempt, refusal };

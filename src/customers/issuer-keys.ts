@@ -1,4 +1,5 @@
 /** Downloads and keeps the public keys of one issuer of JWTs. */
+import { once } from 'node:events';
 import type { CryptoKey, JWSHeaderParameters, RemoteJWKSet } from 'jose';
 import { createRemoteJWKSet, decodeProtectedHeader, errors } from 'jose';
 import type { Clock, Timer } from '../core/clock.ts';
@@ -78,8 +79,13 @@ export class IssuerKeys {
     this.#timer?.cancel();
   }
 
-  /** Finds the key that a JWT names. An unknown key may be new, so it can cause a download. */
-  async keyOf(jwt: string): Promise<CryptoKey> {
+  /**
+   * Finds the key that a JWT names. An unknown key may be new, so it can cause a download.
+   *
+   * @param signal ends the wait for a download by throwing its reason. The download goes on,
+   *   because other requests share it.
+   */
+  async keyOf(jwt: string, signal?: AbortSignal): Promise<CryptoKey> {
     const header = headerOf(jwt);
     try {
       return await this.#knownKey(header);
@@ -89,7 +95,7 @@ export class IssuerKeys {
 
     const isPaused = this.#clock.monotonic() - this.#downloadedAt < DOWNLOAD_PAUSE_MS;
     if (!isPaused) this.#download ??= this.#downloadKeys();
-    await this.#download;
+    if (this.#download !== undefined) await waitFor(this.#download, signal);
     return this.#knownKey(header);
   }
 
@@ -126,6 +132,13 @@ export class IssuerKeys {
     this.#downloadedAt = this.#clock.monotonic();
     this.#download = undefined;
   }
+}
+
+/** Waits for a download, and throws the reason of the signal if that is aborted first. */
+async function waitFor(download: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+  signal?.throwIfAborted();
+  await (signal === undefined ? download : Promise.race([download, once(signal, 'abort')]));
+  signal?.throwIfAborted();
 }
 
 /**

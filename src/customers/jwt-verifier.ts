@@ -13,6 +13,7 @@ import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
 import { Claims } from '../request/claims.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
 import { IssuerKeys, RELOAD_MS } from './issuer-keys.ts';
 import { Turns } from './turns.ts';
 
@@ -31,7 +32,9 @@ export type JwtResult =
   /** The keys of the issuer have not been loaded yet. */
   | 'unavailable'
   /** The JWT was not verified, because too many others wait for their signature check. */
-  | 'busy';
+  | 'busy'
+  /** The JWT was not verified, because its client has left while it waited. */
+  | 'abandoned';
 
 /** The first part is a JSON object (`{"` or `{ `). Other credentials with dots are opaque. */
 const JWT = /^ey[^.]*\.[^.]*\.[^.]*$/;
@@ -45,7 +48,7 @@ const MAX_VERIFIED = 10_000;
  * arrival. This many keep its threads busy, and delay a new task by only a few milliseconds.
  */
 const MAX_RUNNING_CHECKS = 16;
-/** Bounds the memory of waiting checks, which outlive the connections of their requests. */
+/** Bounds how long a check waits. The check of a client that leaves gives up its place. */
 const MAX_WAITING_CHECKS = 10_000;
 /** The addresses of an IPv6 block of this length belong to one client (RFC 6177). */
 const IPV6_PREFIX = 56;
@@ -100,8 +103,14 @@ export class JwtVerifier {
    * checked, and that promise never rejects.
    *
    * Client addresses take turns for signature checks, so a flood only delays its sender.
+   *
+   * @param request its signal ends a wait for a turn or for keys
    */
-  read(authorization: string | undefined, clientIp: string): JwtResult | Promise<JwtResult> {
+  read(
+    authorization: string | undefined,
+    clientIp: string,
+    request?: Pick<LimitedRequest, 'signal'>,
+  ): JwtResult | Promise<JwtResult> {
     const jwt = authorization === undefined ? undefined : this.#jwtIn(authorization);
     if (jwt === undefined) return 'absent';
 
@@ -115,7 +124,7 @@ export class JwtVerifier {
     const issuer = this.#issuers.get(iss);
     if (issuer === undefined) return { problem: wrongClaim('iss') };
     if (!issuer.keys.isLoaded) return 'unavailable';
-    return this.#verify(jwt, id, issuer, countedAddress(clientIp, IPV6_PREFIX));
+    return this.#verify(jwt, id, issuer, countedAddress(clientIp, IPV6_PREFIX), request?.signal);
   }
 
   /**
@@ -132,13 +141,20 @@ export class JwtVerifier {
   }
 
   /** Verifies a JWT that is not remembered, in the turn of the client. */
-  async #verify(jwt: string, id: string, issuer: Issuer, client: string): Promise<JwtResult> {
+  async #verify(
+    jwt: string,
+    id: string,
+    issuer: Issuer,
+    client: string,
+    signal: AbortSignal | undefined,
+  ): Promise<JwtResult> {
     try {
       // The key comes first, because a download must not occupy a turn.
-      const key = await issuer.keys.keyOf(jwt);
-      const checking = this.#checks.run(client, () => this.#check(jwt, id, issuer, key));
+      const key = await issuer.keys.keyOf(jwt, signal);
+      const checking = this.#checks.run(client, () => this.#check(jwt, id, issuer, key), signal);
       return (await checking) ?? 'busy';
     } catch (error) {
+      if (signal?.aborted && error === signal.reason) return 'abandoned';
       if (!(error instanceof errors.JOSEError)) this.#errors.report('jwt', error);
 
       const problem = problemOf(error);

@@ -9,7 +9,7 @@ export class Turns {
   readonly #maxRunning: number;
   readonly #maxWaiting: number;
   /** The functions that start the waiting tasks, by client. The first client is next. */
-  readonly #queues = new Map<string, (() => void)[]>();
+  readonly #queues = new Map<string, Set<() => void>>();
   #running = 0;
   #waiting = 0;
 
@@ -24,17 +24,34 @@ export class Turns {
    *
    * A client may only wait with as many tasks as there are free places, so that it never fills more
    * than half of all places.
+   *
+   * @param signal takes the task out of the queue, and rejects the result with its reason. A task
+   *   that has started, or need not wait, runs to its end.
    */
-  run<T>(client: string, task: () => Promise<T>): Promise<T> | undefined {
+  run<T>(client: string, task: () => Promise<T>, signal?: AbortSignal): Promise<T> | undefined {
     if (this.#running < this.#maxRunning) return this.#start(task);
+    if (signal?.aborted) return Promise.reject(signal.reason);
 
-    const queue = this.#queues.get(client) ?? [];
+    const queue = this.#queues.get(client) ?? new Set();
     const freePlaces = this.#maxWaiting - this.#waiting;
-    if (queue.length >= freePlaces) return undefined;
+    if (queue.size >= freePlaces) return undefined;
 
     this.#queues.set(client, queue);
     this.#waiting++;
-    return new Promise((resolve) => queue.push(() => resolve(this.#start(task))));
+    return new Promise((resolve, reject) => {
+      const start = (): void => {
+        signal?.removeEventListener('abort', leave);
+        resolve(this.#start(task));
+      };
+      const leave = (): void => {
+        queue.delete(start);
+        this.#waiting--;
+        if (queue.size === 0) this.#queues.delete(client);
+        reject(signal?.reason);
+      };
+      queue.add(start);
+      signal?.addEventListener('abort', leave, { once: true });
+    });
   }
 
   async #start<T>(task: () => Promise<T>): Promise<T> {
@@ -52,13 +69,14 @@ export class Turns {
     if (next === undefined) return;
 
     const [client, queue] = next;
-    const start = queue.shift();
+    const [start] = queue;
     assert(start !== undefined, 'a client without waiting tasks has a turn');
+    queue.delete(start);
     this.#waiting--;
 
     // Moves the client to the end of the round.
     this.#queues.delete(client);
-    if (queue.length > 0) this.#queues.set(client, queue);
+    if (queue.size > 0) this.#queues.set(client, queue);
     start();
   }
 }

@@ -13,6 +13,8 @@
  * proxy does not overwrite, and select another route or key. Requests are therefore rejected if a
  * part is missing, repeated, or differs between two fields.
  */
+
+import { detached } from '../core/text/detached.ts';
 import { TOKEN_HEADER } from '../http/access-rules.ts';
 import type { RequestHead } from '../http/http-message.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
@@ -77,7 +79,7 @@ export function originalRequest(
     method: method.toUpperCase(),
     target: uri,
     fields,
-    peer: forwardedFor.slice(forwardedFor.lastIndexOf(',') + 1).trim() || caller,
+    peer: detached(forwardedFor.slice(forwardedFor.lastIndexOf(',') + 1).trim()) || caller,
   };
 }
 

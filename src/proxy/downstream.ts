@@ -6,6 +6,7 @@ import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { RequestBody } from './forwarding/request-body.ts';
+import type { LimiterWait } from './limiter-wait.ts';
 import { RequestId } from './request-id.ts';
 import type { Route } from './router.ts';
 
@@ -29,6 +30,8 @@ export class Downstream {
   caller = ANONYMOUS;
   /** The request body, once a limit, a queue or forwarding has begun to receive it. */
   body: RequestBody | undefined = undefined;
+  /** It is undefined as long as the limiter has answered without a promise. */
+  limiterWait: LimiterWait | undefined = undefined;
 
   /** Finds the address of the client, which only `trustedProxies` may report in a header. */
   constructor(

@@ -42,8 +42,11 @@ export interface QueueWaitHandler extends Resumer {
 
 /** Follows one request from its first check until it is decided, or no longer wants a decision. */
 export class QueueWait implements Waiting, BodyReader {
-  readonly #downstream: Downstream;
-  readonly #handler: QueueWaitHandler;
+  /**
+   * It is undefined once the wait is over. The limiter keeps an aborted wait until its store has
+   * answered, and must not keep the request with it.
+   */
+  #waiter: { readonly downstream: Downstream; readonly handler: QueueWaitHandler } | undefined;
   readonly #context: QueueWaitContext;
   readonly #upstream: Upstream | undefined;
   readonly #controller = new AbortController();
@@ -53,7 +56,6 @@ export class QueueWait implements Waiting, BodyReader {
   queuedAt: number | undefined = undefined;
   /** The counts of the upstream when the request joined a queue, if its route has an upstream. */
   waitStart: WaitStart | undefined = undefined;
-  #isOver = false;
   #stopWatchingUpgrade: (() => void) | undefined = undefined;
 
   constructor(
@@ -63,8 +65,7 @@ export class QueueWait implements Waiting, BodyReader {
     route: Route,
     upstream: Upstream | undefined,
   ) {
-    this.#downstream = downstream;
-    this.#handler = handler;
+    this.#waiter = { downstream, handler };
     this.#context = context;
     this.route = route;
     this.#upstream = upstream;
@@ -77,7 +78,7 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** The milliseconds of earlier waits, if a reload has made the request start again. */
   get waitedMs(): number {
-    return this.#downstream.user.waitedMs;
+    return this.#waiter?.downstream.user.waitedMs ?? 0;
   }
 
   /** Notes that the request has joined a queue. */
@@ -90,23 +91,21 @@ export class QueueWait implements Waiting, BodyReader {
     // Both steps can end the request, which the queue does not expect while it adds the request.
     const beginWait = (): void => {
       memory.added(WAIT_BYTES);
-      if (!this.#isOver) this.#keepReading();
+      if (this.#waiter !== undefined) this.#keepReading(this.#waiter.downstream);
     };
-    clock.endOfTurn(() => this.#handler.resume(beginWait));
+    clock.endOfTurn(() => this.#waiter?.handler.resume(beginWait));
   };
 
   /** Returns the limits of the request after a reload, unless the request has to start again. */
   readonly current = (): LimitSet | undefined => {
-    if (this.#isOver) return undefined;
-
-    const route = this.#handler.followReload(this.route);
+    const route = this.#waiter?.handler.followReload(this.route);
     if (route !== undefined) this.route = route;
     return route?.limits;
   };
 
   /** Ends the wait because the limits have decided. */
   end(): void {
-    this.#isOver = true;
+    this.#waiter = undefined;
     this.#stopWatchingUpgrade?.();
     this.#stopWatchingUpgrade = undefined;
   }
@@ -118,8 +117,7 @@ export class QueueWait implements Waiting, BodyReader {
   }
 
   /** Reads what an HTTP/1.x client sends. It does not ask for the body with 100 Continue. */
-  #keepReading(): void {
-    const downstream = this.#downstream;
+  #keepReading(downstream: Downstream): void {
     const { complete, version } = downstream.received;
     const { maxBodyBytes } = this.#context.server;
     if (complete) this.#watchUpgrade();
@@ -128,13 +126,13 @@ export class QueueWait implements Waiting, BodyReader {
   }
 
   #watchUpgrade(): void {
-    const { upgrade } = this.#downstream.received;
-    if (upgrade !== undefined && !this.#isOver) this.#stopWatchingUpgrade = watch(upgrade.socket);
+    const upgrade = this.#waiter?.downstream.received.upgrade;
+    if (upgrade !== undefined) this.#stopWatchingUpgrade = watch(upgrade.socket);
   }
 
   /** Stops reading when memory is scarce: noticing a disconnect is not worth an eviction. */
   bodyMoved(): void {
-    if (!this.#context.memory.isPlentiful) this.#downstream.body?.pause();
+    if (!this.#context.memory.isPlentiful) this.#waiter?.downstream.body?.pause();
   }
 
   /** The complete body stays with the request, and the connection notices a disconnect. */
@@ -142,7 +140,7 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** Leaves the rest of a large body to the upstream. */
   bodyStreams(): void {
-    this.#downstream.body?.pause();
+    this.#waiter?.downstream.body?.pause();
   }
 }
 

@@ -7,6 +7,9 @@
 export interface Resumer {
   /** Runs a step now, from a timer or another callback. Never throws. */
   resume(step: () => void): void;
-  /** Runs a step when `waited` has resolved. A rejection is a bug, too. Never rejects. */
+  /**
+   * Runs a step when `waited` has resolved. A rejection is a bug, too. Never rejects. If the
+   * request ends before it is forwarded, the step is dropped, and the promise never resolves.
+   */
   resumeAfter<Result>(waited: Promise<Result>, step: (result: Result) => void): Promise<void>;
 }

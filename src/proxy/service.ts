@@ -15,7 +15,7 @@ import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 
 /**
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of
- * `respond` has an effect. A service that collects the body returns a {@link PendingRequest}.
+ * `respond` has an effect. A service that responds later returns a {@link PendingRequest}.
  */
 export type Service = (
   request: ClientRequest,
@@ -25,7 +25,8 @@ export type Service = (
 ) => PendingRequest | void;
 
 /** Counts toward the memory of connections, and responds if the request cannot be read. */
-export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'>;
+export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'> &
+  Partial<Pick<CarrierUser, 'clientDisconnected'>>;
 
 /** Heap bytes of a pending request with its stream, without header and body. */
 const PENDING_BYTES = 3_000;
@@ -110,6 +111,7 @@ class ServedRequest implements CarrierUser {
   }
 
   clientDisconnected(): void {
+    this.pending?.clientDisconnected?.();
     this.#carrier.endExchange(this);
   }
 

@@ -54,6 +54,8 @@ export interface LimitedRequest {
   readonly bodyBytes?: number;
   /** The bytes that have arrived, as long as a part of the body is missing. */
   readonly incompleteBodyBytes?: number | undefined;
+  /** Signals that the client has left. Read it only before a wait, because that creates it. */
+  readonly signal?: AbortSignal;
   /**
    * Returns the normalized value of the header with this name in lower case.
    *

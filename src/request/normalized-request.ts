@@ -26,6 +26,8 @@ import type { TrustedProxies } from './trusted-proxies.ts';
 
 /** Bounds the work for one request, because each value is hashed in several spellings. */
 const MAX_QUERY_VALUES = 100;
+/** Without a reason, each abort would create a DOMException with a stack trace. */
+const ABORT_REASON = 'the client has left';
 
 /**
  * A request before normalization: received by the gateway or the forward-auth endpoint, or
@@ -50,10 +52,10 @@ export interface ReceivedRequest {
  * cookies and parameters are normalized when a limit reads them.
  */
 export class NormalizedRequest implements LimitedRequest {
-  readonly #received: ReceivedRequest;
-  readonly method: string;
+  #received: ReceivedRequest;
+  method: string;
   readonly version: HttpVersion;
-  readonly head: RequestHead;
+  head: RequestHead;
   readonly clientIp: string;
   readonly receivedIp: string;
   readonly certificate: string | undefined;
@@ -93,6 +95,7 @@ export class NormalizedRequest implements LimitedRequest {
   #readings: RoutedPath[] | undefined = undefined;
   /** The results of {@link paramValues} by name, which all limits share. */
   #params: Map<string, readonly string[] | AmbiguousField> | undefined = undefined;
+  #departure: AbortController | undefined = undefined;
 
   /**
    * Normalizes a request. It does not throw for an invalid request, but sets `error`.
@@ -135,6 +138,38 @@ export class NormalizedRequest implements LimitedRequest {
 
     for (const { path } of this.#readings) bytes += spellingBytes(path);
     return bytes;
+  }
+
+  /** Signals that the client has left while its token waited for a check. */
+  get signal(): AbortSignal {
+    this.#departure ??= new AbortController();
+    return this.#departure.signal;
+  }
+
+  /** Ends the waits that listen to {@link signal}. */
+  abort(): void {
+    this.#departure?.abort(ABORT_REASON);
+  }
+
+  /**
+   * Drops all that the client has sent, and the reference to its connection. The request has ended,
+   * but its limits may still wait for a store. They then report only its route and its address.
+   */
+  forget(): void {
+    this.abort();
+    this.#received = NO_REQUEST;
+    this.method = NO_REQUEST.method;
+    this.head = NO_REQUEST.head;
+    this.authority = '';
+    this.host = '';
+    this.spellings = NO_PATH;
+    this.#path = NO_PATH;
+    this.upstreamPath = undefined;
+    this.search = '';
+    this.#readings = undefined;
+    this.#params = undefined;
+    this.body = undefined;
+    this.#departure = undefined;
   }
 
   /** Records the route that the router has found, its pattern, and how it compares paths. */
@@ -357,3 +392,9 @@ export function fieldsOf(
 }
 
 const NO_PATH: NormalPath = { forward: '', match: '', decoded: '', loose: undefined };
+const NO_REQUEST: ReceivedRequest = {
+  method: '',
+  target: '',
+  version: '1.1',
+  head: new RequestHead([]),
+};

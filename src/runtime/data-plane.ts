@@ -233,8 +233,8 @@ export class DataPlane {
   async #listenForForwardAuth(address: Address): Promise<void> {
     const { gateway, limiter, crowd } = this;
     const deps = { clock: this.#clock, logger: this.#logger };
-    const decide: RequestDecider = (original) =>
-      decideForProxy(gateway.router, original, limiter.limits, crowd);
+    const decide: RequestDecider = (original, createWait) =>
+      decideForProxy(gateway.router, original, limiter.limits, crowd, createWait);
     const service = forwardAuthService(decide, () => this.#forwardAuthRules, deps);
 
     const options = { headerBytes: MAX_AUTH_HEADER_BYTES, shedsLoad: true };

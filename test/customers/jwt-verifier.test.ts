@@ -269,3 +269,22 @@ test('a new token does not wait for the forged tokens of another IPv6 block', as
   const position = finished.findIndex((token) => 'claims' in Object(token));
   assert.ok(position >= 0 && position < 500, `finished after ${position} forged tokens`);
 });
+
+test('a client that leaves does not wait for a download, which goes on for others', async (t) => {
+  const { clock, issuer, tokens, isValid, logged } = await start(t);
+  await issuer.publish(other, 'second');
+  const jwt = await issuer.sign({}, other, 'second');
+  await clock.advance(5_000);
+
+  const controller = new AbortController();
+  const leaving = tokens.read(`Bearer ${jwt}`, CLIENT, controller);
+  const staying = isValid(jwt);
+  // Both wait for the download by now, which needs several turns of the event loop.
+  await new Promise(setImmediate);
+  controller.abort();
+
+  assert.equal(await leaving, 'abandoned');
+  assert.equal(await staying, true);
+  assert.equal(issuer.requests, 2);
+  assert.deepEqual(logged, []);
+});

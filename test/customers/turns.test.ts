@@ -29,3 +29,20 @@ test('a client fills at most half of the free places, which return afterwards', 
     await Promise.all(tasks.flat());
   }
 });
+
+test('an aborted task gives up its place, unless it has started', async () => {
+  const turns = new Turns({ maxRunning: 1, maxWaiting: 4 });
+  const order: string[] = [];
+  const controller = new AbortController();
+  const run = (name: string, signal?: AbortSignal) =>
+    turns.run(name.charAt(0), async () => void order.push(name), signal);
+
+  const tasks = ['a1', 'a2', 'a3', 'b1'].map((name) => run(name, controller.signal));
+  assert.equal(run('a4'), undefined);
+  controller.abort('left');
+  tasks.push(run('b2', controller.signal), run('a5'), run('a6'));
+
+  const results = await Promise.allSettled(tasks);
+  assert.deepEqual(order, ['a1', 'a5', 'a6']);
+  assert.equal(results.filter(({ status }) => status === 'rejected').length, 4);
+});

@@ -73,6 +73,7 @@ export function responseToCaller(refusal: CallerRefusal): RequestDecision {
     case 'customers-unavailable':
       return customersUnavailable();
     case 'too-many-tokens':
+    case 'abandoned':
       return tooManyTokens();
     case 'ambiguous':
       return stopped(badRequest('ambiguous_credential', refusal.detail));

@@ -1,6 +1,7 @@
 /** Reads and writes the header fields `traceparent` and `tracestate`, and generates their IDs. */
 import assert from 'node:assert/strict';
 import type { Random } from '../../core/random.ts';
+import { detached } from '../../core/text/detached.ts';
 
 /** The span of the caller, as in W3C Trace Context (https://www.w3.org/TR/trace-context/). */
 export interface TraceContext {
@@ -48,7 +49,9 @@ export function readTraceContext(fields: readonly string[]): TraceContext | unde
       state = state === undefined ? value : `${state},${value}`;
     }
   }
-  return parent === undefined ? undefined : parseContext(parent, state);
+  if (parent === undefined) return undefined;
+  // A trace can outlive its request, and must not keep the whole header in memory.
+  return parseContext(detached(parent), state && detached(state));
 }
 
 /** Compares the length first, so that most names need no conversion to lower case. */

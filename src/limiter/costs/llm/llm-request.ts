@@ -84,9 +84,7 @@ export class LlmRequest {
   /** The bytes of text in the body. It is undefined if the body could not be read. */
   readonly #textBytes: number | undefined;
   /** Where the client has `stream_options` that do not ask for the usage. They are replaced. */
-  readonly #clientOptions: MemberSpan | undefined = undefined;
-  /** The original body, until the response begins. */
-  #content: Buffer | undefined;
+  #clientOptions: MemberSpan | undefined = undefined;
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
   #additions: string[] = [];
   /** The body with the first additions, once it has been asked for. */
@@ -104,7 +102,6 @@ export class LlmRequest {
     const endpoint = endpointOf(request);
     this.#request = request;
     this.#endpoint = endpoint;
-    this.#content = body?.content;
     this.#textBytes = textBytesOf(body, endpoint);
 
     const { maximums } = endpoint;
@@ -186,9 +183,11 @@ export class LlmRequest {
   get body(): Buffer | undefined {
     const [addition = ''] = this.#additions;
     const isUnchanged = addition === '' && this.#clientOptions === undefined;
-    if (isUnchanged || this.#content === undefined) return undefined;
+    // Only the request holds the original body, so that it is freed if the client leaves.
+    const content = this.#request.body?.content;
+    if (isUnchanged || content === undefined) return undefined;
 
-    this.#extended ??= extended(withUsageOptions(this.#content, this.#clientOptions), addition);
+    this.#extended ??= extended(withUsageOptions(content, this.#clientOptions), addition);
     return this.#extended;
   }
 
@@ -208,7 +207,8 @@ export class LlmRequest {
     const isCompressed = fieldValue(fields, 'content-encoding') !== undefined;
     if (hasAsked && !isCompressed) this.#filter = new UsageEventFilter();
 
-    this.#content = undefined;
+    this.#additions = [];
+    this.#clientOptions = undefined;
     this.#extended = undefined;
   }
 
