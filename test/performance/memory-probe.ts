@@ -1,7 +1,9 @@
 /**
- * Runs inside Sluice, loaded with `--import`, for `retained-memory.serial-test.ts`. After SIGWINCH,
- * it collects garbage and writes a {@link MemoryReading} to standard error. After SIGURG, no
- * timeout expires and no signature is checked.
+ * Runs inside Sluice, loaded with `--import`, for `retained-memory.serial-test.ts`.
+ *
+ * - SIGWINCH: writes a {@link MemoryReading} to standard error.
+ * - SIGALRM: collects garbage first, which takes much longer than the reading.
+ * - SIGURG: from now on, no timeout expires and no signature is checked.
  */
 import assert from 'node:assert/strict';
 import { open } from 'node:fs';
@@ -14,7 +16,7 @@ import {
 
 /** The memory of the process at one moment. */
 export interface MemoryReading {
-  /** The bytes that are referenced, in the heap and in buffers. */
+  /** The bytes in the heap and in buffers. */
   readonly retained: number;
   /** The bytes that count toward the bound on all connections. */
   readonly counted: number;
@@ -46,11 +48,14 @@ Object.defineProperty(ClientConnection.prototype, 'buffered', {
   },
 });
 
-function read(): MemoryReading {
+function collectGarbage(): void {
   assert(gc !== undefined, 'the probe needs --expose-gc');
   gc();
   // The second collection waits until another thread has freed the buffers of the first.
   gc({ type: 'minor' });
+}
+
+function writeReading(): void {
   const { heapUsed, arrayBuffers } = process.memoryUsage();
 
   const reading = { retained: heapUsed + arrayBuffers, counted: 0, received: 0, busy: 0 };
@@ -62,11 +67,16 @@ function read(): MemoryReading {
     if (!connection.idle) reading.busy++;
   }
   seen = undefined;
-  return reading;
+  process.stderr.write(`reading ${JSON.stringify(reading)}\n`);
 }
 
-process.on('SIGWINCH', () => {
-  setImmediate(() => process.stderr.write(`reading ${JSON.stringify(read())}\n`));
+process.on('SIGWINCH', writeReading);
+process.on('SIGALRM', () => {
+  // The callbacks at the end of this turn may still refer to requests.
+  setImmediate(() => {
+    collectGarbage();
+    writeReading();
+  });
 });
 
 /** Keeps requests where they are, however slow the machine is: no timeout ends their wait. */

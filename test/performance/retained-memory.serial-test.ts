@@ -8,17 +8,20 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer as createHttp1Server } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
-import type { AddressInfo, Socket } from 'node:net';
+import { createServer as createHttpsServer } from 'node:https';
+import type { AddressInfo, Server, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Readable } from 'node:stream';
+import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import type { SecureContextOptions } from 'node:tls';
 import { memoryBudget } from '../../src/core/memory-budget.ts';
 import { RawClient, until } from '../proxy/helpers.ts';
+import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../support/gateway-process.ts';
@@ -145,6 +148,17 @@ const PLACES: readonly Place[] = [
       return { config, haveArrived: haveEvents };
     },
   })),
+  {
+    name: 'during a long response over TLS',
+    start: async (t) => {
+      const files = await createCertificates();
+      t.after(() => files.remove());
+      const keyPair = { cert: readFileSync(files.cert), key: readFileSync(files.key) };
+      const { origin } = await startUpstream(t, 'HTTP/1.1', 'streaming', keyPair);
+      const config = site(origin, READS_BODY, { tls: { ca: files.ca } });
+      return { config, haveArrived: haveEvents };
+    },
+  },
 ];
 
 for (const place of PLACES) {
@@ -183,7 +197,7 @@ for (const place of PLACES) {
 }
 
 test('512 MiB have room for 7,000 event streams of browsers without TLS', async (t) => {
-  const { origin } = await startUpstream(t, 'HTTP/1.1', 'streaming');
+  const { origin, streams } = await startUpstream(t, 'HTTP/1.1', 'streaming');
   const sluice = await ProbedSluice.start(t, { config: site(origin), haveArrived: haveEvents });
   const fields = Array.from({ length: 16 }, (_, i) => [`x-field-${i}`, 'v'.repeat(50)]).flat();
   const shape = { name: 'a stream', target: '/api/Events?topic=news', fields, isIndexed: true };
@@ -193,6 +207,13 @@ test('512 MiB have room for 7,000 event streams of browsers without TLS', async 
   for (const version of VERSIONS) {
     const before = await sluice.settled();
     await sluice.send(version, shape, 1);
+    await sluice.settled();
+    // What a stream has passed on in small events occupies no memory.
+    for (let i = 0; i < 20; i++) {
+      const event = `data: ${String(i).padEnd(1_000)}\n\n`;
+      streams.at(-1)?.write(event);
+      await until(() => sluice.lastResponse.includes(event), 'the event');
+    }
     const counted = (await sluice.settled()).counted - before.counted;
     t.diagnostic(`a stream over ${version} counts as ${counted} bytes`);
     assert.ok(7_000 * counted < budget, `${counted} bytes for a stream over ${version}`);
@@ -238,6 +259,11 @@ class ProbedSluice {
     return new ProbedSluice(t, setup, process);
   }
 
+  /** All that the latest client has received. */
+  get lastResponse(): string {
+    return this.#clients.at(-1)?.text ?? '';
+  }
+
   /** Opens `count` connections, and sends one request on each. */
   async send(version: Version, shape: Shape, count: number): Promise<void> {
     const input = inputOf(version, shape, this.#setup);
@@ -252,17 +278,17 @@ class ProbedSluice {
   /** Waits until all requests are at their place, and returns the memory then. */
   async settled(): Promise<MemoryReading> {
     await until(() => this.#setup.haveArrived?.(this.#clients) ?? true, 'the requests arrive');
-    return eventually('Sluice has read all requests', async () => {
-      const reading = await this.#read();
-      assert.equal(reading.received, this.#sentBytes);
-      return reading;
+    await eventually('Sluice has read all requests', async () => {
+      const { received } = await this.#read('SIGWINCH');
+      return received === this.#sentBytes;
     });
+    return this.#read('SIGALRM');
   }
 
-  async #read(): Promise<MemoryReading> {
+  async #read(signal: 'SIGWINCH' | 'SIGALRM'): Promise<MemoryReading> {
     const readings = (): string[] => this.process.stderr().match(/(?<=^reading ).*\n/gm) ?? [];
     const { length } = readings();
-    this.process.signal('SIGWINCH');
+    this.process.signal(signal);
     return JSON.parse(await eventually('a reading', () => readings()[length], { every: 5 }));
   }
 }
@@ -285,17 +311,30 @@ function ownResponses(): object {
   return { routes: [{ respond: { status: 200, body: EVENT } }] };
 }
 
+function createUpstream(version: Version, keyPair: SecureContextOptions | undefined): Server {
+  if (version === 'HTTP/2')
+    return createHttp2Server({ maxHeaderListPairs: 1_000, maxSessionMemory: 1_000 });
+
+  const options = { maxHeaderSize: 100_000, ...keyPair };
+  return keyPair === undefined ? createHttp1Server(options) : createHttpsServer(options);
+}
+
+/** An upstream, with the requests that it has read and the event streams that it has begun. */
+interface Upstream {
+  origin: string;
+  requests: number;
+  readonly streams: Writable[];
+}
+
 /** Starts an upstream that reads requests, and then is silent or begins an event stream. */
 async function startUpstream(
   t: TestContext,
   version: Version,
   behavior: 'silent' | 'streaming',
-): Promise<{ readonly origin: string; readonly requests: number }> {
-  const upstream = { origin: '', requests: 0 };
-  const server =
-    version === 'HTTP/2'
-      ? createHttp2Server({ maxHeaderListPairs: 1_000, maxSessionMemory: 1_000 })
-      : createHttp1Server({ maxHeaderSize: 100_000 });
+  keyPair?: SecureContextOptions,
+): Promise<Upstream> {
+  const upstream: Upstream = { origin: '', requests: 0, streams: [] };
+  const server = createUpstream(version, keyPair);
   server.on('connection', (socket: Socket) => t.after(() => socket.destroy()));
   server.on('request', (request: Readable, response) => {
     request.on('error', () => {}).resume();
@@ -303,10 +342,12 @@ async function startUpstream(
       upstream.requests++;
       if (behavior === 'silent') return;
       response.writeHead(200, { 'content-type': 'text/event-stream' }).write(EVENT);
+      upstream.streams.push(response);
     });
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   t.after(() => void server.close());
-  upstream.origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const scheme = keyPair === undefined ? 'http' : 'https';
+  upstream.origin = `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return upstream;
 }

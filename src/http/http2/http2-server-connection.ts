@@ -183,7 +183,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.owner.serve(request, request.received, request.response);
     // A few bytes of compressed headers open a stream, so received bytes do not show this memory.
     if (!stream.isClosed) this.owner.memory.added(request.totalBytes);
-    // A request that has ended already is no longer the handler, and must not stay in memory.
+    // If the request has ended, the stream has another handler, so that the request is freed.
     return stream.handler;
   }
 
