@@ -80,6 +80,7 @@ export const SHAPES: readonly Shape[] = [
 /** What a place changes about its requests. */
 export interface Additions {
   readonly fields?: readonly string[];
+  readonly authority?: string;
   /** The bytes that Sluice may send on an HTTP/2 stream. */
   readonly window?: number;
   /** Whether the client never ends its HTTP/2 stream. */
@@ -91,16 +92,17 @@ export interface Additions {
 /** Returns all that a client sends on a new connection, as Latin-1 text. */
 export function inputOf(version: Version, shape: Shape, additions: Additions): string {
   const { method = 'GET', target = '/', body = '' } = shape;
+  const { authority = 'h' } = additions;
   const fields = [...(shape.fields ?? []), ...(additions.fields ?? [])];
   if (body !== '')
     fields.push('content-type', 'application/json', 'content-length', String(body.length));
 
   if (version === 'HTTP/1.1') {
     const lines = fields.map((text, index) => (index % 2 === 0 ? `${text}: ` : `${text}\r\n`));
-    return `${method} ${target} HTTP/1.1\r\nHost: h\r\n${lines.join('')}\r\n${body}${additions.rest ?? ''}`;
+    return `${method} ${target} HTTP/1.1\r\nHost: ${authority}\r\n${lines.join('')}\r\n${body}${additions.rest ?? ''}`;
   }
 
-  let block = headerBlock([':method', method, ':scheme', 'http', ':authority', 'h']);
+  let block = headerBlock([':method', method, ':scheme', 'http', ':authority', authority]);
   block += headerBlock([':path', target]);
   for (let i = 0; i < fields.length; i += 2) {
     const literal = headerBlock(fields.slice(i, i + 2));

@@ -20,9 +20,11 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { SecureContextOptions } from 'node:tls';
 import { memoryBudget } from '../../src/core/memory-budget.ts';
-import { RawClient, until } from '../proxy/helpers.ts';
+import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
+import { RawClient, startRawUpstream, until } from '../proxy/helpers.ts';
 import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
+import { freePort } from '../support/free-port.ts';
 import type { Gateway } from '../support/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../support/gateway-process.ts';
 import { startIssuer } from '../support/issuer.ts';
@@ -34,6 +36,8 @@ import type { MemoryReading } from './memory-probe.ts';
 const SLACK_BYTES = 8_000;
 /** Each measurement is the mean of this many requests, each on its own connection. */
 const REQUESTS = 25;
+/** The mean for clients that leave has to be more exact, because nothing is counted for them. */
+const DEPARTURES = 50;
 const VERSIONS: readonly Version[] = ['HTTP/1.1', 'HTTP/2'];
 const EVENT = 'data: {}\n\n';
 /** With this limit, Sluice reads each body completely before it decides. */
@@ -42,6 +46,8 @@ const READS_BODY = { key: 'body:model|ip', rate: '100000/1m' };
 /** How to make Sluice hold requests at a place. */
 interface Setup extends Additions {
   readonly config: object;
+  /** Where the clients connect, if not to the proxy. */
+  readonly port?: number;
   /** Makes further requests wait. It is called after the first requests have compiled the code. */
   readonly stall?: () => void;
   /** Whether the requests of all clients are there. By default, it is enough that they are read. */
@@ -55,6 +61,10 @@ interface Place {
   readonly only?: Version;
   /** Whether the requests have ended there, and only their connections remain. */
   readonly isIdle?: boolean;
+  /** Whether the work of a request goes on after its client has left. */
+  readonly outlivesClient?: boolean;
+  /** What the limiter then needs beyond a plain check, whatever the request contains. */
+  readonly limiterBytes?: number;
   /** Returns whether a request can get there. By default, all can. */
   readonly accepts?: (shape: Shape) => boolean;
 }
@@ -96,32 +106,40 @@ const PLACES: readonly Place[] = [
       };
     },
   },
+  { name: 'while its signature is checked', outlivesClient: true, start: checkingSignatures },
+  { name: 'while Redis decides', outlivesClient: true, start: (t) => askingRedis(t, READS_BODY) },
   {
-    name: 'while its signature is checked',
-    start: async (t) => {
-      const issuer = await startIssuer();
-      t.after(() => issuer[Symbol.asyncDispose]());
-      // Sluice remembers valid tokens, but checks a forged one each time.
-      const forged = (await issuer.sign()).replace(/[^.]{8}(?=.{8}$)/, 'AAAAAAAA');
-      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
-      return {
-        config: { ...site(origin, { key: 'jwt:sub|ip', rate: '100000/1m' }), jwt: issuer.jwt },
-        fields: ['authorization', `Bearer ${forged}`],
-      };
-    },
+    name: 'while Redis decides on the tokens of an LLM',
+    outlivesClient: true,
+    // These tokens are estimated from the body, and corrected after the response.
+    start: (t) => askingRedis(t, { key: 'ip', rate: '1000000000/1m', cost: 'llm-tokens' }),
+    limiterBytes: WAIT_BYTES,
   },
   {
-    name: 'while Redis decides',
-    start: async (t) => {
-      const redis = await startRedis();
-      t.after(() => redis.stop());
-      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
-      return {
-        config: { ...site(origin), redis: { url: redis.url, timeout: '10s' } },
-        stall: () => redis.freeze(),
-      };
-    },
+    name: 'while Redis decides whether it has to wait',
+    outlivesClient: true,
+    start: (t) => askingRedis(t, { ...READS_BODY, wait: '5m' }),
+    limiterBytes: WAIT_BYTES,
   },
+  {
+    name: 'while forward auth checks its signature',
+    outlivesClient: true,
+    start: async (t) => inForwardAuth(await checkingSignatures(t)),
+  },
+  {
+    name: 'while forward auth asks Redis',
+    outlivesClient: true,
+    start: async (t) => inForwardAuth(await askingRedis(t, { key: 'ip', rate: '100000/1m' })),
+  },
+  ...VERSIONS.map((version) => ({
+    name: `while TLS connects to an ${version} upstream`,
+    outlivesClient: true,
+    start: async (t: TestContext) => {
+      const { origin } = await startRawUpstream(t, (socket) => socket.resume());
+      const upstream = { http2: version === 'HTTP/2', connectTimeout: '1m' };
+      return { config: site(origin.replace('http', 'https'), READS_BODY, upstream) };
+    },
+  })),
   {
     name: 'in a queue',
     start: async (t) => {
@@ -165,11 +183,7 @@ for (const place of PLACES) {
   test(`a request retains little more than is counted ${place.name}`, async (t) => {
     const setup = await place.start(t);
     const sluice = await ProbedSluice.start(t, setup);
-    const cases = SHAPES.filter((shape) => place.accepts?.(shape) ?? true).flatMap((shape) =>
-      VERSIONS.filter((version) =>
-        [shape, place].every(({ only = version }) => only === version),
-      ).map((version) => ({ shape, version })),
-    );
+    const cases = casesAt(place);
 
     // The first requests compile code, which stays in memory.
     for (const { shape, version } of cases) await sluice.send(version, shape, 1);
@@ -191,6 +205,35 @@ for (const place of PLACES) {
       const result = `${name} retains ${retained} bytes, and counts as ${counted}`;
       if (retained > 2 * counted + SLACK_BYTES) excesses.push(result);
       before = after;
+    }
+    assert.deepEqual(excesses, []);
+  });
+}
+
+for (const place of PLACES.filter(({ outlivesClient }) => outlivesClient)) {
+  test(`a request retains next to nothing if its client leaves ${place.name}`, async (t) => {
+    const setup = await place.start(t);
+    const sluice = await ProbedSluice.start(t, setup);
+    const cases = casesAt(place);
+
+    for (const { shape, version } of cases) await sluice.send(version, shape, 1);
+    await sluice.leave();
+    sluice.process.signal('SIGURG');
+    setup.stall?.();
+    // The checks of signatures that run are never dropped, so they belong to the baseline.
+    await sluice.send('HTTP/1.1', { name: 'a plain request' }, REQUESTS);
+    await sluice.leave();
+
+    const excesses: string[] = [];
+    for (const { shape, version } of cases) {
+      // The process keeps up to 200 kB for the latest request alone, which the next one replaces.
+      await sluice.send(version, shape, 1);
+      const before = await sluice.settled();
+      await sluice.send(version, shape, DEPARTURES);
+      const after = await sluice.leave();
+      const retained = Math.round((after.retained - before.retained) / DEPARTURES);
+      const result = `${shape.name} over ${version} retains ${retained} bytes`;
+      if (retained > SLACK_BYTES + (place.limiterBytes ?? 0)) excesses.push(result);
     }
     assert.deepEqual(excesses, []);
   });
@@ -268,7 +311,7 @@ class ProbedSluice {
   async send(version: Version, shape: Shape, count: number): Promise<void> {
     const input = inputOf(version, shape, this.#setup);
     for (let i = 0; i < count; i++) {
-      const client = await RawClient.open(this.#t, this.process.port);
+      const client = await RawClient.open(this.#t, this.#setup.port ?? this.process.port);
       client.send(input);
       this.#clients.push(client);
       this.#sentBytes += input.length;
@@ -285,12 +328,69 @@ class ProbedSluice {
     return this.#read('SIGALRM');
   }
 
+  /** Disconnects all clients once their requests are read, and returns the memory without them. */
+  async leave(): Promise<MemoryReading> {
+    await this.settled();
+    for (const { socket } of this.#clients.splice(0)) socket.resetAndDestroy();
+    this.#sentBytes = 0;
+    return this.settled();
+  }
+
   async #read(signal: 'SIGWINCH' | 'SIGALRM'): Promise<MemoryReading> {
     const readings = (): string[] => this.process.stderr().match(/(?<=^reading ).*\n/gm) ?? [];
     const { length } = readings();
     this.process.signal(signal);
     return JSON.parse(await eventually('a reading', () => readings()[length], { every: 5 }));
   }
+}
+
+/** Returns the requests that can get to a place. */
+function casesAt(place: Place): { readonly shape: Shape; readonly version: Version }[] {
+  return SHAPES.filter((shape) => place.accepts?.(shape) ?? true).flatMap((shape) =>
+    VERSIONS.filter((version) =>
+      [shape, place].every(({ only = version }) => only === version),
+    ).map((version) => ({ shape, version })),
+  );
+}
+
+async function checkingSignatures(t: TestContext): Promise<Setup> {
+  const issuer = await startIssuer();
+  t.after(() => issuer[Symbol.asyncDispose]());
+  // Sluice remembers valid tokens, but checks a forged one each time.
+  const forged = (await issuer.sign()).replace(/[^.]{8}(?=.{8}$)/, 'AAAAAAAA');
+  const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+  return {
+    config: { ...site(origin, { key: 'jwt:sub|ip', rate: '100000/1m' }), jwt: issuer.jwt },
+    fields: ['authorization', `Bearer ${forged}`],
+  };
+}
+
+async function askingRedis(t: TestContext, limit: object): Promise<Setup> {
+  const redis = await startRedis();
+  t.after(() => redis.stop());
+  const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+  return {
+    config: { ...site(origin, limit), redis: { url: redis.url, timeout: '10s' } },
+    stall: () => redis.freeze(),
+  };
+}
+
+/** Sends the requests of a setup to forward auth, with a path that grows when it is escaped. */
+async function inForwardAuth(setup: Setup): Promise<Setup> {
+  const port = await freePort();
+  const description = Object.entries({
+    'x-forwarded-method': 'GET',
+    'x-forwarded-host': 'a.example',
+    'x-forwarded-uri': `/${'\xff'.repeat(2_000)}`,
+    'x-forwarded-for': '192.168.100.200',
+  });
+  return {
+    ...setup,
+    port,
+    config: { ...setup.config, forwardAuth: { listen: `127.0.0.1:${port}` } },
+    fields: [...(setup.fields ?? []), ...description.flat()],
+    authority: 'localhost',
+  };
 }
 
 function haveEvents(clients: readonly RawClient[]): boolean {
