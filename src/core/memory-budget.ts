@@ -4,7 +4,7 @@ import { constrainedMemory } from 'node:process';
 import { getHeapStatistics } from 'node:v8';
 
 /** Memory of Node.js and the loaded code before the first request. */
-export const OWN_BYTES = 96 * 1024 ** 2;
+const OWN_BYTES = 96 * 1024 ** 2;
 /** Even in a tiny container, this share of the memory is divided. */
 const MIN_USABLE_SHARE = 1 / 8;
 

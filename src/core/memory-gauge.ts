@@ -3,7 +3,7 @@ import { memoryUsage } from 'node:process';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Clock } from './clock.ts';
-import { availableMemory, OWN_BYTES } from './memory-budget.ts';
+import { availableMemory } from './memory-budget.ts';
 
 /** Below this share, memory is plentiful. */
 export const PLENTIFUL_SHARE = 0.7;
@@ -20,6 +20,8 @@ const YOUNG_BYTES = 3 * 16 * 1024 ** 2;
 /** With up to this much memory, a semi-space has 1 MiB instead of 16 MiB, which is negligible. */
 const SMALL_MEMORY_BYTES = 512 * 1024 ** 2;
 
+/** The memory that Node.js needs outside of the heap and the buffers. */
+const NATIVE_BYTES = 64 * 1024 ** 2;
 /** This much of the resident memory is program code, which the system can drop and read again. */
 const CODE_BYTES = 32 * 1024 ** 2;
 /** Reading the resident memory takes system calls, so a result is used for this long. */
@@ -127,7 +129,7 @@ export function processMemory(clock: Pick<Clock, 'monotonic'>, processes: number
   const half = available / processes / 2;
   const youngBytes = available > SMALL_MEMORY_BYTES ? YOUNG_BYTES : 0;
   const maxHeapBytes = getHeapStatistics().heap_size_limit - youngBytes;
-  const maxTotalBytes = Math.max(2 * half - OWN_BYTES, half);
+  const maxTotalBytes = Math.max(2 * half - NATIVE_BYTES, half);
   let collector: NodeJS.GCFunction | undefined;
   let residentShare = 0;
   let residentReadAt = Number.NEGATIVE_INFINITY;

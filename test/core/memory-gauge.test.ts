@@ -19,7 +19,7 @@ test('buffers count until a collection has freed them', () => {
   };
   const before = totalShare();
   const buffers = [Buffer.alloc(80 * MIB)];
-  assert.ok(totalShare() > before + 0.4);
+  assert.ok(totalShare() > before + 0.3);
   buffers.pop();
   assert.ok(totalShare() < before + 0.1);
 });

@@ -59,7 +59,7 @@ it('sheds load after loading a large file, and then serves again', {
   };
   assert.equal(await statuses(), '404,200,200,200');
 
-  writeFileSync(`${file}.new`, paddedDatabase(110 * MIB));
+  writeFileSync(`${file}.new`, paddedDatabase(135 * MIB));
   renameSync(`${file}.new`, file);
   // An eviction may close the connection of a request, so each result is waited for.
   await eventually('refusals', async () => (await statuses()) === '503,503,200,200');
