@@ -1,5 +1,6 @@
 /** The chunked transfer coding of HTTP/1.1 (RFC 9112, 7.1). */
 import type { Buffer } from 'node:buffer';
+import { detached } from '../core/text/detached.ts';
 import { CR, CRLF, HEAD_END, hexValue, isBlank, isFieldChar, LF, SEMICOLON } from './characters.ts';
 import { parseFields } from './http1/http1-parser.ts';
 
@@ -52,6 +53,11 @@ export class ChunkDecoder {
     return this.#state === DONE;
   }
 
+  /** The bytes of framing that stay in memory between reads. */
+  get buffered(): number {
+    return this.#extensions.length + this.#trailerText.length;
+  }
+
   /**
    * Reads from `at`, passing data to `take`, until the end of the message or the input. Joins small
    * chunks, for which it overwrites input that it has read: otherwise, chunks of one byte would
@@ -80,6 +86,8 @@ export class ChunkDecoder {
       } else if (this.#state === TRAILERS) i = this.#readTrailers(bytes, i, end);
       else i = this.#framing(bytes.readUInt8(i)) ? i + 1 : -1;
     }
+    // Until it is copied, a string that was built with `+=` keeps an object for each character.
+    this.#extensions = detached(this.#extensions);
     if (to > from) take(bytes.subarray(from, to));
     return i;
   }

@@ -79,6 +79,8 @@ export const SHAPES: readonly Shape[] = [
 
 /** What a place changes about its requests. */
 export interface Additions {
+  /** The method of requests whose shape has none. */
+  readonly method?: string;
   readonly fields?: readonly string[];
   readonly authority?: string;
   /** The bytes that Sluice may send on an HTTP/2 stream. */
@@ -91,7 +93,7 @@ export interface Additions {
 
 /** Returns all that a client sends on a new connection, as Latin-1 text. */
 export function inputOf(version: Version, shape: Shape, additions: Additions): string {
-  const { method = 'GET', target = '/', body = '' } = shape;
+  const { method = additions.method ?? 'GET', target = '/', body = '' } = shape;
   const { authority = 'h' } = additions;
   const fields = [...(shape.fields ?? []), ...(additions.fields ?? [])];
   if (body !== '')

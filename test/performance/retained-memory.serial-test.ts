@@ -92,6 +92,19 @@ const PLACES: readonly Place[] = [
     accepts: ({ body }) => body !== undefined,
     start: async () => ({ config: site('http://127.0.0.1:9'), staysOpen: true }),
   },
+  ...Object.entries({
+    'a chunk extension': `1;${'a'.repeat(4_000)}`,
+    'a trailer': `0\r\na: ${'a'.repeat(16_000)}`,
+  }).map(([part, rest]) => ({
+    name: `while ${part} arrives`,
+    only: 'HTTP/1.1' as const,
+    accepts: ({ name }: Shape) => name === 'a plain request',
+    start: async (t: TestContext) => {
+      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const config = site(origin, { key: 'ip', rate: '100000/1m' });
+      return { config, method: 'POST', fields: ['transfer-encoding', 'chunked'], rest };
+    },
+  })),
   {
     name: 'until the upstream accepts its upgrade',
     only: 'HTTP/1.1',

@@ -7,6 +7,8 @@ import type { Clock } from '../../core/clock.ts';
 export const REQUEST_WORK = 50;
 /** Reading this many bytes of a header is one unit of work. */
 export const HEADER_BYTES_PER_UNIT = 64;
+/** The framing of a chunked body is read byte by byte, and can be nearly all of the body. */
+export const FRAMING_BYTES_PER_UNIT = 32;
 /** A request target is also split into segments, and normalized for routes and limits. */
 const TARGET_BYTES_PER_UNIT = 32;
 /** Bytes outside ASCII are escaped one by one. Honest clients rarely send them in a target. */

@@ -24,6 +24,11 @@ export class BodyDecoder {
     return this.#chunks === undefined ? this.#left === 0 : this.#chunks.done;
   }
 
+  /** The bytes of framing that stay in memory between reads. */
+  get buffered(): number {
+    return this.#chunks?.buffered ?? 0;
+  }
+
   /** Names and values, alternating. The list is complete once the body is. */
   get trailers(): readonly string[] {
     return this.#chunks?.trailers ?? NO_TRAILERS;

@@ -19,7 +19,7 @@ import type {
 } from '../connections/client-connection.ts';
 import { readDirectly } from '../connections/direct-reads.ts';
 import { parseProxyHeader } from '../connections/proxy-protocol.ts';
-import { headerWork, REQUEST_WORK } from '../connections/read-turns.ts';
+import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../connections/read-turns.ts';
 import type { BodySource } from '../http-message.ts';
 import { ClientRequest, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
@@ -118,6 +118,7 @@ export class Http1ServerConnection
     // The rest of a read keeps all of its buffer.
     return (
       (this.#input?.buffer.byteLength ?? 0) +
+      (this.#body?.buffered ?? 0) +
       (this.#user?.buffered ?? 0) +
       readableLength +
       writableLength
@@ -283,7 +284,7 @@ export class Http1ServerConnection
     }
   }
 
-  /** Returns whether a request may begin now. If not, reading continues in a later turn. */
+  /** Returns whether input may be parsed now. If not, reading continues in a later turn. */
   #takeTurn(): boolean {
     const { client } = this;
     if (client.awaitsTurn) return false;
@@ -410,10 +411,16 @@ export class Http1ServerConnection
     const body = this.#body;
     assert(body !== undefined, 'an incomplete request has no decoder');
     if (!request.isFlowing) return false;
+    if (request.framing === 'chunked' && !this.#takeTurn()) return false;
 
     // The consumer may close the connection.
     this.#input = undefined;
+    const receivedBefore = request.received;
     const used = body.decode(bytes, this.#take);
+    const framingBytes = (used === -1 ? bytes.length : used) - (request.received - receivedBefore);
+    if (framingBytes > 0)
+      this.#owner.turns.charge(this.client.address, framingBytes / FRAMING_BYTES_PER_UNIT);
+
     if (used === -1) {
       this.#break(HTTP_ERRORS.malformed);
       return false;

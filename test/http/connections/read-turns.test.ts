@@ -4,12 +4,14 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { ERROR } from '../../../src/http/http2/frames.ts';
+import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import type { GatewayOptions } from '../../proxy/helpers.ts';
 import {
   DENIED,
   limitSet,
   RawClient,
   startGateway,
+  startUpstream,
   stoppedClock,
   until,
 } from '../../proxy/helpers.ts';
@@ -53,8 +55,8 @@ function http1(path: string): string {
 }
 
 /**
- * Starts a gateway that denies all requests, but never decides on a POST. After `holdTurn`, only
- * the test ends turns and runs timers, so everything that clients send arrives in one turn.
+ * Starts a gateway that allows a PUT, never decides on a POST, and denies all other requests. After
+ * `holdTurn`, only the test ends turns and runs timers, so all input arrives in one turn.
  */
 async function start(t: TestContext, options: GatewayOptions = {}) {
   const { clock: stopped, skip } = stoppedClock();
@@ -80,6 +82,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   const limits = limitSet(({ method, path }) => {
     if (path === '/visitor') visits++;
     else begun.push(path);
+    if (method === 'PUT') return UNLIMITED;
     return method === 'POST' ? new Promise(() => {}) : DENIED;
   });
   const running = await startGateway(t, { clock, limits, ...options });
@@ -218,6 +221,30 @@ describe('one address begins a bounded number of requests in a turn', () => {
     target.runFreely();
     await until(() => refused() === 300, 'all refusals');
   });
+});
+
+test('bodies in tiny chunks use up the turn of their address, and arrive later', async (t) => {
+  const { origin } = await startUpstream(t, (request, response) => {
+    let bytes = 0;
+    request.on('data', (chunk) => (bytes += chunk.length));
+    request.on('end', () => response.end(`${bytes} bytes`));
+  });
+  const target = await startBehindProxy(t, { servers: [origin] });
+  const clients = await Promise.all(ids(30).map(() => target.open()));
+  const neighbor = await target.open();
+  for (const client of clients)
+    client.send('PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
+  await until(() => target.begun.length === clients.length, 'the headers');
+
+  target.holdTurn();
+  for (const client of clients) client.send(`${'1\r\nx\r\n'.repeat(8_000)}0\r\n\r\n`);
+  await target.visit();
+  neighbor.send(http1('/neighbor'));
+  await target.visit();
+
+  assert.ok(!target.begun.includes('/neighbor'));
+  target.runFreely();
+  for (const client of clients) await client.until((text) => text.endsWith('8000 bytes'));
 });
 
 test('the requests of a load balancer still fill a batch to Redis in each turn', async (t) => {

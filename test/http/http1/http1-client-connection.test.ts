@@ -332,6 +332,29 @@ describe('a response', () => {
   });
 });
 
+test('a body in single bytes pauses after a few parts, and then continues', async (t) => {
+  let received = '';
+  const { origin } = await startRawUpstream(t, (socket) =>
+    socket.on('data', (data) => (received += data)),
+  );
+  const pool = poolOf(origin);
+  t.after(() => pool.close());
+  const length = 1_000;
+  let written = 0;
+  const write = (): void => {
+    let hasRoom = true;
+    for (; hasRoom && written < length; written++) hasRoom = call.write(Buffer.from('x'));
+  };
+  const { call } = send(pool, { method: 'POST', streaming: true, length }, undefined, write);
+  await until(() => received !== '', 'the header');
+
+  write();
+
+  assert.ok(written < 100, `${written} parts wait in the socket`);
+  assert.ok(call.buffered > 100 * written, `they count as ${call.buffered} bytes`);
+  await until(() => received.endsWith('x'.repeat(length)), 'the whole body');
+});
+
 test('a call that has ended does not affect the next request on its connection', async (t) => {
   const { origin } = await startRawUpstream(
     t,
@@ -481,6 +504,7 @@ function send(
   pool: ConnectionPool,
   request: Partial<UpstreamRequest> = {},
   failed?: () => void,
+  onDrain = (): void => {},
 ): { call: UpstreamCall; transcript: Promise<string> } {
   const { promise, resolve } = Promise.withResolvers<string>();
   const events: string[] = [];
@@ -500,7 +524,7 @@ function send(
       socket.destroy();
       resolve('upgraded');
     },
-    onDrain: () => {},
+    onDrain,
     onFailure: ({ cause }) => {
       failed?.();
       resolve(cause);
