@@ -53,7 +53,7 @@ export interface MemoryReading {
 export class MemoryGauge {
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #memory: ProcessMemory;
-  /** For each kind of memory that is nearly full even without clients, the share that it has. */
+  /** The share that each kind of memory has without clients, until that kind is plentiful. */
   readonly #baselines = new Map<number, number>();
   /** The lowest share since the last collection. */
   #liveShare = 0;
@@ -119,8 +119,9 @@ export class MemoryGauge {
  * Returns the memory of this process, which has three kinds: the heap, the heap together with the
  * buffers, and the resident memory.
  *
- * Only the resident memory shows TLS sessions, and what the allocator keeps of freed buffers. Since
- * shedding cannot free the latter, only the upper half of the resident memory counts.
+ * Only the resident memory shows TLS sessions. It also includes freed buffers that the allocator
+ * keeps, which shedding cannot release. Its share therefore rises late: it is 0 when the process
+ * uses half of its memory, and 1 when it uses all of it.
  *
  * @param processes the number of processes that share the container or machine
  */

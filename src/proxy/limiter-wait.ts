@@ -33,7 +33,7 @@ export class LimiterWait {
    * Runs `step` when the caller is known. It also runs for an abandoned request, which is kept
    * until then, because limits read it to charge the address of its client.
    */
-  forCaller<Result>(
+  afterIdentification<Result>(
     caller: Promise<Caller>,
     step: (caller: Caller) => Result | Promise<Result>,
   ): Promise<Result> {
@@ -52,7 +52,7 @@ export class LimiterWait {
    *
    * @param onUnwanted gets the result in that case. It must not refer to the request.
    */
-  forResult<Result>(
+  unlessAbandoned<Result>(
     waited: Promise<Result>,
     onUnwanted?: (result: Result) => void,
   ): Promise<Result> {

@@ -15,7 +15,7 @@ const EXHAUSTED_SHARE = 0.84;
  * shrinks with the room that is left, so that requests of 200 kB fill less than half of that room,
  * even in a heap of 128 MiB.
  */
-const MAX_UNMEASURED_REQUESTS = 256;
+const REQUESTS_PER_FREE_SHARE = 256;
 /** Even in full memory, this many requests pass between two measurements. */
 const MIN_UNMEASURED_REQUESTS = 32;
 /** The share of the clients' memory that is evicted if exhausted memory still grows. */
@@ -94,8 +94,8 @@ export class LoadShedder {
   /**
    * Returns whether a new request has to be refused, and counts the refusal.
    *
-   * @param client the counted address of its client. Without it, the request is refused only while
-   *   the requests of all clients are
+   * @param client the counted address of its client. Without an address, the request is refused
+   *   only if memory is exhausted, or if the current step allows no requests.
    */
   refuses(client: string | undefined): boolean {
     const isRefused = this.#isExhausted || !this.#tryBegin(client);
@@ -111,7 +111,7 @@ export class LoadShedder {
     const { share, isExact } = gauge.read(isStepOver);
     this.#requestsUntilMeasurement = Math.max(
       MIN_UNMEASURED_REQUESTS,
-      Math.floor(MAX_UNMEASURED_REQUESTS * (EXHAUSTED_SHARE - share)),
+      Math.floor(REQUESTS_PER_FREE_SHARE * (EXHAUSTED_SHARE - share)),
     );
     this.#isExhausted = share > EXHAUSTED_SHARE;
     if (share < PLENTIFUL_SHARE) this.#shedding = undefined;
