@@ -10,7 +10,6 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { FRAMES, frame, headers, PREFACE } from '../../http/http2/raw-client.ts';
-import { eventually } from '../../support/eventually.ts';
 import type { Gateway } from '../../support/gateway-process.ts';
 import { startGateway } from '../../support/gateway-process.ts';
 import { request } from '../../support/http.ts';
@@ -198,10 +197,7 @@ describe('with all memory for clients in use', { skip: noMemoryLimit ?? false },
       await using upstream = await startUpstream();
       await using gateway = await startGateway({ config: configOf(upstream), memory, env });
       const [sockets] = await Promise.all([fill(gateway), makeUpKeys(gateway, counters)]);
-      const status = async (): Promise<number> => (await request({ port: gateway.port })).status;
-      // In a small container, full counters and connections together cause seconds of shedding.
-      if (mebibytes < 512) await eventually('a response', async () => (await status()) === 204);
-      else assert.equal(await status(), 204);
+      assert.equal((await request({ port: gateway.port })).status, 204);
       assert.ok(
         (await metric(gateway.adminUrl, /^sluice_connections_closed_total\{reason="memory"\}/)) > 0,
       );
