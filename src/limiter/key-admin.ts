@@ -72,7 +72,7 @@ export type KeyCounterView = QuotaView | UsedView;
 
 /** A counter of a key whose plan is certain. */
 export interface QuotaView extends CounterView {
-  /** A description such as `100/1m sliding-window, 36 buckets`. */
+  /** A description such as `100/1m sliding-window`. */
   readonly policy: string;
   readonly limit: number;
 }

@@ -14,7 +14,6 @@ import type { Period } from '../core/calendar.ts';
 import { periodAt } from '../core/calendar.ts';
 import type { Clock } from '../core/clock.ts';
 import { withMoneyRate } from '../core/money.ts';
-import { isReplicated } from '../core/sharings.ts';
 import type { Priority } from '../core/types.ts';
 import { hashLong } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
@@ -51,7 +50,7 @@ export interface PlannedRate {
   /** The name of a counter consists of this prefix and the ID of the key. */
   readonly counterPrefix: string;
   readonly item: PolicyItem;
-  /** A text for operators, such as `100/1m sliding-window, 36 buckets`. */
+  /** A text for operators, such as `100/1m sliding-window`. */
   readonly description: string;
 }
 
@@ -193,7 +192,7 @@ export function internalRate(
 }
 
 function plannedRate(
-  { name, sharing }: LimitConfig,
+  { name }: LimitConfig,
   policy: Policy,
   item: PolicyItem,
   { prefix, label }: (typeof COUNTED)[keyof typeof COUNTED],
@@ -201,7 +200,7 @@ function plannedRate(
   const algorithm = algorithmOf(policy);
   // Names of counters are printable ASCII without spaces, and `:` separates their parts.
   const limit = hashLong(escapeValue(name).replaceAll(':', '%3A'));
-  const description = algorithm.describe(policy, isReplicated(sharing));
+  const description = algorithm.describe(policy);
   return {
     policy,
     capacity: algorithm.capacity(policy),

@@ -28,7 +28,6 @@ const BASE = {
   reserve: 'auto',
   allowUnmetered: undefined,
   charge: undefined,
-  buckets: 36,
   burst: undefined,
   max: 1,
   permitTtlMs: 30_000,

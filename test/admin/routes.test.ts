@@ -57,7 +57,7 @@ describe('limits', () => {
 
 describe('a key', () => {
   const counter = {
-    policy: '100/1m sliding-window, 36 buckets',
+    policy: '100/1m sliding-window',
     limit: 100,
     remaining: 37,
     resetMs: 1500,
@@ -166,7 +166,7 @@ describe('explain', () => {
               key: 'abc',
               cost: 1,
               override: undefined,
-              policies: ['100/1m sliding-window, 36 buckets'],
+              policies: ['100/1m sliding-window'],
               sharing: 'redis',
               mode: 'enforce',
               onFailure: 'local',

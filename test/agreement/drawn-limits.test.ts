@@ -8,7 +8,7 @@ import { NOT_DRAWN } from './drawn-limits.ts';
 import { drawnSettings } from './scenarios.ts';
 
 /** The sample is fixed, because a rare setting may be absent from a random one. */
-const SAMPLE = { numRuns: 150, seed: 1, unbiased: true };
+const SAMPLE = { numRuns: 300, seed: 1, unbiased: true };
 
 /** Lists the settings below `setting` that none of the written values has, such as `ban.after`. */
 function unusedIn(setting: Setting, written: readonly unknown[], prefix = ''): string[] {

@@ -73,7 +73,6 @@ const DRAWN = {
   match: sometimes(15, ...CONDITIONS),
   except: sometimes(15, ...CONDITIONS),
   algorithm: sometimes(45, 'fixed-window', 'token-bucket'),
-  buckets: sometimes(15, 12, 60),
   burst: sometimes(40, 1, 4),
   sharing: sometimes(30, 'redis'),
   onFailure: sometimes(60, 'allow', 'deny'),

@@ -96,22 +96,25 @@ describe('the documented bounds are tight', () => {
     }
   });
 
-  it('sliding-window: constant demand gets (buckets − 1) / buckets of the quota', () => {
-    for (const buckets of [2, 12, 36]) {
-      const policy = {
-        algorithm: 'sliding-window',
-        limit: 10,
-        windowMs: 1_000 * (buckets - 1),
-        buckets,
-      } as const;
-      const seconds = 100 * buckets;
-      const log = chargesOf(
-        drain(
-          policy,
-          Array.from({ length: seconds }, (_, i) => start + i * 1_000),
-        ),
-      );
-      assert.equal(unitsIn(log, start, start + seconds * 1_000), 100 * policy.limit);
+  it('sliding-window: constant demand gets the whole limit in every window', () => {
+    for (const windowMs of [1, 2, 7, 36, 100]) {
+      const policy = { algorithm: 'sliding-window', limit: 10, windowMs } as const;
+      const times = Array.from({ length: 10 * windowMs }, (_, i) => start + i);
+      const log = chargesOf(drain(policy, times));
+      assert.equal(unitsIn(log, start, start + 10 * windowMs), 10 * policy.limit);
     }
+  });
+
+  it('sliding-window: a limit of 37 is the first that can count an expired unit', () => {
+    const lastIsAllowed = (limit: number): boolean => {
+      const policy = { algorithm: 'sliding-window', limit, windowMs: 3_500 } as const;
+      const log = chargesOf([
+        { op: 'check', policy, now: start, cost: 1 },
+        { op: 'check', policy, now: start + 1, cost: 1 },
+        { op: 'check', policy, now: start + 3_500, cost: limit - 1 },
+      ]);
+      return log.length === 3;
+    };
+    assert.deepEqual([36, 37].map(lastIsAllowed), [true, false]);
   });
 });

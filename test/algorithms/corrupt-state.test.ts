@@ -11,13 +11,13 @@ const NOW = 1_700_000_000_500;
 const POLICIES: readonly WindowedPolicy[] = [
   { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 },
   { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 10 },
-  { algorithm: 'sliding-window', limit: 10, windowMs: 1_000, buckets: 5 },
+  { algorithm: 'sliding-window', limit: 10, windowMs: 1_000 },
 ];
 
 const digits = fc.stringMatching(/^[0-9]{0,25}$/);
 const almost = fc
   .tuple(
-    fc.constantFrom('f', 's', 't', 'x', ''),
+    fc.constantFrom('f', 'l', 't', 'x', ''),
     fc.constantFrom(':', ',', '.', ''),
     digits,
     digits,
@@ -89,9 +89,9 @@ describe('a corrupt value in Redis', () => {
         '{"index":1}',
         '[1,2]',
         'nil',
-        's',
-        's'.repeat(14),
-        's'.repeat(16),
+        'l',
+        'l'.repeat(14),
+        'l'.repeat(16),
       ])
       .concat([`f:${whole}:1`, `f:1:${whole}`])
       .concat([`t:${whole}:1`, `t:1:${whole}`, `t:${'9'.repeat(400)}:1`]);

@@ -11,7 +11,7 @@ import { unitsIn } from './support/charges.ts';
 /**
  * Whether the definition allows `cost`, computed from the exact log of all charges with arbitrary
  * precision. A cost of 0 needs a unit, too. Returns undefined for algorithms without a definition
- * here.
+ * here: exact-log.test.ts has that of the sliding window.
  */
 function definitionAllows(
   policy: WindowedPolicy,
@@ -25,11 +25,6 @@ function definitionAllows(
   switch (policy.algorithm) {
     case 'fixed-window':
       return unitsIn(log, begins, begins + bucketMs) + cost <= policy.limit;
-    case 'sliding-window':
-      return (
-        unitsIn(log, begins - (policy.buckets - 1) * bucketMs, begins + bucketMs) + cost <=
-        policy.limit
-      );
     case 'token-bucket': {
       // No interval that ends now may contain more than the burst and the units refilled during it.
       if (cost > policy.burst) return false;
@@ -79,7 +74,7 @@ describe('each algorithm matches its definition', () => {
     );
   });
 
-  it('sliding-window: only charges in the last `buckets` buckets cause denials', () => {
+  it('sliding-window: only charges of the last window and one bucket cause denials', () => {
     fc.assert(
       fc.property(orderlyHistory(['check']), (steps) => {
         const log: Charge[] = [];
@@ -88,7 +83,7 @@ describe('each algorithm matches its definition', () => {
           if (op !== 'check' || !('cost' in rest) || policy.algorithm !== 'sliding-window')
             continue;
           const decision = algorithmOf(policy).decide(policy, state, rest.cost, now);
-          const recent = unitsIn(log, now - policy.buckets * bucketMsOf(policy) + 1, now + 1);
+          const recent = unitsIn(log, now - policy.windowMs - bucketMsOf(policy) + 2, now + 1);
           if (recent + Math.max(1, rest.cost) <= policy.limit)
             assert.ok(decision.allowed, `${recent} + ${rest.cost} denied`);
           if (!decision.allowed) continue;
@@ -114,9 +109,7 @@ describe('each algorithm matches its definition', () => {
     );
     const policies = fc.constantFrom<WindowedPolicy>(
       { algorithm: 'fixed-window', limit: 1_000, windowMs },
-      ...[2, 3, 36].map(
-        (buckets) => ({ algorithm: 'sliding-window', limit: 1_000, windowMs, buckets }) as const,
-      ),
+      { algorithm: 'sliding-window', limit: 1_000, windowMs },
     );
     fc.assert(
       fc.property(policies, requests, (policy, all) => {
@@ -137,13 +130,11 @@ describe('each algorithm matches its definition', () => {
         }
         assert.ok(state);
         const log = [...charged.values()];
-        const older = olderBucketsMs(policy);
-        for (let now = windowMs; now < 3 * windowMs; now += 7) {
-          const begins = Math.floor(now / bucketMsOf(policy)) * bucketMsOf(policy);
-          assert.equal(
-            algorithm.used(policy, state, now),
-            unitsIn(log, begins - older, Number.POSITIVE_INFINITY),
-          );
+        for (let now = windowMs - 1; now < 3 * windowMs; now += 7) {
+          const [earliest, latest] = startsOfCount(policy, now);
+          const used = algorithm.used(policy, state, now);
+          assert.ok(used >= unitsIn(log, latest, Number.POSITIVE_INFINITY), `too few at ${now}`);
+          assert.ok(used <= unitsIn(log, earliest, Number.POSITIVE_INFINITY), `too many at ${now}`);
         }
       }),
       { numRuns: randomRuns(3_000) },
@@ -151,7 +142,10 @@ describe('each algorithm matches its definition', () => {
   });
 });
 
-/** Returns the length of the buckets before the current bucket that still count. */
-function olderBucketsMs(policy: WindowedPolicy): number {
-  return policy.algorithm === 'sliding-window' ? (policy.buckets - 1) * bucketMsOf(policy) : 0;
+/** Returns the time from which charges may count at `now`, and the time from which they must. */
+function startsOfCount(policy: WindowedPolicy, now: number): [number, number] {
+  const startOfBucket = (time: number): number => time - (time % bucketMsOf(policy));
+  if (policy.algorithm !== 'sliding-window') return [startOfBucket(now), startOfBucket(now)];
+  const startOfWindow = now - policy.windowMs + 1;
+  return [startOfBucket(startOfWindow), startOfWindow];
 }

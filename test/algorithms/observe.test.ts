@@ -6,7 +6,7 @@ import { algorithmOf } from '../../src/algorithms/registry.ts';
 import { seededRandom } from '../../src/core/random.ts';
 
 const POLICIES: readonly WindowedPolicy[] = [
-  { algorithm: 'sliding-window', limit: 20, windowMs: 1_000, buckets: 12 },
+  { algorithm: 'sliding-window', limit: 20, windowMs: 1_000 },
   { algorithm: 'fixed-window', limit: 20, windowMs: 1_000 },
   { algorithm: 'token-bucket', limit: 20, windowMs: 1_000, burst: 30 },
 ];
@@ -44,15 +44,8 @@ it('a sliding window that another instance has charged expires as in the store',
   const [policy = POLICIES[0] as WindowedPolicy] = POLICIES;
   const algorithm = algorithmOf(policy);
   const now = 1_700_000_000_000;
-  const length = Math.ceil(policy.windowMs / 11);
-  const bucket = Math.ceil(now / length) * length;
-  // At the start of the next bucket, the reset is reported as one window, although it is up to 1 ms
-  // earlier.
-  for (const [chargedAt, deniedAt] of [
-    [now, now + 700],
-    [bucket - 1, bucket],
-  ] as const) {
-    const { next } = algorithm.decide(policy, undefined, 20, chargedAt);
+  for (const deniedAt of [now, now + 1, now + 700, now + 999]) {
+    const { next } = algorithm.decide(policy, undefined, 20, now);
     const denial = algorithm.decide(policy, next, 1, deniedAt);
     const observed = algorithm.observe(
       policy,
@@ -67,6 +60,30 @@ it('a sliding window that another instance has charged expires as in the store',
         (state) => algorithm.decide(policy, state, 0, at).remaining,
       );
       assert.equal(known, stored);
+    }
+  }
+});
+
+it('an observed sliding window whose charges share entries expires as in the store', () => {
+  const policy = { algorithm: 'sliding-window', limit: 200, windowMs: 1_000 } as const;
+  const algorithm = algorithmOf(policy);
+  for (let seed = 0; seed < 100; seed++) {
+    const random = seededRandom(seed);
+    let now = 1_700_000_000_000;
+    let stored: WindowedState | undefined;
+    let observed: WindowedState | undefined;
+    for (let i = 0; i < 400; i++) {
+      now += random.below(random.below(50) === 0 ? 700 : 15);
+      const decision = algorithm.decide(policy, stored, 1 + random.below(5), now);
+      if (decision.allowed) stored = decision.next;
+      assert.ok(stored);
+      const { allowed, remaining, resetMs } = decision;
+      observed = algorithm.observe(policy, observed, remaining, resetMs, now, allowed);
+      assert.equal(algorithm.used(policy, observed, now), policy.limit - remaining);
+
+      const later = now + random.below(1_100);
+      const error = algorithm.used(policy, observed, later) - algorithm.used(policy, stored, later);
+      assert.equal(error, 0, `seed ${seed}, step ${i}`);
     }
   }
 });

@@ -9,9 +9,9 @@ import { policyOf, WINDOWED } from './support/arbitraries.ts';
 
 type Kind = (typeof WINDOWED)[number];
 
-function isRedundant(loose: Rate, strict: Rate, kind: Kind, buckets: number): boolean {
-  const policy = policyOf(kind, loose, { buckets });
-  return algorithmOf(policy).isRedundant(policy, policyOf(kind, strict, { buckets }));
+function isRedundant(loose: Rate, strict: Rate, kind: Kind): boolean {
+  const policy = policyOf(kind, loose);
+  return algorithmOf(policy).isRedundant(policy, policyOf(kind, strict));
 }
 
 /** One counter. `check` decides without charging; `charge` applies the last decision. */
@@ -64,28 +64,22 @@ for (const kind of WINDOWED) {
   test(`${kind}: a redundant rate never denies what the stricter one allows`, () => {
     let found = 0;
     fc.assert(
-      fc.property(
-        pair,
-        fc.integer({ min: 2, max: 5 }),
-        fc.nat(500),
-        steps,
-        ({ strict, loose }, buckets, start, gaps) => {
-          if (strict.windowMs < buckets - 1 || !isRedundant(loose, strict, kind, buckets)) return;
-          found++;
-          const first = counter(policyOf(kind, strict, { buckets }));
-          const second = counter(policyOf(kind, loose, { buckets }));
-          let now = start;
-          for (const gap of gaps) {
-            now += gap;
-            const isAllowed = first.check(now);
-            const isAllowedByLoose = second.check(now);
-            if (!isAllowed) continue;
-            assert.ok(isAllowedByLoose, `denied at ${now}`);
-            first.charge();
-            second.charge();
-          }
-        },
-      ),
+      fc.property(pair, fc.nat(500), steps, ({ strict, loose }, start, gaps) => {
+        if (!isRedundant(loose, strict, kind)) return;
+        found++;
+        const first = counter(policyOf(kind, strict));
+        const second = counter(policyOf(kind, loose));
+        let now = start;
+        for (const gap of gaps) {
+          now += gap;
+          const isAllowed = first.check(now);
+          const isAllowedByLoose = second.check(now);
+          if (!isAllowed) continue;
+          assert.ok(isAllowedByLoose, `denied at ${now}`);
+          first.charge();
+          second.charge();
+        }
+      }),
       { numRuns: randomRuns(3_000) },
     );
     assert.ok(found > randomRuns(200), `only ${found} pairs were redundant, too few for this test`);
@@ -93,15 +87,15 @@ for (const kind of WINDOWED) {
 
   test(`${kind}: a rate that can deny requests on its own is not redundant`, () => {
     assert.equal(
-      isRedundant({ count: 1000, windowMs: 3_600_000 }, { count: 10, windowMs: 1_000 }, kind, 2),
+      isRedundant({ count: 1000, windowMs: 3_600_000 }, { count: 10, windowMs: 1_000 }, kind),
       false,
     );
     assert.equal(
-      isRedundant({ count: 10, windowMs: 1_000 }, { count: 1000, windowMs: 3_600_000 }, kind, 2),
+      isRedundant({ count: 10, windowMs: 1_000 }, { count: 1000, windowMs: 3_600_000 }, kind),
       false,
     );
     assert.equal(
-      isRedundant({ count: 5000, windowMs: 3_600_000 }, { count: 300, windowMs: 60_000 }, kind, 6),
+      isRedundant({ count: 5000, windowMs: 3_600_000 }, { count: 300, windowMs: 60_000 }, kind),
       false,
     );
   });
@@ -110,7 +104,7 @@ for (const kind of WINDOWED) {
 test('every algorithm detects an obvious case', () => {
   for (const kind of WINDOWED) {
     assert.equal(
-      isRedundant({ count: 100_000, windowMs: 60_000 }, { count: 10, windowMs: 1_000 }, kind, 2),
+      isRedundant({ count: 100_000, windowMs: 60_000 }, { count: 10, windowMs: 1_000 }, kind),
       true,
       kind,
     );
@@ -120,8 +114,19 @@ test('every algorithm detects an obvious case', () => {
 test('a rate that a stricter rate just reaches is redundant in fixed, not sliding windows', () => {
   const loose = { count: 600, windowMs: 60_000 };
   const strict = { count: 10, windowMs: 1_000 };
-  assert.equal(isRedundant(loose, strict, 'fixed-window', 2), true);
-  assert.equal(isRedundant({ ...loose, count: 599 }, strict, 'fixed-window', 2), false);
-  assert.equal(isRedundant(loose, strict, 'token-bucket', 2), true);
-  assert.equal(isRedundant(loose, strict, 'sliding-window', 2), false);
+  assert.equal(isRedundant(loose, strict, 'fixed-window'), true);
+  assert.equal(isRedundant({ ...loose, count: 599 }, strict, 'fixed-window'), false);
+  assert.equal(isRedundant(loose, strict, 'token-bucket'), true);
+  assert.equal(isRedundant(loose, strict, 'sliding-window'), false);
+});
+
+test('a sliding window can deny on its own what a stricter rate just reaches', () => {
+  const strict = counter(policyOf('sliding-window', { count: 10, windowMs: 1_000 }));
+  const loose = counter(policyOf('sliding-window', { count: 600, windowMs: 60_000 }));
+  for (let now = 0; now < 60_000; now += 100) {
+    assert.ok(strict.check(now) && loose.check(now));
+    strict.charge();
+    loose.charge();
+  }
+  assert.deepEqual([strict.check(60_000), loose.check(60_000)], [true, false]);
 });

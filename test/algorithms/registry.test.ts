@@ -7,7 +7,6 @@ import { configJsonSchema } from '../../src/config/schema.ts';
 test('every algorithm has its own code in Lua and its own counter names', () => {
   const numbers = {
     rates: [{ count: 1, windowMs: 60_000 }],
-    buckets: 12,
     burst: 1,
     max: 1,
     permitTtlMs: 1_000,

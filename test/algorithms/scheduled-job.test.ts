@@ -10,7 +10,7 @@ const MIDNIGHT = Date.UTC(2026, 0, 1);
 
 /** The rate `1000/1d` with the defaults of each algorithm. */
 const RATE = { limit: 1000, windowMs: DAY_MS };
-const SLIDING_WINDOW: WindowedPolicy = { algorithm: 'sliding-window', ...RATE, buckets: 36 };
+const SLIDING_WINDOW: WindowedPolicy = { algorithm: 'sliding-window', ...RATE };
 const FIXED_WINDOW: WindowedPolicy = { algorithm: 'fixed-window', ...RATE };
 const TOKEN_BUCKET: WindowedPolicy = { algorithm: 'token-bucket', ...RATE, burst: RATE.limit };
 
@@ -37,20 +37,23 @@ function nightlyJob(count: number): number[] {
 }
 
 describe('a nightly job under 1000/1d', () => {
-  it('is denied by a sliding window only if it uses more than half of the limit', () => {
-    assert.equal(countDenials(SLIDING_WINDOW, nightlyJob(500)), 0);
-    assert.ok(countDenials(SLIDING_WINDOW, nightlyJob(800)) > 0);
+  it('is not denied by a sliding window if it uses up to 97% of the limit', () => {
+    for (const count of [500, 800, 970]) {
+      assert.equal(countDenials(SLIDING_WINDOW, nightlyJob(count)), 0, `${count} requests`);
+    }
   });
 
-  it('counts in a sliding window for up to 41 minutes longer than a day', () => {
+  it('is denied by a sliding window if it starts earlier than the day before', () => {
+    const times = [...run(MIDNIGHT, 800), ...run(MIDNIGHT + DAY_MS - 5 * MINUTE_MS, 800)];
+    assert.equal(countDenials(SLIDING_WINDOW, times), 600);
+  });
+
+  it('counts in a sliding window for exactly one day', () => {
     const algorithm = algorithmOf(SLIDING_WINDOW);
-    let longestMs = 0;
     for (let now = MIDNIGHT; now < MIDNIGHT + 60 * MINUTE_MS; now += 1000) {
       const { next } = algorithm.decide(SLIDING_WINDOW, undefined, RATE.limit, now);
-      const { retryAfterMs } = algorithm.decide(SLIDING_WINDOW, next, 1, now);
-      longestMs = Math.max(longestMs, retryAfterMs);
+      assert.equal(algorithm.decide(SLIDING_WINDOW, next, 1, now).retryAfterMs, DAY_MS);
     }
-    assert.equal(Math.round((longestMs - DAY_MS) / MINUTE_MS), 41);
   });
 
   for (const policy of [FIXED_WINDOW, TOKEN_BUCKET]) {

@@ -21,13 +21,11 @@ const MINUTE: SlidingWindowPolicy = {
   algorithm: 'sliding-window',
   limit: 100,
   windowMs: 60_000,
-  buckets: 36,
 };
 const LONGER: SlidingWindowPolicy = {
   algorithm: 'sliding-window',
   limit: 200,
   windowMs: 180_000,
-  buckets: 12,
 };
 /** The bucket length of MINUTE. */
 const BUCKET_MS = 1_715;
@@ -252,12 +250,9 @@ describe('a sliding window', () => {
     const now = 1_700_000_000_000;
     const byte = (): number => Math.floor(random.next() * 256);
     for (let i = 0; i < randomRuns(2_000); i++) {
-      const value = Buffer.from(
-        Array.from({ length: [15, 20, 40, 100, byte()][i % 5] ?? 0 }, byte),
-      );
-      if (i % 3 > 0) value.write('s');
-      if (i % 3 > 1 && value.length > 7)
-        value.writeUIntBE(Math.floor(now / BUCKET_MS) - (i % 50), 1, 6);
+      const value = Buffer.from(Array.from({ length: [15, 21, 39, 99, byte()][i % 5] ?? 0 }, byte));
+      if (i % 3 > 0) value.write('l');
+      if (i % 3 > 1 && value.length >= 11) value.writeUIntBE(now - (i % 50) * BUCKET_MS, 5, 6);
       void redis.set('corrupt', value);
       if (i % 100 === 0) void redis.multi().del('corrupt').zadd('corrupt', 1, 'member').exec();
       const check: Check = {

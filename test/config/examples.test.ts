@@ -152,7 +152,6 @@ test('a file with many settings loads with all its values', () => {
     response: undefined,
     algorithm: 'sliding-window',
     rates: [{ count: 100, windowMs: 60_000 }],
-    buckets: 36,
     burst: undefined,
     max: 1,
     permitTtlMs: 30_000,

@@ -15,14 +15,12 @@ import { ENDLESS_MS } from '../support/endless-window.ts';
 // test.
 const NUMBERS = {
   rates: [{ count: 5, windowMs: ENDLESS_MS }],
-  buckets: 13,
   burst: undefined,
   max: 2,
   permitTtlMs: 30_000,
 };
 /** One for each algorithm with a counter. */
 export const WINDOWED: readonly Policy[] = [
-  { algorithm: 'sliding-window', limit: 5, windowMs: ENDLESS_MS, buckets: 2 },
   ...ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
     ALGORITHMS[name].policies(NUMBERS),
   ).filter((policy) => 'windowMs' in policy),
@@ -33,7 +31,6 @@ const SINGLE_UNIT: Policy = {
   algorithm: 'sliding-window',
   limit: 1,
   windowMs: ENDLESS_MS,
-  buckets: 2,
 };
 const CONCURRENCY: Policy = { algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 };
 
@@ -99,8 +96,7 @@ export function strategyConformance(
     };
 
     for (const policy of WINDOWED) {
-      const buckets = policy.algorithm === 'sliding-window' ? ` of ${policy.buckets} buckets` : '';
-      const label = `${policy.algorithm}${buckets}`;
+      const label = policy.algorithm;
 
       it(`${label}: allows exactly the limit, then returns a retry time`, async () => {
         const c = check(policy);
@@ -282,7 +278,6 @@ export function strategyConformance(
         algorithm: 'sliding-window',
         limit: 100,
         windowMs: ENDLESS_MS,
-        buckets: 2,
       };
       const c = check(policy);
       const decisions = await Promise.all(Array.from({ length: 400 }, () => send(c)));
@@ -292,7 +287,7 @@ export function strategyConformance(
 
     it('returns no units of others after a guess near the largest sliding window', async () => {
       const limit = 2 ** 32 - 10;
-      const c = check({ algorithm: 'sliding-window', limit, windowMs: ENDLESS_MS, buckets: 2 });
+      const c = check({ algorithm: 'sliding-window', limit, windowMs: ENDLESS_MS });
       const guess = { ...c, cost: 1_000, needs: 1 };
       assert.equal((await send({ ...c, cost: limit - 5 })).allowed, true);
       const [decision] = (await send(guess)).decisions;
@@ -347,7 +342,7 @@ export function strategyConformance(
     });
 
     it('shadow checks never deny a group, and are charged only if they are allowed', async () => {
-      const [fixed, sliding] = WINDOWED;
+      const [sliding, fixed] = WINDOWED;
       assert.ok(fixed && sliding);
       const enforced = check(fixed);
       const shadow = check({ ...sliding, limit: 1 } as Policy, { shadow: true });

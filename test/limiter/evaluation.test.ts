@@ -73,9 +73,9 @@ describe('an evaluation', () => {
     ]);
     for (let i = 0; i < 3; i++) await set.decide(facts());
     assert.deepEqual(Object.fromEntries(local.used), {
-      'trial:w36.1s:192.0.2.1': 1,
-      'trial:w36.1m:192.0.2.1': 1,
-      'enforced:w36.1m:192.0.2.1': 3,
+      'trial:l.1s:192.0.2.1': 1,
+      'trial:l.1m:192.0.2.1': 1,
+      'enforced:l.1m:192.0.2.1': 3,
     });
   });
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryStrategy, outage } from './memory-strategy.ts';
+import { outage } from './memory-strategy.ts';
 import { API_KEY, bench, concurrency, facts, IP, limit, OVERRIDE } from './setup.ts';
 
 const keyed = limit({
@@ -27,27 +27,21 @@ describe('explain', () => {
         key: 'ip=192.0.2.1',
         cost: 1,
         override: undefined,
-        policies: ['3/1s sliding-window, 36 buckets', '100/1m sliding-window, 36 buckets'],
+        policies: ['3/1s sliding-window', '100/1m sliding-window'],
         sharing: 'redis',
         mode: 'enforce',
         onFailure: 'local',
-        counters: ['per-client:w36.1s:ip=192.0.2.1', 'per-client:w36.1m:ip=192.0.2.1'],
+        counters: ['per-client:l.1s:ip=192.0.2.1', 'per-client:l.1m:ip=192.0.2.1'],
       },
     ]);
     assert.equal(redis.groups.length, 0);
-  });
-
-  it('omits buckets for replicated strategies, which have their own', () => {
-    const mesh = new Map([['mesh', new MemoryStrategy('mesh')]] as const);
-    const { set } = bench([limit({ sharing: 'mesh' })], { strategies: mesh });
-    assert.deepEqual(set.explain(facts())[0]?.policies, ['3/1m sliding-window']);
   });
 
   it('shows the matching override', () => {
     const { set } = bench([keyed]);
     const [partner] = set.explain(facts({ headers: { 'x-api-key': 'partner-7' } }));
     assert.equal(partner?.override, 'partner-*');
-    assert.deepEqual(partner?.policies, ['5000/1m sliding-window, 36 buckets']);
+    assert.deepEqual(partner?.policies, ['5000/1m sliding-window']);
     const [inside] = set.explain(facts({ ip: '10.1.2.3' }));
     assert.deepEqual(
       [inside?.applies, inside?.reason],
@@ -106,14 +100,14 @@ describe('the key administration', () => {
         remaining: 2,
         resetMs: 40_000,
         present: true,
-        policy: '3/1s sliding-window, 36 buckets',
+        policy: '3/1s sliding-window',
         limit: 3,
       },
       {
         remaining: 99,
         resetMs: 40_000,
         present: true,
-        policy: '100/1m sliding-window, 36 buckets',
+        policy: '100/1m sliding-window',
         limit: 100,
       },
     ];
@@ -143,7 +137,7 @@ describe('the key administration', () => {
     const request = facts({ headers: { 'x-api-key': 'partner-7' } });
     await set.decide(request);
     const [counter = ''] = set.explain(request)[0]?.counters ?? [];
-    assert.match(counter, /^per-client:w36\.1m:sha256=[\w-]{22}$/);
+    assert.match(counter, /^per-client:l\.1m:sha256=[\w-]{22}$/);
     assert.deepEqual([...redis.used.keys()], [counter]);
     const id = counter.slice(counter.indexOf('sha256='));
     assert.equal((await compiled.keys.peek('per-client', id))?.[1]?.present, true);

@@ -432,7 +432,6 @@ describe('a reload', () => {
     assert.equal(used({ rates: [{ count: 50, windowMs: 60_000 }] }), 2);
     assert.equal(used({ rates: [{ count: 3, windowMs: 61_000 }] }), 1);
     assert.equal(used({ algorithm: 'fixed-window' }), 1);
-    assert.equal(used({ buckets: 10 }), 1);
   });
 
   it('can change the header style', () => {

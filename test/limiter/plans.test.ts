@@ -114,7 +114,7 @@ describe('the plan of a customer', () => {
     const { set } = plans();
     const headers = { 'x-api-key': 'a', 'x-plan': 'enterprise' };
     const [explained] = set.explain({ ...facts({ headers }), isPeerTrusted: false });
-    assert.deepEqual(explained?.policies, ['10/1m sliding-window, 36 buckets']);
+    assert.deepEqual(explained?.policies, ['10/1m sliding-window']);
   });
 
   it('keeps what has been used', async () => {

@@ -47,7 +47,6 @@ export function limit(extra: Partial<LimitConfig> = {}): LimitConfig {
     response: undefined,
     algorithm: 'sliding-window',
     rates: [{ count: 3, windowMs: 60_000 }],
-    buckets: 36,
     burst: undefined,
     max: 1,
     permitTtlMs: 30_000,

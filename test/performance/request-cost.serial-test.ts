@@ -29,8 +29,8 @@ import type { Cost } from './cost-probe.ts';
  */
 const BUDGETS = {
   'without a limit': { calls: 368, bytes: 15_400 },
-  'with a limit in Redis': { calls: 776, bytes: 37_500 },
-  'from a browser, with a limit in Redis': { calls: 981, bytes: 47_600 },
+  'with a limit in Redis': { calls: 779, bytes: 37_500 },
+  'from a browser, with a limit in Redis': { calls: 984, bytes: 47_600 },
   'that is denied': { calls: 365, bytes: 16_000 },
 } satisfies Record<string, Cost>;
 

@@ -15,9 +15,11 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Policy } from '../../src/algorithms/policy.ts';
+import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { SavedCounter } from '../../src/sharing/counters-file.ts';
 import { countersFile } from '../../src/sharing/counters-file.ts';
 import { DataFile } from '../../src/sharing/data-file.ts';
@@ -47,11 +49,11 @@ function optionsOf(directory: string) {
 }
 
 /** An instance with a file in this directory. Returns its warnings, too. */
-async function start(directory: string) {
+async function start(directory: string, clock: Clock = systemClock) {
   const warnings: string[] = [];
   const log = (_fields: object, message: string): void => void warnings.push(message);
   const strategy = new LocalStrategy({
-    clock: systemClock,
+    clock,
     maxKeys: 100_000,
     telemetry: silentTelemetry,
   });
@@ -71,7 +73,7 @@ test('counters survive a restart, with each algorithm', async (t) => {
   const directory = join(folder(t), 'new');
   const windowMs = 3_600_000;
   const policies: Policy[] = [
-    { algorithm: 'sliding-window', limit: 100, windowMs, buckets: 36 },
+    { algorithm: 'sliding-window', limit: 100, windowMs },
     { algorithm: 'fixed-window', limit: 100, windowMs: ENDLESS_MS },
     { algorithm: 'token-bucket', limit: 100, windowMs, burst: 100 },
   ];
@@ -91,6 +93,28 @@ test('counters survive a restart, with each algorithm', async (t) => {
   assert.deepEqual([...first.warnings, ...second.warnings], []);
   assert.deepEqual(readdirSync(directory), ['local-8080']);
   assert.equal(statSync(join(directory, 'local-8080')).mode & 0o777, 0o600);
+});
+
+test('a file of an earlier version loses only its sliding windows', async (t) => {
+  // The last version with windows of buckets has written these lines. Only the keys are shortened.
+  const savedAt = 1_798_584_414_193;
+  const counters = [
+    ['slide:w36.1d:k', 's', 10, 86_400_000, 36, 728_593, 3],
+    ['month:m.1mo:k', 'm', 20, 2_678_400_000, 1_798_761_600_000, 1_798_761_600_000, 3],
+    ['fixed:f.1d:k', 'f', 10, 86_400_000, 0, 20_816, 3],
+    ['token:t.1d:k', 't', 10, 86_400_000, 10, 604_800_810, 1_798_584_414_147],
+  ] as const;
+  const lines = [['sluice counters 1', savedAt], counters, 'end'];
+  const directory = folder(t);
+  const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+  writeFileSync(join(directory, 'local-8080'), text);
+
+  const { strategy, file, warnings } = await start(directory, new VirtualClock(savedAt));
+  await file.close();
+
+  assert.deepEqual([...strategy.read()], counters.slice(1));
+  assert.deepEqual(warnings, ['data: sliding windows and bans of an earlier version start again']);
+  assert.deepEqual(readdirSync(directory), ['local-8080'], 'the file does not count as damaged');
 });
 
 test('a damaged file causes a warning, and the counters before the damage are used', async (t) => {

@@ -17,7 +17,6 @@ const sliding = (limit: number, windowMs: number): Windowed => ({
   algorithm: 'sliding-window',
   limit,
   windowMs,
-  buckets: 36,
 });
 
 const CASES: readonly (readonly [perGateway: number, policy: Windowed])[] = [

@@ -16,10 +16,7 @@ import { startRedis } from '../../test/support/redis.ts';
 
 const POLICIES: readonly (readonly [name: string, policy: Policy])[] = [
   ['fixed-window', { algorithm: 'fixed-window', limit: 1_000_000, windowMs: 3_600_000 }],
-  [
-    'sliding-window',
-    { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 3_600_000, buckets: 36 },
-  ],
+  ['sliding-window', { algorithm: 'sliding-window', limit: 1_000_000, windowMs: 3_600_000 }],
   ['token-bucket', { algorithm: 'token-bucket', limit: 1_000, windowMs: 3_600_000, burst: 1_000 }],
   [
     'concurrency, 1 in flight',

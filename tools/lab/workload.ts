@@ -85,7 +85,6 @@ export function settingsOf(policy: LabPolicy) {
   return {
     rate: `${limit}/${formatDuration(windowMs)}`,
     algorithm,
-    ...('buckets' in policy && { buckets: policy.buckets }),
     ...('burst' in policy && { burst: policy.burst }),
   };
 }

@@ -49,7 +49,6 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'routes[].limits[].otherwise': 'docs/reference/rules.md#otherwise',
   'limits.<name>.key': 'docs/reference/keys.md',
   'limits.<name>.algorithm': 'docs/concepts/algorithms.md',
-  'limits.<name>.buckets': 'docs/concepts/algorithms.md#sliding-window',
   'limits.<name>.sharing': 'docs/concepts/sharing.md',
   'limits.<name>.lease': 'docs/concepts/decisions-in-redis.md#leases',
   'limits.<name>.onFailure': 'docs/concepts/guarantees.md#onfailure-policies',

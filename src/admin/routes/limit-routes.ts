@@ -78,7 +78,7 @@ const Params = Type.Object({
 });
 
 const Counter = Type.Object({
-  policy: Type.Optional(Type.String({ description: '100/1m sliding-window, 36 buckets' })),
+  policy: Type.Optional(Type.String({ description: '100/1m sliding-window' })),
   limit: Type.Optional(Type.Number({ description: 'Units per window, or in flight.' })),
   remaining: Type.Optional(Type.Number({ description: 'Units left.' })),
   used: Type.Optional(

@@ -5,8 +5,6 @@ import type { Rate } from '../../core/types.ts';
 export interface LimitNumbers {
   /** All rates apply at once. Their windows differ. Empty for `concurrency`. */
   readonly rates: readonly Rate[];
-  /** `sliding-window` */
-  readonly buckets: number;
   /** `token-bucket`, with a single rate; defaults to the rate's count. */
   readonly burst: number | undefined;
   /** `concurrency` */
@@ -17,7 +15,7 @@ export interface LimitNumbers {
 
 /**
  * Creates, checks and describes policies of the type `P`. A policy has the numbers by which one
- * counter is decided, such as 100 units per minute in 36 buckets.
+ * counter is decided, such as 100 units per minute.
  */
 export interface Configuring<P> {
   /** A short description, for the documentation of the setting `algorithm`. */
@@ -28,11 +26,8 @@ export interface Configuring<P> {
   policies(numbers: LimitNumbers): readonly P[];
   /** The reason why a policy cannot be counted exactly, with a hint; undefined if it can. */
   problem?(policy: P): { readonly message: string; readonly hint: string } | undefined;
-  /**
-   * A readable form, such as `100/1m token-bucket, burst 200`. Omits the number of buckets if
-   * `isReplicated`, because replicas use their own.
-   */
-  describe(policy: P, isReplicated: boolean): string;
+  /** A readable form, such as `100/1m token-bucket, burst 200`. */
+  describe(policy: P): string;
   /**
    * Part of the counter's name. Policies with the same id can use each other's counters, for
    * example after a reload.

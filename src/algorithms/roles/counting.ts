@@ -42,7 +42,7 @@ export interface Counting<P, State> {
    * Decides on `cost` units, an integer; 0 only reads the counter, and is allowed if a unit is
    * left. `state` is undefined if the counter is new.
    * @param forcedAt allows the units in any case, because a request that was charged at this time
-   *   has already used them. A sliding window counts them in the bucket of that charge while it
+   *   has already used them. A sliding window adds them to the entry of that charge while it
    *   counts, so that {@link refund} finds them.
    * @param needs the units that must be left; by default the cost, and at least 1. If they are
    *   left, the whole cost is charged, even above the limit.
@@ -81,6 +81,6 @@ export interface Counting<P, State> {
    * available gradually.
    */
   readonly resetsAtOnce: boolean;
-  /** Heap size of the state's arrays; undefined if it only has a few numbers. */
+  /** Heap size of the state beyond that of a few small numbers; undefined if it has no more. */
   extraBytes?(state: State): number;
 }

@@ -1,6 +1,7 @@
 /**
  * Policies and states as lists of numbers. The Lua scripts in Redis define this format. Messages to
- * leaders and the `data` file use it too, so a change must still read what older versions wrote.
+ * leaders and the `data` file use it too, so a change must still read what older versions wrote, or
+ * use a new code.
  */
 
 /** A policy as the Lua scripts receive it. The meaning of `extra` depends on the algorithm. */

@@ -7,7 +7,7 @@
 import type { WindowedPolicy } from '../../algorithms/policy.ts';
 import type { AlgorithmName } from '../../algorithms/registry.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
-import { MAX_UNITS } from '../../algorithms/sliding-window.ts';
+import { MAX_UNITS } from '../../algorithms/sliding-log.ts';
 import { formatMoney, withMoneyRate } from '../../core/money.ts';
 import { isReplicated, SHARINGS } from '../../core/sharings.ts';
 import type { Rate } from '../../core/types.ts';

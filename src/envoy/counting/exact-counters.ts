@@ -8,8 +8,6 @@ import type { Counted, Hits } from './hit-counters.ts';
 import { HitCounters } from './hit-counters.ts';
 
 const DAY_MS = 86_400_000;
-/** The number of buckets into which a sliding window is divided. */
-const BUCKETS = 36;
 /** Requests can bring their own rates, so the configuration does not bound their number. */
 const MAX_POLICIES = 20_000;
 
@@ -75,8 +73,9 @@ export class ExactCounters extends HitCounters {
     const isOwn = hasOwnCost(hit);
     return {
       limit: '',
-      // The name is hashed, because it may contain credentials.
-      counter: `envoy:${windowMs}:${hash('sha256', keyPrefix + counter, 'base64url')}`,
+      // The name is hashed, because it may contain credentials. `l` stands for the format of the
+      // value: instances with different formats would overwrite each other's counts.
+      counter: `envoy:l.${windowMs}:${hash('sha256', keyPrefix + counter, 'base64url')}`,
       policy: this.#policyOf(limit, windowMs),
       cost: isOwn ? 0 : units,
       shadow: shadow || isOwn,
@@ -90,7 +89,7 @@ export class ExactCounters extends HitCounters {
     const known = this.#policies.get(rate);
     if (known !== undefined) return known;
 
-    const policy: Policy = { algorithm: 'sliding-window', limit, windowMs, buckets: BUCKETS };
+    const policy: Policy = { algorithm: 'sliding-window', limit, windowMs };
     this.#policies.set(rate, policy);
     return policy;
   }

@@ -68,8 +68,6 @@ export interface LimitOptions {
   readonly except?: NonNullable<LimitOptions['match']>;
   /** Default: `sliding-window` */
   readonly algorithm?: 'sliding-window' | 'fixed-window' | 'token-bucket' | 'concurrency';
-  /** `sliding-window`: precision, from 12 to 60. Default: 36 */
-  readonly buckets?: number;
   /** `token-bucket`: maximum number of units at once. Default: the count of the rate */
   readonly burst?: number;
   /** `concurrency`: maximum number of calls in progress per key. */

@@ -77,8 +77,8 @@ export function forLlmClients(decision: RequestDecision, cause?: DenialCause): R
 }
 
 /**
- * Whether a quota denies for more than a minute. The wait alone does not show that: a sliding
- * minute can ask for 62 seconds.
+ * Whether a quota denies for more than a minute. The wait alone does not show that: with a
+ * lease, `mesh` or `gossip`, a sliding minute can ask for a few seconds more.
  */
 function isSpentQuota({ policy, retryAfterMs }: AppliedRate): boolean {
   return retryAfterMs > MINUTE_MS && 'windowMs' in policy && policy.windowMs > MINUTE_MS;

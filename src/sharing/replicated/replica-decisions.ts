@@ -421,9 +421,9 @@ function currentBucket({ bucketMs, bucketCount, ownIndex }: ReplicaCounter, now:
 }
 
 /**
- * Makes the same decisions as `algorithms/` for fixed and sliding windows, with the units of all
- * instances. Reads the buckets directly instead of building a state, because this takes most of the
- * time of a decision.
+ * Decides on a fixed or sliding window, with the units of all instances. Unlike in `algorithms/`, a
+ * sliding window counts its oldest bucket in full, because replicas only merge counts per bucket.
+ * Reads the buckets directly instead of building a state, which would take most of the time.
  *
  * @param index the current bucket, see {@link currentBucket}
  * @param check a cost of 0 only reads the counter

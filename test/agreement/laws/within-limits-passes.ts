@@ -3,7 +3,8 @@
  *
  * This law follows no algorithm. A key is within a limit if the units of all requests that were
  * sent with it, allowed or not, have never exceeded any rate that the limit names. Clients that
- * share a key, such as an address or a network, count as one client.
+ * share a key, such as an address or a network, count as one client. All drawn rates are so low
+ * that a sliding window is exact.
  */
 import assert from 'node:assert/strict';
 import type { LimitExplanation } from '../../../src/limiter/request-decision.ts';
@@ -16,8 +17,6 @@ import type { Law } from './law.ts';
 import { assertOf, explainedLimitsOf } from './law.ts';
 
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, d: 86_400_000 };
-/** A sliding window remembers units for one more bucket, and has at least 12 buckets. */
-const WINDOW_STRETCH = 13 / 12;
 
 /** The units of a request, and the latest time at which they can have been charged. */
 interface Spending {
@@ -34,8 +33,8 @@ function unitsOf({ cost }: WrittenLimit, { headers }: TimedRequest): number {
 function exceeds(numbers: WrittenNumbers, spendings: readonly Spending[], nowMs: number): boolean {
   return [numbers.rate ?? []].flat().some((rate) => {
     const [, count, length, unit = ''] = /^(\d+)\/(\d+)(\w)$/.exec(rate) ?? [];
-    const windowMs = Number(length) * Number(UNIT_MS[unit]) * WINDOW_STRETCH;
-    const recent = spendings.filter(({ atMs }) => nowMs - atMs <= windowMs);
+    const windowMs = Number(length) * Number(UNIT_MS[unit]);
+    const recent = spendings.filter(({ atMs }) => nowMs - atMs < windowMs);
     const units = recent.reduce((sum, each) => sum + each.units, 0);
     return units > Math.min(Number(count), numbers.burst ?? Number.POSITIVE_INFINITY);
   });

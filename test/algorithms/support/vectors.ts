@@ -6,7 +6,7 @@ import type { Step } from './history.ts';
 import type { PermitStep } from './permits.ts';
 
 type Changes = {
-  readonly policy: Readonly<Partial<Record<'limit' | 'burst' | 'buckets' | 'end', number>>>;
+  readonly policy: Readonly<Partial<Record<'limit' | 'burst' | 'end', number>>>;
 };
 type Numbers = {
   readonly allowed: boolean;

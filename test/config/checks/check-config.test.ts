@@ -23,7 +23,7 @@ test('unusual limits that work cause no warnings', () => {
     'key: [ip, "header:x-tenant|global"], rate: 1/1s',
     'key: [ip, header:x-tenant], rate: 1/1s, whenMissing: deny',
     'key: [ip, route, path, method, host], rate: 1/1s',
-    'key: ip, rate: [10/1s, 100/1m, 1000/1h], buckets: 60',
+    'key: ip, rate: [10/1s, 100/1m, 1000/1h]',
     'key: ip, rate: [10/1s, 100/1m], algorithm: token-bucket',
     'key: ip, rate: 10/1s, algorithm: token-bucket, burst: 1',
     'key: ip, rate: 10/1s, algorithm: token-bucket, burst: 500, cost: 500',

@@ -1,5 +1,4 @@
-# expect: 14:14: buckets is not supported by fixed-window (buckets belongs to sliding-window; remove it, or write algorithm: sliding-window)
-# expect: 15:12: burst is not supported by fixed-window (burst belongs to token-bucket; remove it, or write algorithm: token-bucket)
+# expect: 13:12: burst is not supported by fixed-window (burst belongs to token-bucket; remove it, or write algorithm: token-bucket)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]
@@ -11,5 +10,4 @@ limits:
     key: ip
     algorithm: fixed-window
     rate: 100/1m
-    buckets: 12
     burst: 20

@@ -1,4 +1,4 @@
-# expect: 12:14: must be at most 60
+# expect: 12:17: must be at most 128
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]
@@ -9,4 +9,4 @@ limits:
   per-client:
     key: ip
     rate: 100/1m
-    buckets: 100
+    ipv6Prefix: 200

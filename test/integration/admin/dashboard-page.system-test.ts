@@ -238,7 +238,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     assert.match(text, /Request GET shop\.example\/orders .*Route everything .*Upstream app/);
     assert.match(text, /per-client Key alice · sharing: redis · onFailure: local/);
     assert.match(text, /\d of 5 left.* 5\/1m sliding-window/);
-    assert.match(text, new RegExp(`Counters: per-client:w36\\.1m:${hashText('alice')}`));
+    assert.match(text, new RegExp(`Counters: per-client:l\\.1m:${hashText('alice')}`));
   });
 
   it('shows the quota of a key, resets it, and blocks its client on all routes', async () => {

@@ -126,7 +126,7 @@ ${RULES}`;
     for (const turn of instances.keys()) {
       await eventually('the instance knows the ban', async () => {
         const seconds = Number((await send(turn, offender)).header('retry-after'));
-        return seconds > 500 && seconds <= 660;
+        return seconds > 500 && seconds <= 600;
       });
     }
     assert.equal((await send(0, { from: '203.0.113.8' })).status, 200);

@@ -104,7 +104,7 @@ describe('instances on one Redis', () => {
     const hashes: string[] = [];
     for (const limit of [
       { algorithm: 'fixed-window', rate: [`5/${ENDLESS}`, '7/20000d'] },
-      { algorithm: 'sliding-window', rate: '5/1h', buckets: 12 },
+      { algorithm: 'sliding-window', rate: '5/1h' },
       { algorithm: 'token-bucket', rate: '5/1h' },
       { algorithm: 'concurrency', max: 5 },
     ]) {

@@ -18,7 +18,6 @@ const POLICY = {
   algorithm: 'sliding-window',
   limit: LIMIT,
   windowMs: WINDOW_MS,
-  buckets: 36,
 } as const;
 
 const realTimers = {

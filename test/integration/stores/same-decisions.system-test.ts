@@ -17,7 +17,6 @@ const BAN_AFTER = 3;
 const FLOOD = 2 * (MOST_REQUESTS + BAN_AFTER);
 /** The windows are far apart, because Sluice rejects a rate that can never deny first. */
 const WINDOWS = ['1d', '30d', '900d'];
-const BUCKETS = 36;
 
 const drawnLimit = fc.record({
   algorithm: fc.constantFrom(
@@ -163,10 +162,8 @@ describe('bursts of one client under drawn limits', () => {
         for (const extreme of [Math.min, Math.max]) {
           const wait = extreme(...actual.waits);
           const expectedWait = extreme(...reference.waits);
-          // A wait for a sliding window or a ban lasts a window, and at most a bucket more.
-          const tolerance = expectedWait / BUCKETS + elapsedSeconds;
           assert.ok(
-            Math.abs(wait - expectedWait) <= tolerance,
+            Math.abs(wait - expectedWait) <= elapsedSeconds,
             `a wait of ${wait} s instead of ${expectedWait} s in ${JSON.stringify(scenario)}`,
           );
         }

@@ -61,7 +61,7 @@ describe('checks that time out, and that Redis runs when it wakes', () => {
     const history = withOnlySteadyClient({
       ...WITH_REDIS,
       instances: 2,
-      limits: { a: { rate: '14/10s', buckets: 12 } },
+      limits: { a: { rate: '14/10s' } },
       events: [{ at: 19_615, do: 'redis hangs', node: 0, ms: 4_000 }, ...requests(0, 40_000, 1)],
     });
     assert.ok(history);
@@ -73,7 +73,7 @@ describe('checks that time out, and that Redis runs when it wakes', () => {
       (request) => request === firstTimeout || request.fallbacks.size === 0,
     );
     const violations = checkSteadyClient(history, { ...played, requests: withOneTimeout });
-    assert.match(violations.join(), /is denied 2 times/);
+    assert.match(violations.join(), /is denied 1 times/);
   });
 });
 

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
+import { sleep } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { compileBan } from '../../../src/limiter/bans/ban.ts';
 import { evaluate } from '../../../src/limiter/evaluation.ts';
 import { createLimiter } from '../../../src/limiter/limiter.ts';
 import type { LimitSet } from '../../../src/limiter/request-decision.ts';
@@ -88,25 +90,47 @@ describe('a ban', () => {
     assert.equal(await send(2), 'ok banned');
   });
 
-  it('is not extended by requests, and lasts at most 10% longer', async () => {
+  it('is not extended by requests, and lasts exactly `for`', async () => {
     const { clock, send, decide } = fleet(banning(1));
     await send(2);
-    for (let i = 0; i < 10; i++) {
+    for (let i = 0; i < 9; i++) {
       await clock.advance(BAN_MS / 10);
       assert.equal((await decide()).response?.status, 429);
     }
-    await clock.advance(BAN_MS / 10);
+    await clock.advance(BAN_MS / 10 - 1);
+    assert.equal((await decide()).response?.status, 429);
+    await clock.advance(1);
     assert.equal(await send(1), 'ok');
   });
 
   it('is over after the Retry-After of the denial that starts it', async () => {
     const { clock, send, decide } = fleet(banning(1));
     await send(1);
-    const seconds = Number(field((await decide()).headers, 'Retry-After'));
-    assert.ok(seconds * 1_000 <= BAN_MS * 1.1, `${seconds} s`);
+    assert.equal(field((await decide()).headers, 'Retry-After'), String(BAN_MS / 1_000));
 
-    await clock.advance(seconds * 1_000);
+    await clock.advance(BAN_MS);
     assert.equal(await send(1), 'ok');
+  });
+
+  it('starts when a slow store records it, and a retry before its end adds nothing', async (t) => {
+    const { clock, strategy, send, decide } = fleet(banning(1));
+    const delayMs = 200;
+    const reserve = strategy.reserve.bind(strategy);
+    t.mock.method(strategy, 'reserve', (checks: Parameters<typeof reserve>[0]) => {
+      const startsBan = checks.length === 1 && checks[0]?.cost === 1;
+      return startsBan ? sleep(clock, delayMs).then(() => reserve(checks)) : reserve(checks);
+    });
+    assert.equal(await send(2), 'ok banned');
+    await clock.advance(delayMs);
+
+    await clock.advance(BAN_MS - delayMs);
+    assert.equal(field((await decide()).headers, 'Retry-After'), '1');
+    await clock.advance(delayMs);
+    assert.equal(await send(1), 'ok');
+  });
+
+  it('is announced as 10% longer with replicas, which count in buckets of time', () => {
+    assert.equal(compileBan(banning(1, { sharing: 'mesh' }))?.longestMs, BAN_MS + BAN_MS / 10);
   });
 
   it('tells the client that it is banned, from the denial that starts it', async () => {
@@ -115,7 +139,7 @@ describe('a ban', () => {
     await decide();
     assert.match(await detail(), /^Rate limit exceeded\. Retry in \d seconds?\.$/);
 
-    const banned = /^This client is banned for exceeding a rate limit\. Retry in 1[01] minutes\.$/;
+    const banned = /^This client is banned for exceeding a rate limit\. Retry in 10 minutes\.$/;
     assert.match(await detail(), banned);
     await clock.advance(5_000);
     assert.match(await detail(), banned);
@@ -261,7 +285,7 @@ describe('a demand with a ban and no rates', () => {
 
     const { response, headers, denied, reported } = await decideByBan(set);
     assert.equal(response?.status, 429);
-    assert.match(response.detail, /^This client is banned .* Retry in 1[01] minutes\.$/);
+    assert.match(response.detail, /^This client is banned .* Retry in 10 minutes\.$/);
     assert.deepEqual([denied, reported], [['per-client'], ['per-client']]);
     assert.equal((await decideByBan(set, { ip: '192.0.2.2' })).kind, 'pass');
 

@@ -37,8 +37,8 @@ describe('a preflight', () => {
     assert.equal((await set.decide(preflight())).response?.status, 429);
     assert.equal((await set.decide(preflight({ ip: '192.0.2.2' }))).response, undefined);
     const [explained] = set.explain(preflight());
-    assert.deepEqual(explained?.counters, ['per-client:preflight.w36.1m:ip=192.0.2.1']);
-    assert.deepEqual(explained?.policies, ['CORS preflights: 10/1m sliding-window, 36 buckets']);
+    assert.deepEqual(explained?.counters, ['per-client:preflight.l.1m:ip=192.0.2.1']);
+    assert.deepEqual(explained?.policies, ['CORS preflights: 10/1m sliding-window']);
   });
 
   const SHARED_KEYS: Record<string, LimitConfig['key']> = {
@@ -105,7 +105,6 @@ it('keeps a limit that cannot be multiplied without rounding errors', () => {
     algorithm: 'sliding-window',
     limit: 2 ** 31,
     windowMs: 1_000,
-    buckets: 36,
   } as const;
   assert.equal(preflightPolicy(large), large);
   const bucket = { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 20 } as const;

@@ -152,7 +152,7 @@ describe('the rate limit headers', () => {
     assert.equal(effective({ algorithm: 'fixed-window', ...rate }, allowed(99, 12)), 12);
     // Continuous refill: the time to refill the available units, with at most 100 a minute.
     const continuous: readonly Policy[] = [
-      { algorithm: 'sliding-window', ...rate, buckets: 36 },
+      { algorithm: 'sliding-window', ...rate },
       { algorithm: 'token-bucket', ...rate, burst: 500 },
     ];
     for (const policy of continuous) {

@@ -61,7 +61,6 @@ const SLIDING = {
   algorithm: 'sliding-window',
   limit: 5,
   windowMs: 3_600_000,
-  buckets: 36,
 } as const;
 
 const local = (): LocalStrategy =>

@@ -112,7 +112,6 @@ export const TEN_A_DAY: Policy = {
   algorithm: 'sliding-window',
   limit: 10,
   windowMs: 86_400_000,
-  buckets: 25,
 };
 
 /** A counter on which `leader` decides. */

@@ -25,7 +25,6 @@ export const POLICY: Policy = {
   algorithm: 'sliding-window',
   limit: LIMIT,
   windowMs: 3_600_000,
-  buckets: 10,
 };
 
 /** Checks one unit of a counter, and returns whether it is allowed. */

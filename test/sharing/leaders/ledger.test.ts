@@ -33,8 +33,8 @@ const SEEDS = randomSeeds(1_000);
 const CALLS = 60;
 
 const POLICIES: Readonly<Record<string, Policy>> = {
-  'a:s:k': { algorithm: 'sliding-window', limit: 10, windowMs: 1_000, buckets: 6 },
-  'b:s:k': { algorithm: 'sliding-window', limit: 30, windowMs: 5_000, buckets: 36 },
+  'a:s:k': { algorithm: 'sliding-window', limit: 10, windowMs: 1_000 },
+  'b:s:k': { algorithm: 'sliding-window', limit: 30, windowMs: 5_000 },
   'c:f:k': { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 },
   'd:t:k': { algorithm: 'token-bucket', limit: 10, windowMs: 1_000, burst: 15 },
   'e:c:k': { algorithm: 'concurrency', limit: 3, permitTtlMs: 1_000 },
@@ -281,12 +281,12 @@ describe('Ledger', () => {
   });
 
   it('has all counters of a key in one partition', () => {
-    assert.equal(partitionOf('a:w36.1m:ip=1::2'), partitionOf('b:t.1h:ip=1::2'));
+    assert.equal(partitionOf('a:l.1m:ip=1::2'), partitionOf('b:t.1h:ip=1::2'));
   });
 });
 
 const KEY = 'a:s:k';
-const policy: Policy = { algorithm: 'sliding-window', limit: 10, windowMs: 60_000, buckets: 36 };
+const policy: Policy = { algorithm: 'sliding-window', limit: 10, windowMs: 60_000 };
 const PARTITION = partitionOf(KEY);
 
 /** Decides on one counter with 10 units per minute. */
@@ -329,6 +329,20 @@ describe('counters of a ledger that move to another instance', () => {
     a.moveTo(b);
     assert.equal(b.remaining, 3);
     assert.deepEqual(b.peek(permits), { present: true, remaining: 2, resetMs: 10_000 });
+  });
+
+  it('arrive without the windows of buckets that an earlier version sends next to them', () => {
+    const a = new TestLedger();
+    a.charge(7);
+    const old = ['a:w36.1m:k', 's', 10, 60_000, 36, Date.now(), 5] as const;
+    const page = [old, ...a.read(PARTITION)];
+
+    const [backup, successor] = [new TestLedger(), new TestLedger()];
+    backup.merge(PARTITION, page, true);
+    successor.mergeUnlessLowered(PARTITION, page);
+    for (const { size, remaining } of [backup, successor]) {
+      assert.deepEqual([size, remaining], [1, 3]);
+    }
   });
 
   it('replace an older copy, also with fewer units', () => {

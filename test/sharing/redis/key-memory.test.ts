@@ -4,8 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/policy.ts';
+import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
 import { readPage } from '../../docs/markdown.ts';
 import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
 import { ENDLESS_MS } from '../../support/endless-window.ts';
@@ -15,6 +16,9 @@ import { startRedis } from '../../support/redis.ts';
 const DAY_MS = 86_400_000;
 const MAX = 2 ** 52;
 const MAX_SLIDING = 2 ** 32 - 1;
+const BUCKETS = 36;
+const MAX_ENTRIES = 108;
+const MAX_ENTRY_BYTES = 10;
 /** The longest name that a counter may have. */
 const LONGEST = 'k'.repeat(200);
 
@@ -36,22 +40,13 @@ describe('the memory of one counter', () => {
     const { bytes, inFlight } = documentedBound();
     const policies: readonly Policy[] = [
       { algorithm: 'fixed-window', limit: MAX, windowMs: 400 * DAY_MS },
-      { algorithm: 'sliding-window', limit: MAX_SLIDING, windowMs: 400 * DAY_MS, buckets: 36 },
-      { algorithm: 'sliding-window', limit: MAX_SLIDING, windowMs: 1_180, buckets: 60 },
+      { algorithm: 'sliding-window', limit: MAX_SLIDING, windowMs: 400 * DAY_MS },
       { algorithm: 'token-bucket', limit: MAX, windowMs: DAY_MS, burst: MAX },
     ];
     const sizes: number[] = [];
     for (const [i, policy] of policies.entries()) {
       const check = { ...checkOf(`${i}${LONGEST}`.slice(0, 200), policy), cost: 1_000_007 };
-      // All buckets of the longest window are in use, with at least one check in each of their 20
-      // ms.
-      const until =
-        performance.now() +
-        (policy.algorithm === 'sliding-window' && policy.buckets === 60 ? 1_180 : 0);
-      do {
-        assert.equal((await reserveIn(gateway, check)).allowed, true);
-        await sleep(5);
-      } while (performance.now() < until);
+      assert.equal((await reserveIn(gateway, check)).allowed, true);
       sizes.push(Number(await redis.cli('MEMORY', 'USAGE', redisKey(check.counter))));
     }
     const flight: Policy = { algorithm: 'concurrency', limit: 1_000_000, permitTtlMs: DAY_MS };
@@ -68,6 +63,33 @@ describe('the memory of one counter', () => {
     assert.ok(concurrency <= bytes + held * inFlight, `${concurrency}`);
   });
 
+  it('stays within the documented maximum for the longest log of a sliding window', async (t) => {
+    await using redis = await startRedis();
+    const client = new Client(redis.url);
+    t.after(() => client.disconnect());
+    let now = Date.now();
+    await client.set(TIME_KEY, now);
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: PATIENCE_MS, scripts: virtualScripts() },
+    );
+    // The times of such a long window take the most bytes.
+    const policy: Policy = { algorithm: 'sliding-window', limit: 1_000, windowMs: 400 * DAY_MS };
+    const check = checkOf(LONGEST, policy);
+
+    // A cost of 0 ends the newest entry, so each round adds one. The last rounds find the log full.
+    let most = 0;
+    for (let round = 0; round < MAX_ENTRIES + 2; round++) {
+      for (const cost of [0, 1]) await reserveIn(gateway, { ...check, cost });
+      await client.set(TIME_KEY, ++now);
+      most = Math.max(most, Number(await client.memory('USAGE', redisKey(LONGEST))));
+    }
+    t.diagnostic(`bytes: ${most}`);
+    assert.ok(most > MAX_ENTRIES * MAX_ENTRY_BYTES, `the log was never full: ${most}`);
+    // Raises can insert one more entry into each bucket.
+    assert.ok(most + BUCKETS * MAX_ENTRY_BYTES <= documentedBound().bytes, `${most}`);
+  });
+
   it('is zero for a request that another limit denies', async () => {
     await using redis = await startRedis();
     await using gateway = await gatewayOn(
@@ -78,7 +100,7 @@ describe('the memory of one counter', () => {
     const guard = checkOf('guard', one);
     for (const policy of [
       { ...one, limit: 9 },
-      { algorithm: 'sliding-window', limit: 9, windowMs: DAY_MS, buckets: 2 },
+      { algorithm: 'sliding-window', limit: 9, windowMs: DAY_MS },
       { algorithm: 'token-bucket', limit: 9, windowMs: DAY_MS, burst: 9 },
     ] as const) {
       await reserveIn(gateway, guard);

@@ -112,7 +112,7 @@ describe('groups of checks on several shards', () => {
   it('never exceed a limit, and refund all charges of denied groups', async () => {
     const policies: readonly ((limit: number) => Policy)[] = [
       (limit) => forever(limit),
-      (limit) => ({ algorithm: 'sliding-window', limit, windowMs: 864_000_000_000, buckets: 4 }),
+      (limit) => ({ algorithm: 'sliding-window', limit, windowMs: 864_000_000_000 }),
       (limit) => ({ algorithm: 'token-bucket', limit, windowMs: 864_000_000_000, burst: limit }),
     ];
     const counter = fc.record({

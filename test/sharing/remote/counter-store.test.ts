@@ -17,7 +17,7 @@ const LIMIT = 100;
 const RATE = { limit: LIMIT, windowMs: DAY_MS };
 const COUNTER = 'a:s:k';
 const POLICIES: readonly WindowedPolicy[] = [
-  { ...RATE, algorithm: 'sliding-window', buckets: 25 },
+  { ...RATE, algorithm: 'sliding-window' },
   { ...RATE, algorithm: 'fixed-window' },
   { ...RATE, algorithm: 'token-bucket', burst: LIMIT },
   { ...RATE, algorithm: 'calendar-window', end: MIDNIGHT + DAY_MS },

@@ -34,7 +34,7 @@ function mostWithin(charges: readonly Charge[], lengthMs: number): number {
 }
 
 function sliding(limit: number, windowMs: number): SlidingWindowPolicy {
-  return { algorithm: 'sliding-window', limit, windowMs, buckets: 36 };
+  return { algorithm: 'sliding-window', limit, windowMs };
 }
 
 describe('a sliding window on one instance', () => {

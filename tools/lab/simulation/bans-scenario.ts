@@ -20,15 +20,16 @@ const BURST_GAP_MS = 20;
 const FIRST_PROBE_AT = BURST_AT + 2 * WINDOW_MS;
 const PROBE_GAPS_MS = [1.25 * WINDOW_MS, 2 * WINDOW_MS] as const;
 const BANS_MS = [10_000, 30_000];
-/** The published bound: a ban lasts at most 10% longer than `for`. */
-const MAX_BAN_FACTOR = 1.1;
+/** The published bound: with replicas, a ban lasts at most 10% longer than `for`. */
+const MAX_REPLICA_BAN_FACTOR = 1.1;
 /** The time in which a ban or a reset reaches all instances. */
 const SPREAD_MS = 2_000;
 /** The published time until all instances treat clients as before a failure. */
 const RECOVERY_MS = 3_000;
 /** The time in which a message reaches a store, and by which clocks can differ. */
 const TOLERANCE_MS = 200;
-const PEER_SHARINGS = ['leader', 'random-leaders', 'mesh', 'gossip'];
+const REPLICA_SHARINGS = ['mesh', 'gossip'];
+const PEER_SHARINGS = ['leader', 'random-leaders', ...REPLICA_SHARINGS];
 
 /** Draws a history. Returns undefined if the options ask for particular limits or failures. */
 export function drawBans(seed: number, options: DrawOptions = {}): History | undefined {
@@ -84,8 +85,10 @@ function drawOutage({ between, pick, chance }: Dice, forMs: number): HistoryEven
 
 /** Returns the violated guarantees, one sentence for each. */
 export function checkBans(history: History, played: PlayedHistory): readonly string[] {
-  const ban = played.configs[0]?.config.limits.get('a')?.ban;
-  assert(ban !== undefined, 'the limit has a ban');
+  const limit = played.configs[0]?.config.limits.get('a');
+  assert(limit?.ban !== undefined, 'the limit has a ban');
+  const { ban, sharing } = limit;
+  const longestMs = ban.forMs * (REPLICA_SHARINGS.includes(sharing) ? MAX_REPLICA_BAN_FACTOR : 1);
 
   const violations = [...played.problems];
   for (const [client, requests] of Map.groupBy(played.requests, (request) => request.client)) {
@@ -104,7 +107,7 @@ export function checkBans(history: History, played: PlayedHistory): readonly str
       }
 
       const earliestEnd = Math.min(bannedAt + ban.forMs, resetAt) - TOLERANCE_MS;
-      const latestEnd = Math.min(bannedAt + MAX_BAN_FACTOR * ban.forMs, resetAt + SPREAD_MS);
+      const latestEnd = Math.min(bannedAt + longestMs, resetAt + SPREAD_MS);
       if (isDenied(probe) && sentAt > latestEnd + TOLERANCE_MS) {
         violations.push(`${what} is denied after the end of its ban`);
       }

@@ -91,7 +91,7 @@ export function drawHistory(seed: number, options: DrawOptions = {}): History {
   const isCorrected = isCostly && chance(0.5);
 
   const setting = { sharing, lease, instances, nodes, clients, windowMs, count, onFailure };
-  const drawNextLimit = (): DrawnLimit => drawLimit(dice, setting, options.algorithm);
+  const drawNextLimit = (): DrawnLimit => drawLimit(dice, setting, options);
   const drawn = chance(0.25) ? [drawNextLimit(), drawNextLimit()] : [drawNextLimit()];
   const limits: Limits = Object.fromEntries(
     drawn.map(({ settings }, i) => [i === 0 ? 'a' : 'b', settings]),
@@ -189,10 +189,10 @@ function durationOf({ windowMs }: Setting): number {
 function drawLimit(
   { between, chance, pick }: Dice,
   { sharing, lease, windowMs, count, onFailure }: Setting,
-  wantedAlgorithm: string | undefined,
+  wanted: DrawOptions,
 ): DrawnLimit {
   const algorithm =
-    wantedAlgorithm ??
+    wanted.algorithm ??
     pick(['sliding-window', 'sliding-window', 'fixed-window', 'token-bucket', 'concurrency']);
   const common = {
     algorithm,
@@ -214,6 +214,9 @@ function drawLimit(
   const rate = [`${count}/${windowMs}ms`];
   const burst = algorithm === 'token-bucket' && chance(0.5) ? between(1, 2 * count) : undefined;
   if (algorithm !== 'token-bucket' && chance(0.25)) rate.push(`${count * 2}/${windowMs * 4}ms`);
+  // Only histories with leases have large limits. Some of their sliding windows get no lease, so
+  // that the promise to allow 97% of a large limit is checked.
+  const omitsLease = algorithm === 'sliding-window' && chance(0.3) && wanted.lease === undefined;
   return {
     capacity: burst ?? count,
     restMs: windowMs * (rate.length > 1 ? 4.5 : 2),
@@ -222,8 +225,7 @@ function drawLimit(
       rate,
       cost: 'header:x-cost',
       ...(burst !== undefined && { burst }),
-      ...(algorithm === 'sliding-window' && { buckets: pick([12, 36]) }),
-      ...(lease === 'auto' && algorithm.endsWith('window') && { lease }),
+      ...(lease === 'auto' && algorithm.endsWith('window') && !omitsLease && { lease }),
     },
   };
 }

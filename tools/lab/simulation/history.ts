@@ -4,6 +4,7 @@
  */
 import type { Config } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
+import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
 import type { UpstreamOptions } from './upstream.ts';
 import type { Delays } from './world.ts';
 
@@ -164,4 +165,9 @@ export function configOf(
   const loaded = loadConfig(text, 'history', {});
   if ('config' in loaded) return loaded.config;
   throw new Error(loaded.errors.map(({ path, message }) => `${path}: ${message}`).join('; '));
+}
+
+/** Returns the `Retry-After` of a denial. */
+export function retrySecondsOf({ headers }: RequestDecision): number {
+  return Number(headers[headers.indexOf('Retry-After') + 1]);
 }

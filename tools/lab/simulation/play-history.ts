@@ -14,7 +14,7 @@ import { totalName, usageUnitOf } from '../../../src/limiter/usage-periods.ts';
 import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
 import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
-import { configOf } from './history.ts';
+import { configOf, retrySecondsOf } from './history.ts';
 import { Instance } from './instance.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
 import { PeerNetwork } from './peer-network.ts';
@@ -341,7 +341,7 @@ class Player {
   }
 
   #decided(request: PlayedRequest, decision: RequestDecision, event: RequestEvent): void {
-    const { response, headers } = decision;
+    const { response } = decision;
     request.decision = decision;
     request.decidedAt = this.#now;
     const what =
@@ -355,10 +355,10 @@ class Player {
       return;
     }
 
-    const retryAfter = Number(headers[headers.indexOf('Retry-After') + 1]);
     if (event.retries === true && response.status === 429) {
       const again = { ...event, retries: false };
-      this.#world.clock.after(retryAfter * 1_000 + 1, () => this.#receive(again, request));
+      const waitMs = retrySecondsOf(decision) * 1_000 + 1;
+      this.#world.clock.after(waitMs, () => this.#receive(again, request));
     }
   }
 

@@ -273,6 +273,6 @@ function counterItem({ policy, limit, remaining, resetMs }) {
     {},
     meter,
     `${format(remaining)} of ${format(limit)} left${reset}`,
-    el('p', { class: 'quiet' }, policy.replace(/, \d+ buckets$/, '')),
+    el('p', { class: 'quiet' }, policy),
   );
 }

@@ -2,8 +2,8 @@
  * Units that the store has charged ahead of demand, so that a busy key needs few checks.
  *
  * A lease ends with the bucket in which it was charged. Longer leases would need longer buckets,
- * which cost steady clients quota; the setting `buckets` leaves that choice to the user. At the
- * limit, each instance acquires its share of a new bucket in one check.
+ * which cost steady clients quota. At the limit, each instance acquires its share of a new bucket
+ * in one check.
  */
 import type { Policy, WindowedPolicy } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
@@ -41,8 +41,8 @@ export function leaseBucketOf(policy: Policy): number {
 
 /**
  * The demand for one counter on this instance, and the units that the store has charged ahead of
- * it. They can be used at any time in the bucket of their charge, because the algorithms count a
- * bucket as a whole. Times are monotonic milliseconds unless stated otherwise.
+ * it. They can be used at any time in the bucket of their charge, because the store counts them
+ * from the end of that bucket. Times are monotonic milliseconds unless stated otherwise.
  */
 export class Lease {
   /** Name of the limit, for telemetry. */

@@ -463,7 +463,7 @@ describe('while Redis is down', () => {
   });
 
   describe('the share of a short sliding window, whose units Redis never gets,', () => {
-    const SHORT: Policy = { algorithm: 'sliding-window', limit: 12, windowMs: MINUTE, buckets: 36 };
+    const SHORT: Policy = { algorithm: 'sliding-window', limit: 12, windowMs: MINUTE };
     /** The instance looks for finished fallbacks once in this time. */
     const PAUSE_MS = 1_000;
 
@@ -538,7 +538,7 @@ describe('while Redis is down', () => {
   it('a client at 80% of its limit is not denied, neither then nor afterwards', async () => {
     const scene = new Scene();
     const strategy = await scene.start();
-    const c = check({ algorithm: 'sliding-window', limit: 50, windowMs: 10_000, buckets: 36 });
+    const c = check({ algorithm: 'sliding-window', limit: 50, windowMs: 10_000 });
     for (let ms = 0; ms < 25_000; ms += 250) {
       scene.isDown = ms < 10_000;
       assert.ok((await scene.reserve(strategy, c)).allowed, `after ${ms} ms`);
@@ -621,7 +621,6 @@ describe('a reservation that was allowed without Redis', () => {
     algorithm: 'sliding-window',
     limit: LIMIT,
     windowMs: HOUR,
-    buckets: 31,
   };
 
   /** Two instances, and one counter. */
@@ -838,7 +837,7 @@ describe('a reservation that was allowed without Redis', () => {
 });
 
 describe('a missing counter', () => {
-  const SLIDING: Policy = { algorithm: 'sliding-window', limit: 9, windowMs: 1_000, buckets: 10 };
+  const SLIDING: Policy = { algorithm: 'sliding-window', limit: 9, windowMs: 1_000 };
 
   it('is reported before its expiry, but not after it', async () => {
     const scene = new Scene();
@@ -884,5 +883,69 @@ describe('a missing counter', () => {
     scene.isDown = false;
     await scene.reserve(strategy, free);
     assert.deepEqual(scene.missing, []);
+  });
+});
+
+describe('a sliding window that two instances use', () => {
+  /** Its buckets last one second. */
+  const POLICY = { algorithm: 'sliding-window', limit: 1_000, windowMs: 35_000 } as const;
+
+  async function fleet() {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const c = check(POLICY, { lease: true });
+    return { scene, strategy, other, c };
+  }
+
+  /** Sends requests until the instance has a lease, and returns their number. */
+  async function acquireLease(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+    for (let requests = 1; requests < 20; requests++) {
+      const reservation = strategy.reserve([c]);
+      if (!(reservation instanceof Promise)) return requests;
+      await scene.pass(0);
+    }
+    assert.fail('the instance has got no lease');
+  }
+
+  it('counts leased units for a whole window after their use', async () => {
+    const { scene, strategy, other, c } = await fleet();
+    await acquireLease(scene, strategy, c);
+    scene.clock.advance(300);
+    assert.ok(sync(strategy.reserve([{ ...c, cost: 2 }])).allowed);
+    await scene.pass(1_000);
+
+    scene.clock.advance(POLICY.windowMs - 1_001);
+    assert.ok((await other.peek(c)).remaining <= POLICY.limit - 2);
+  });
+
+  it('does not add units from before a lease to it, because they expire earlier', async () => {
+    const { scene, strategy, other, c } = await fleet();
+    // This cost closes its entry, which therefore does not move with the lease.
+    const early = { ...c, cost: 30, lease: false };
+    const [decision] = (await scene.reserve(strategy, early)).decisions;
+    assert.ok(decision);
+    scene.clock.advance(100);
+    let used = await acquireLease(scene, strategy, c);
+    assert.ok(sync(strategy.reserve([{ ...c, cost: 5 }])).allowed);
+    used += 5;
+
+    strategy.settle(early, decision, 25);
+    await scene.pass(1_000);
+
+    // The early request has left the window, and all others are still in it.
+    scene.clock.advance(POLICY.windowMs - 1_050);
+    assert.equal((await other.peek(c)).remaining, POLICY.limit - used);
+  });
+
+  it('is not taken for lost when units expire that an instance has only read', async () => {
+    const { scene, strategy, other } = await fleet();
+    const c = check({ ...POLICY, limit: 10 });
+    await scene.reserve(strategy, c);
+    await scene.reserve(other, { ...c, cost: 8 });
+    scene.clock.advance(20_000);
+    await scene.reserve(strategy, { ...c, cost: 0, onlyReads: true });
+
+    scene.clock.advance(20_000);
+    assert.ok((await scene.reserve(strategy, { ...c, cost: 10 })).allowed);
   });
 });
