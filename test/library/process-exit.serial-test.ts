@@ -4,6 +4,8 @@ import { describe, it } from 'node:test';
 import { spawnOwned } from '../support/child.ts';
 import type { Redis } from '../support/redis.ts';
 import { startRedis } from '../support/redis.ts';
+import { startClusterNode } from '../support/redis-cluster.ts';
+import { startRedisSentinel } from '../support/redis-sentinel.ts';
 
 const STATES: Readonly<Record<string, (redis: Redis) => unknown>> = {
   up: () => {},
@@ -16,16 +18,32 @@ describe('a script that does not close its limiter', { concurrency: true }, () =
     it(`ends after its last call, and not before, while Redis is ${state}`, async () => {
       await using redis = await startRedis();
       await change(redis);
-      const code = `
-        import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
-        const { take } = createLimiter({ name: 'api', rate: '5/1m', redis: '${redis.url}' });
-        console.log((await take('a')).remaining, (await take('a')).remaining);
-        const last = performance.now();
-        process.on('exit', () => console.log(performance.now() - last < 1_500 ? 'soon' : 'late'));`;
-      assert.deepEqual(await runScript(code), [0, null, '4 3\nsoon\n']);
+      await assertEndsAfterCalls(redis.url);
     });
   }
+
+  it('ends after its last call, and not before, with a cluster', async () => {
+    await using node = await startClusterNode();
+    await assertEndsAfterCalls({ cluster: [node.url] });
+  });
+
+  it('ends after its last call, and not before, while a sentinel is frozen', async () => {
+    await using redis = await startRedisSentinel({ replicas: 0 });
+    redis.sentinels[0]?.freeze();
+    const nodes = redis.addresses.map(({ host, port }) => `${host}:${port}`);
+    await assertEndsAfterCalls({ sentinel: { name: redis.name, nodes } });
+  });
 });
+
+async function assertEndsAfterCalls(redis: string | object): Promise<void> {
+  const code = `
+    import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+    const { take } = createLimiter({ name: 'api', rate: '5/1m', redis: ${JSON.stringify(redis)} });
+    console.log((await take('a')).remaining, (await take('a')).remaining);
+    const last = performance.now();
+    process.on('exit', () => console.log(performance.now() - last < 1_500 ? 'soon' : 'late'));`;
+  assert.deepEqual(await runScript(code), [0, null, '4 3\nsoon\n']);
+}
 
 describe('a script whose only work is a call that waits', () => {
   const ENDINGS = {

@@ -1,0 +1,103 @@
+/** The loop that keeps a socket open, with a real server. */
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import type { Clock } from '../../../src/core/clock.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { StoreLookups } from '../../../src/core/network/store-lookups.ts';
+import { checkServer } from '../../../src/redis/connections/ready-check.ts';
+import { Reconnector } from '../../../src/redis/connections/reconnector.ts';
+import type { SocketOptions } from '../../../src/redis/connections/redis-socket.ts';
+import { RedisSocket } from '../../../src/redis/connections/redis-socket.ts';
+import { DISCONNECTED } from '../../../src/redis/redis-errors.ts';
+import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
+import type { Redis } from '../../support/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
+
+const OPTIONS: SocketOptions = {
+  access: NO_CREDENTIALS,
+  timeoutMs: PATIENCE_MS,
+  clientName: 'test',
+  clock: systemClock,
+  logger: silentLogger,
+  lookups: new StoreLookups(systemClock),
+};
+
+const addressOf = ({ port }: Redis) => ({ host: '127.0.0.1', port });
+
+async function connectTo(redis: Redis, prepare = checkServer, clock = systemClock) {
+  const locate = () => addressOf(redis);
+  const reconnector = new Reconnector({ ...OPTIONS, clock }, { locate, prepare });
+  await reconnector.start();
+  return Object.assign(reconnector, { [Symbol.dispose]: () => reconnector.close() });
+}
+
+it('doubles its pause up to a second, and starts again after a success', async () => {
+  const pauses: number[] = [];
+  const hurried: Clock = Object.assign(Object.create(systemClock), {
+    after: (ms: number, fn: () => void) => {
+      pauses.push(ms);
+      return systemClock.after(10, fn);
+    },
+  });
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis, checkServer, hurried);
+
+  for (let outage = 0; outage < 2; outage++) {
+    pauses.length = 0;
+    await redis.kill9();
+    await eventually('it has paused seven times', () => pauses.length >= 7);
+    assert.deepEqual(pauses.slice(0, 7), [50, 100, 200, 400, 800, 1_000, 1_000]);
+    await redis.restart();
+    await eventually('it has reconnected', () => reconnector.socket !== undefined);
+  }
+});
+
+it('does not send a call again whose reply was lost', async () => {
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis);
+  const first = reconnector.socket ?? assert.fail();
+
+  first.stream.pause();
+  const isLost = assert.rejects(first.call('incr', ['calls']), DISCONNECTED);
+  await eventually('Redis has run the call', async () => (await redis.cli('GET', 'calls')) === '1');
+  first.stream.destroy();
+  await isLost;
+
+  const second = await eventually('it has reconnected', () => {
+    return reconnector.socket !== first && reconnector.socket;
+  });
+  assert.equal(await second.call('get', ['calls']), '1');
+});
+
+it('explains a server that closes the connection after the login', async () => {
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis, async (socket) => {
+    await redis.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    await checkServer(socket);
+  });
+  assert.match(reconnector.failure?.text ?? '', /server closed the connection/);
+});
+
+it('explains that sentinels have named a replica', async () => {
+  await using redis = await startRedis({ args: ['--replicaof', '127.0.0.1', '1'] });
+  using reconnector = await connectTo(redis, (socket) => checkServer(socket, true));
+  assert.match(reconnector.failure?.text ?? '', /sentinel has named a replica/);
+});
+
+it('reports unusable TLS options like any other failure of a socket', async () => {
+  const access = { ...NO_CREDENTIALS, tls: { key: 'no key' } };
+  const socket = new RedisSocket({ host: '127.0.0.1', port: 1 }, { ...OPTIONS, access });
+  await assert.rejects(socket.opened, { code: /^ERR_OSSL/ });
+});
+
+it('causes no warning if each of many rejected calls closes the socket', async (t) => {
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis);
+  const socket = reconnector.socket ?? assert.fail();
+  const warn = t.mock.method(process, 'emitWarning', () => {});
+
+  for (let call = 0; call < 20; call++) socket.close();
+  assert.equal(warn.mock.callCount(), 0);
+});
