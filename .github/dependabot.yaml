@@ -21,7 +21,7 @@ updates:
       production:
         dependency-type: production
         update-types: [minor, patch]
-        # Sluice replaces some internals of ioredis, so each version gets its own review.
+        # Sluice relies on how ioredis logs in and fails, so each version gets its own review.
         exclude-patterns: [ioredis]
       development:
         dependency-type: development

@@ -18,7 +18,7 @@ describe('package.json', () => {
     assert.deepEqual(Object.keys(manifest.dependencies).sort(), [...imported].sort());
   });
 
-  it('allows only one version of ioredis, because Sluice replaces some of its internals', () => {
+  it('allows only one version of ioredis, because applications install it unbundled', () => {
     assert.match(manifest.dependencies.ioredis, /^\d+\.\d+\.\d+$/);
   });
 

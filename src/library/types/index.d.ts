@@ -444,8 +444,8 @@ export interface Limiter extends Adapters {
 }
 
 /**
- * Creates a limiter, which starts at once. With `peers`, Redis Cluster or Sentinel, it keeps the
- * process alive until it is closed.
+ * Creates a limiter, which starts at once. With `peers`, it keeps the process alive until it is
+ * closed. So may unreachable nodes of Redis Cluster or Sentinel.
  * @param options or the path of a configuration file
  * @throws TypeError with all errors in the options, one per line
  */

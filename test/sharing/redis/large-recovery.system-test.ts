@@ -39,7 +39,7 @@ function slotOf(key: string): number {
   return /1\}?$/.test(key) ? 1 : 0;
 }
 
-/** Runs the shipped client and scripts. Connections retry like those of ioredis. */
+/** Runs the shipped client and scripts. Connections retry like the real ones. */
 class Fleet {
   readonly clock = new VirtualClock(20_000 * DAY_MS);
   readonly failing = new RedisData(() => this.clock.now());

@@ -25,7 +25,7 @@ export interface RedisLinkOptions {
 }
 
 /**
- * The TCP connection of an instance to a node, with the timeouts that Sluice sets for ioredis.
+ * The TCP connection of an instance to a node, with the timeouts of a `RedisSocket`.
  * Reconnects.
  */
 export class RedisLink {
@@ -116,7 +116,7 @@ export class RedisLink {
     keys: readonly string[],
     args: readonly (string | number)[],
   ): Promise<unknown> {
-    // Like ioredis without its offline queue, this sends nothing while there is no connection.
+    // Like the real connection, this sends nothing while there is no connection.
     if (!this.#isReady) {
       const notSent = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
       return Promise.reject(notSent);
