@@ -10,6 +10,8 @@ import type { KeyBreadth } from '../sharing/strategy.ts';
  */
 const RANKS = { shared: 0, address: 1, partOfClient: 2, client: 3 } as const;
 
+const NARROWEST_FIRST: readonly KeyBreadth[] = ['client', 'address', 'team', 'shared'];
+
 /** Matches the names of fields that say what is requested, and not by whom. */
 const ABOUT_REQUEST = /model|^(?:user-agent|accept|content-type|origin|referer)/i;
 
@@ -39,19 +41,20 @@ export function compileBreadth(
   parts: readonly (readonly KeySource[])[],
   reader: KeyReader,
 ): (key: string) => KeyBreadth {
-  const isAlwaysClient = parts.some((part) => part.every((each) => breadthOf(each) === 'client'));
-  if (isAlwaysClient) return () => 'client';
-  if (parts.flat().every(isSharedSource)) return () => 'shared';
-
-  return (key) => {
-    const breadths = reader.sourcesIn(key).map(breadthOf);
-    if (breadths.includes('client')) return 'client';
-    return breadths.includes('team') ? 'team' : 'shared';
-  };
+  // Only a tag, such as `ip=`, shows that a part does not come from its first source.
+  const untagged = narrowestOf(parts.map(([first]) => first));
+  return (key) => (key.includes('=') ? narrowestOf(reader.sourcesIn(key)) : untagged);
 }
 
+/** Returns who uses a key whose parts come from these sources. The narrowest part decides. */
+function narrowestOf(sources: readonly (KeySource | undefined)[]): KeyBreadth {
+  const breadths = sources.map(breadthOf);
+  return NARROWEST_FIRST.find((breadth) => breadths.includes(breadth)) ?? 'shared';
+}
+
+/** A part without a source is the address that stands in for a missing credential. */
 function breadthOf(source: KeySource | undefined): KeyBreadth {
-  if (source === undefined) return 'client';
+  if (source === undefined || source.kind === 'ip') return 'address';
   if (source.kind === 'customer') return 'team';
   return isSharedSource(source) ? 'shared' : 'client';
 }

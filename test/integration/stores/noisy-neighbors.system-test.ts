@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { eventually } from '../../support/eventually.ts';
+import { metric } from '../../support/metrics.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
 import type { Fleet } from './fleets.ts';
 import { STORES, startFleet, untilUsed } from './fleets.ts';
@@ -38,6 +39,8 @@ const NEIGHBORHOODS: readonly Neighborhood[] = [
   // Each request has `x-key`, and none has `x-project`.
   { ...TENANTS, own: 'header:x-key|global', shared: 'global' },
   { ...TENANTS, own: 'header:x-key', shared: 'header:x-project|global' },
+  // Only the numbers show that all clients belong to the organization in the query.
+  { ...TENANTS, own: 'header:x-key', shared: 'query:org' },
   {
     title: 'a noisy team',
     own: 'customer:team',
@@ -66,7 +69,25 @@ const CASES = Object.entries({ rates: rateOf, permits: permitsOf }).flatMap(([ki
   NEIGHBORHOODS.map((each, index) => ({ ...each, kind, limitOf, name: `${kind}-${index}` })),
 );
 
+/**
+ * Pairs of a lower limit for `x-key` and a higher limit for another key. Two requests of different
+ * clients fill the higher limit.
+ */
+const PAIRS = [
+  { title: 'a user and an organization', steps: 2, higher: {} },
+  { title: 'an API key and an address', steps: 1, higher: { key: 'ip' } },
+  { title: 'an API key and a fallback address', steps: 1, higher: { key: 'header:x-org|ip' } },
+  { title: 'different units', steps: 1, higher: { rate: '20/1d', cost: 10 } },
+  { title: 'a lower limit with a longer window', steps: 1, higher: { rate: '2/1h' } },
+].map((pair, index) => ({ ...pair, name: `pair-${index}` }));
+
 const LIMITS = {
+  ...Object.fromEntries(
+    PAIRS.flatMap(({ name, higher }) => [
+      [`${name}-own`, rateOf('header:x-key', 1)],
+      [`${name}-shared`, { ...rateOf('query:org', 2), ...higher }],
+    ]),
+  ),
   ...Object.fromEntries(
     CASES.flatMap(({ name, own, shared, limitOf }) => [
       [`${name}-own`, limitOf(own, OWN)],
@@ -79,7 +100,10 @@ const LIMITS = {
 };
 
 const ROUTES = [
-  ...CASES.map(({ name }) => ({ path: `/${name}`, limits: [`${name}-shared`, `${name}-own`] })),
+  ...[...CASES, ...PAIRS].map(({ name }) => ({
+    path: `/${name}`,
+    limits: [`${name}-shared`, `${name}-own`],
+  })),
   { path: '/single', limits: ['units', 'permits', 'single'] },
 ].map(({ path, limits }) => ({ match: { path }, upstream: 'app', limits }));
 
@@ -119,7 +143,7 @@ for (const store of STORES) {
 
     for (const { name, title, kind, own, shared, noisy, quiet } of CASES) {
       it(`serves quiet clients beside ${title}: ${kind} by ${own} and ${shared}`, async () => {
-        const path = `/${name}`;
+        const path = `/${name}?org=acme`;
         const flood = noisy.flatMap((key) => times(FLOOD / noisy.length, { path, key }));
         const quietRequests = quiet.map((key) => ({ path, key }));
 
@@ -130,6 +154,22 @@ for (const store of STORES) {
         // This request shows that the shared limit applies.
         const late = await bursts.send(fleet.apps, quietRequests.slice(0, 1));
         assert.deepEqual(countStatuses(late), { 429: 1 });
+      });
+    }
+
+    for (const pair of PAIRS) {
+      const steps = store === 'one Redis' ? 1 : pair.steps;
+      it(`takes ${steps === 1 ? 'one step' : 'two steps'} for ${pair.title}`, async () => {
+        const [first, second] = fleet.apps;
+        const ann = { path: `/${pair.name}?org=acme`, key: 'ann' };
+        const filling = await bursts.send([first], [ann, { ...ann, key: 'bob' }]);
+        assert.deepEqual(countStatuses(filling), { 200: 2 });
+
+        // The second instance knows neither counter. Both deny if it asks them at the same time.
+        assert.deepEqual(countStatuses(await bursts.send([second], [ann])), { 429: 1 });
+
+        const denials = new RegExp(`^sluice_decisions_total.*limit="${pair.name}-.*"denied"`);
+        assert.equal(await metric(second.adminUrl, denials), steps === 1 ? 2 : 1);
       });
     }
 

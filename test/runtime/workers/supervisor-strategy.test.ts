@@ -74,7 +74,7 @@ describe('a strategy of the supervisor', () => {
   it('learns which counters clients share', async (t) => {
     const inSupervisor = local();
     const reserve = t.mock.method(inSupervisor, 'reserve');
-    const breadths = ['client', 'team', 'shared', undefined] as const;
+    const breadths = ['client', 'address', 'team', 'shared', undefined] as const;
     const checks = breadths.map((breadth) => check(SLIDING, { breadth }));
 
     await share(inSupervisor).strategy.reserve(checks);
@@ -82,6 +82,19 @@ describe('a strategy of the supervisor', () => {
     assert.deepEqual(
       received?.map(({ breadth }) => breadth),
       breadths,
+    );
+  });
+
+  it('learns the unit of each check', async (t) => {
+    const inSupervisor = local();
+    const reserve = t.mock.method(inSupervisor, 'reserve');
+    const units = ['tokens', undefined];
+
+    await share(inSupervisor).strategy.reserve(units.map((unit) => check(SLIDING, { unit })));
+    const received = reserve.mock.calls[0]?.arguments[0];
+    assert.deepEqual(
+      received?.map(({ unit }) => unit),
+      units,
     );
   });
 

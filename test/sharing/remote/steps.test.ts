@@ -45,6 +45,68 @@ describe('the steps of a request', () => {
   }
 });
 
+describe('the steps of keys that are not known to be shared', () => {
+  const [SECOND, MINUTE, DAY] = [1_000, 60_000, 86_400_000];
+
+  function rate(key: string, limit: number, windowMs = MINUTE, extra: Partial<Check> = {}): Check {
+    const policy = { algorithm: 'fixed-window', limit, windowMs } as const;
+    return check(`${limit}:${windowMs}:${key}`, 'client', { unit: 'requests', policy, ...extra });
+  }
+
+  function permits(key: string, limit: number, unit = 'requests'): Check {
+    const policy = { algorithm: 'concurrency', limit, permitTtlMs: MINUTE } as const;
+    return check(`${limit}:c:${key}`, 'client', { unit, policy });
+  }
+
+  const [user, org] = [rate('ann', 10), rate('acme', 100)];
+  const tokens = { unit: 'tokens' };
+  const money = { unit: 'money' };
+  const team = { breadth: 'team' } as const;
+  const bucket = { algorithm: 'token-bucket', limit: 10, windowMs: MINUTE, burst: 500 } as const;
+
+  // Each row has the expected first and second step.
+  for (const [name, first, second] of [
+    ['put the lower limit first', [user], [org]],
+    ['put a lower limit with a shorter window first', [user], [rate('acme', 100, DAY)]],
+    ['compare permits whatever the cost is', [permits('ann', 2)], [permits('acme', 9, 'tokens')]],
+    ['compare two teams', [rate('search', 10, MINUTE, team)], [rate('acme', 100, MINUTE, team)]],
+    ['keep the limits of a key together', [user], [org, rate('acme', 5, MINUTE, tokens)]],
+    [
+      'go by the rates with the same window',
+      [rate('ann', 1_000, DAY)],
+      [rate('acme', 100, SECOND), rate('acme', 100_000, DAY)],
+    ],
+    ['put only the lowest of three levels first', [user], [rate('search', 50), org]],
+    ['keep an address first', [user, rate('::1', 50, MINUTE, { breadth: 'address' })], [org]],
+    ['keep a ban first', [user, rate('acme', 1, DAY, { onlyReads: true })], [org]],
+    ['are not changed by a shared shadow limit', [user], [org, { ...GLOBAL, shadow: true }]],
+    ['are one beside a key that is known to be shared', [user, org], [GLOBAL]],
+    ['are one for a lower address', [rate('::1', 1, MINUTE, { breadth: 'address' }), user], []],
+    ['are one for a lower shadow limit', [{ ...user, shadow: true }, org], []],
+    ['are one for equal limits', [user, rate('acme', 10, DAY)], []],
+    ['are one for different units', [user, rate('acme', 100, MINUTE, tokens)], []],
+    ['are one for permits and a rate', [permits('ann', 2), org], []],
+    ['are one for a longer window', [rate('ann', 10, DAY), org], []],
+    ['are one for a larger burst', [{ ...user, policy: bucket }, org], []],
+    ['are one if limits disagree', [user, permits('ann', 9), org, permits('acme', 2)], []],
+    [
+      'are one if three keys precede each other',
+      [
+        ...[rate('a', 1), rate('b', 2)],
+        ...[rate('b', 1, MINUTE, tokens), rate('c', 2, MINUTE, tokens)],
+        ...[rate('c', 1, MINUTE, money), rate('a', 2, MINUTE, money), { ...OWN, shadow: true }],
+      ],
+      [],
+    ],
+  ] as const) {
+    it(name, () => {
+      const steps = stepsOf([...second, ...first]);
+      const checks = steps.map((step) => step.map((numbered) => numbered.check));
+      assert.deepEqual(checks, [first, second]);
+    });
+  }
+});
+
 /** Has `global` on one node, and all clients on another. It allows everything, after a delay. */
 class SlowCluster implements ScriptRunner {
   readonly clock = new VirtualClock();
