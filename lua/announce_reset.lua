@@ -26,8 +26,8 @@ local reset_at = math.max(tonumber(ARGV[2]), logged_at)
 -- Unlike a count, a time is above all earlier positions even if the server has lost its data.
 local position = math.max(server_time() * POSITIONS_PER_MS, position_in_log(log_key, -1) + 1)
 
--- A full Redis accepts this write, and then all other writes of the script.
-redis.call('ZREM', log_key, counter)
+-- This removes nothing. A full Redis accepts this write, and then all other writes of the script.
+redis.call('ZREMRANGEBYSCORE', log_key, '-inf', 0)
 redis.call('ZADD', log_key, string.format('%d', position), counter)
 redis.call('ZADD', times_key, string.format('%d', reset_at), counter)
 

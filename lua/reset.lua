@@ -30,7 +30,8 @@ if ARGV[2] == TOKEN_BUCKET then
   kept_ms = math.max(kept_ms, redis.call('PTTL', key))
 end
 
--- A full Redis accepts this write, and then all other writes of the script.
-redis.call('DEL', key)
+-- A full Redis accepts this write, and then all other writes of the script. DEL would not do: while
+-- a slot moves, its old node refuses all commands for a key that it does not have anymore.
+redis.call('PEXPIRE', key, kept_ms)
 redis.call('SET', key, string.format('r:%d:%d:', now, now + kept_ms), 'PX', kept_ms)
 return { now, units_end_in > 0 and 1 or 0 }
