@@ -55,6 +55,11 @@ export class Permits {
     );
   }
 
+  /** Returns whether the request of a permit is still running. */
+  isHeld(permit: string): boolean {
+    return this.#held.has(permit);
+  }
+
   /** Returns the counters of which this instance holds permits. */
   counters(): IteratorObject<string> {
     return this.#counts.keys();

@@ -16,6 +16,8 @@ import type { UncertainCharges } from './uncertain-charges.ts';
 export interface SettleQueueOptions extends TimedStore {
   readonly nodes: Pick<StoreNodes, 'phaseOf'>;
   readonly uncertain: UncertainCharges;
+  /** Returns whether the request of a permit is still running. */
+  readonly isHeld: (permit: string) => boolean;
 }
 
 const RETRY_MS = 200;
@@ -143,6 +145,8 @@ export class SettleQueue {
   /** Does not log errors, because the checks that go to the same node report them. */
   async #send(batch: readonly Settlement[]): Promise<void> {
     const reply = this.#options.store.settle(batch);
+    const onEnd = (): void => this.#releaseAfterRenewals(batch);
+    reply.then(onEnd, onEnd);
     try {
       await replyInTime(this.#options, reply);
     } catch (error) {
@@ -157,6 +161,17 @@ export class SettleQueue {
       this.#retryReleases(batch);
       // After a timeout, the store may still confirm the corrections.
       reply.catch((failure: unknown) => this.#failed(batch.filter(isCorrection), failure));
+    }
+  }
+
+  /**
+   * Releases the permits again whose requests have ended while their renewals were under way. If a
+   * node has redirected such a renewal, it may have run after the release, and restored the permit.
+   */
+  #releaseAfterRenewals(batch: readonly Settlement[]): void {
+    for (const settlement of batch) {
+      if (settlement.kind === 'renew' && !this.#options.isHeld(settlement.permit))
+        this.release(settlement, settlement.permit);
     }
   }
 
