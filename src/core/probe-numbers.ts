@@ -12,7 +12,7 @@ export const PROBE_NUMBERS = 4_000;
 
 /**
  * Finds the lowest number whose slot is on a node, so that all instances use the same number.
- * Returns undefined if the node serves no slot.
+ * Returns undefined if the node serves no slot, or so few that no number leads to them.
  */
 export function firstNumberOn(
   node: string,

@@ -15,7 +15,7 @@ const keys = redisKeys('team');
 /** Simulates nodes, to which the slots are assigned in turn, with the given responses. */
 function runnerOf(responses: Readonly<Record<string, () => unknown>>): ScriptRunner {
   const servers = Object.keys(responses);
-  const slotOf = (key: string): number => Number(key.split(':').at(-1));
+  const slotOf = (key: string): number => Number(/\d+/.exec(key));
   return {
     slotOf,
     nodeOf: (slot) => servers[slot % servers.length],

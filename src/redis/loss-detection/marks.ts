@@ -39,6 +39,8 @@ interface Round {
 const TICK_MS = 1_000;
 /** The marks on an unused node are renewed this often, so that they do not expire. */
 const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
+/** After a failover, the slot map gives the new primary a single slot until the next refresh. */
+const FEW_SLOTS_GRACE_MS = 3_000;
 /**
  * The number of marks for a service that hides several shards behind one address. With four shards,
  * the chance that a given shard has none of the marks is 1%.
@@ -84,6 +86,8 @@ export class Marks {
   readonly #written = new Set<string>();
   /** The nodes on which a counter was missing since the last tick. The next tick checks them. */
   readonly #suspected = new Set<string>();
+  /** The monotonic time from which to warn of each node without a mark. Infinite once warned. */
+  readonly #warnAt = new Map<string, number>();
   readonly #verdictListeners: ((node: string, verdict: MarkVerdict) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
   #timer: Timer | undefined;
@@ -157,13 +161,32 @@ export class Marks {
     const node = key === undefined ? undefined : this.#nodeOf(key);
     if (node === undefined || this.#written.has(node)) return;
     const mark = this.#mainMarkOn(node);
-    if (mark === undefined) return;
+    if (mark === undefined) {
+      this.#skipUnmarked(node);
+      return;
+    }
 
     // The node may have lost data during a pause. The renewal is sent before the write, so that the
     // loss is known before a reply with an outdated count can lower an account.
     if (mark.ageMs > this.#intervalMs()) this.#renewInBackground(node, [mark]);
     mark.announceWrite();
     this.#written.add(node);
+  }
+
+  /** Warns once of a node without a mark, and leaves the next search for a slot to the tick. */
+  #skipUnmarked(node: string): void {
+    this.#nodes.add(node);
+    this.#written.add(node);
+    const { clock, logger } = this.#options;
+    const now = clock.monotonic();
+    const warnAt = this.#warnAt.get(node) ?? now + FEW_SLOTS_GRACE_MS;
+    this.#warnAt.set(node, now < warnAt ? warnAt : Number.POSITIVE_INFINITY);
+    if (now < warnAt) return;
+
+    logger.warn(
+      { node, hint: 'give the node more slots, or none' },
+      'redis: node has so few slots that lost data cannot be detected there',
+    );
   }
 
   /**
@@ -268,7 +291,7 @@ export class Marks {
     );
   }
 
-  /** Returns the main mark and then the further marks, or none if the node serves no slot. */
+  /** Returns the main mark and then the further marks, or none if no slot of the node fits. */
   #marksOn(node: string): readonly ProcessMark[] {
     const { runner, keys } = this.#options;
     const main = this.#mainMarkOn(node);
@@ -282,7 +305,7 @@ export class Marks {
     return [main, ...this.#marks.values().filter(isFurther)];
   }
 
-  /** Returns undefined, and forgets the node, if it serves no slot. */
+  /** Returns undefined, and forgets the node, if it has no slot for a mark. */
   #mainMarkOn(node: string): ProcessMark | undefined {
     const key = this.#mainKeyOn(node);
     if (key === undefined) {
@@ -292,6 +315,7 @@ export class Marks {
     }
 
     this.#nodes.add(node);
+    this.#warnAt.delete(node);
     return this.#markIn(key);
   }
 

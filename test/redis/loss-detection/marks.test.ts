@@ -168,7 +168,7 @@ describe('a loss', () => {
         ...redis,
         hasShards: () => true,
         run: (script, keys, args) => {
-          const shard = shards[Number(keys[0]?.match(/\d+$/) ?? 0) % SHARDS];
+          const shard = shards[Number(keys[0]?.match(/\d+/) ?? 0) % SHARDS];
           assert.ok(shard);
           return shard.run(script, keys, args);
         },
