@@ -205,4 +205,15 @@ describe('a reset', () => {
     await source.cli('CLUSTER', 'SETSLOT', String(hashSlot(KEYS.resetLog)), 'MIGRATING', targetId);
     await assert.doesNotReject(gateway.strategy.reset(check));
   });
+
+  it('still works on nodes that are full', async () => {
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    await using gateway = await connectTo(cluster);
+    const check = checkOf('client', forever(10));
+    await reserveIn(gateway, check);
+
+    await cluster.onPrimaries('CONFIG', 'SET', 'maxmemory', '1');
+    assert.equal(await gateway.strategy.reset(check), true);
+    assert.equal(await gateway.strategy.reset(checkOf('unknown', forever(10))), false);
+  });
 });
