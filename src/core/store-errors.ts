@@ -11,17 +11,17 @@ export type StoreSection = 'redis' | 'peers';
  */
 export class RedirectedError extends StoreError {}
 
+/** The operation was passed on or refused, and no node or leader has executed it. */
+export class RedirectedNotExecutedError extends RedirectedError {}
+
 /**
  * The counters of an operation are split between two nodes, because their slot is moving. Nothing
  * was charged. Operations on a single counter succeed.
  */
-export class SlotMovingError extends RedirectedError {}
+export class SlotMovingError extends RedirectedNotExecutedError {}
 
 /** The operation was never sent, or the node has rejected it without changing anything. */
 export class NotExecutedError extends StoreError {}
-
-/** No instance has executed the operation, because none leads its counters at the moment. */
-export class NoLeaderError extends RedirectedError {}
 
 /** The node has executed the operation, but its reply is malformed. */
 export class MalformedReplyError extends StoreError {}
@@ -43,11 +43,7 @@ export function isTimeout(error: unknown): boolean {
 
 /** Returns whether the failed operation has certainly had no effect, so that it can be repeated. */
 export function wasNotExecuted(error: unknown): boolean {
-  return (
-    error instanceof NotExecutedError ||
-    error instanceof NoLeaderError ||
-    error instanceof SlotMovingError
-  );
+  return error instanceof NotExecutedError || error instanceof RedirectedNotExecutedError;
 }
 
 /** Returns whether the operation may have reached its node, but no reply has arrived. */

@@ -16,11 +16,14 @@ export interface Relay extends AsyncDisposable {
   reset(): void;
   /** Keeps the next new connection open, but relays none of its data. */
   ignoreNext(): void;
+  /** Relays new connections to another port, like a proxy after a failover. */
+  switchTo(port: number): void;
 }
 
 /** Relays from a free port of `host` to `port` of 127.0.0.1. */
 export async function startRelay(port: number, host = '127.0.0.1'): Promise<Relay> {
   const sockets = new Set<Socket>();
+  let targetPort = port;
   let interrupted = false;
   let ignoresNext = false;
   const relay = (from: Socket, to: Socket | undefined): void => {
@@ -39,7 +42,7 @@ export async function startRelay(port: number, host = '127.0.0.1'): Promise<Rela
     ignoresNext = false;
     if (isIgnored) return relay(client, undefined);
 
-    const target = connect({ port, host: '127.0.0.1', noDelay: true });
+    const target = connect({ port: targetPort, host: '127.0.0.1', noDelay: true });
     relay(client, target);
     relay(target, client);
   });
@@ -58,6 +61,9 @@ export async function startRelay(port: number, host = '127.0.0.1'): Promise<Rela
       reset();
     },
     reset,
+    switchTo: (newPort) => {
+      targetPort = newPort;
+    },
     ignoreNext: () => {
       ignoresNext = true;
     },

@@ -7,7 +7,11 @@ import type { StoreError } from '../../core/errors.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import { NoLeaderError, RedirectedError, unexpectedReply } from '../../core/store-errors.ts';
+import {
+  RedirectedError,
+  RedirectedNotExecutedError,
+  unexpectedReply,
+} from '../../core/store-errors.ts';
 import type { CounterReset } from '../../core/types.ts';
 import type {
   CheckGroup,
@@ -245,6 +249,7 @@ function partitionFor<Request>(operation: Operation<Request, unknown>, request: 
 
 /** The instance that was asked first is not the cause, so its circuit breaker ignores this. */
 function notCharged(reason: string): StoreError {
-  const ErrorClass = reason === STOPPED_DURING_CALL.reason ? RedirectedError : NoLeaderError;
+  const ErrorClass =
+    reason === STOPPED_DURING_CALL.reason ? RedirectedError : RedirectedNotExecutedError;
   return new ErrorClass('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
 }

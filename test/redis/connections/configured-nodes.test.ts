@@ -24,7 +24,7 @@ function warningsFor(configured: readonly string[], ...history: readonly string[
   const addresses = configured.map((host) => ({ host, port: 6379 }));
   const nodes = new ConfiguredNodes(addresses, clock, logger);
   for (const hosts of history) {
-    nodes.compareWith([hosts.map((host) => `${host}:6379`)]);
+    nodes.compareWith(hosts.map((host) => `${host}:6379`));
     clock.advance(40_000);
   }
   return warnings;

@@ -84,19 +84,4 @@ describe('a new connection to Redis', () => {
       { code: 'SLUICE_STORE_REFUSED', message: /is a sentinel.*redis\.sentinel/ },
     );
   });
-
-  it('logs that a cluster announces no host, and works once it does', async () => {
-    await using node = await startClusterNode();
-    await node.cli('CONFIG', 'SET', 'cluster-announce-ip', '');
-    await eventually(
-      'it has no host',
-      async () => !(await node.cli('CLUSTER', 'SLOTS')).includes('127.0.0.1'),
-    );
-    await using gateway = await gatewayOn([addressOf(node)]);
-    await untilLogged(gateway, /cluster-announce-ip/);
-    assert.doesNotMatch(gateway.logs.join(), /cluster available/);
-
-    await node.cli('CONFIG', 'SET', 'cluster-announce-ip', '127.0.0.1');
-    await eventually('it counts', () => counts(gateway));
-  });
 });

@@ -1,0 +1,305 @@
+/**
+ * How a connection finds the node of a slot, on real clusters. Its clock stands still unless a test
+ * advances it, so no timer refreshes the slot map or reconnects in the meantime.
+ */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { after, before, describe, it } from 'node:test';
+import type { Address } from '../../../src/config/config.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { isUnanswered, RedirectedError, wasNotExecuted } from '../../../src/core/store-errors.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
+import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
+import { HAS_IPV6 } from '../../cluster/transport/networks.ts';
+import type { Certificates } from '../../support/certificates.ts';
+import { createCertificates } from '../../support/certificates.ts';
+import { eventually } from '../../support/eventually.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
+import type { Redis } from '../../support/redis.ts';
+import { NO_CREDENTIALS, REDIS_SERVER } from '../../support/redis.ts';
+import type { RedisClusterOptions } from '../../support/redis-cluster.ts';
+import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
+import { startRelay } from '../../support/relay.ts';
+import { startTlsFront } from '../../support/tls-front.ts';
+
+const source = "return redis.call('INCR', KEYS[1])";
+const COUNT = { name: 'count', source, sha: createHash('sha1').update(source).digest('hex') };
+/** The first of up to three primaries has the slot of this key. */
+const KEY = 'b';
+const SLOT = hashSlot(KEY);
+const REFRESH_MS = 1_000;
+const withoutEndpoints = REDIS_SERVER === 'redis-6.2' && 'needs Redis 7';
+
+const nameOf = ({ port }: { port: number }, host = '127.0.0.1') => `${host}:${port}`;
+const addressOf = ({ port }: { port: number }, host = '127.0.0.1') => ({ host, port });
+const idOf = (node: Redis) => node.cli('CLUSTER', 'MYID');
+
+async function connectTo(seed: Address, tls?: { ca: string; servername?: string }) {
+  const clock = new VirtualClock();
+  const warnings: string[] = [];
+  const warn = (fields: object): void => void warnings.push(JSON.stringify(fields));
+  const connection = new RedisClusterConnection({
+    nodes: [seed],
+    access: { ...NO_CREDENTIALS, tls },
+    timeoutMs: PATIENCE_MS,
+    clientName: 'slot-map',
+    clock,
+    logger: { ...silentLogger, warn, error: warn },
+  });
+  await connection.start();
+
+  /** Increments the key, and returns its count and the nodes to which the call was sent. */
+  const count = async (key = KEY) => {
+    const route: string[] = [];
+    return { count: await connection.run(COUNT, [key], [], (node) => route.push(node)), route };
+  };
+  const refreshUntil = (what: string, condition: () => boolean) =>
+    eventually(what, () => {
+      clock.advance(REFRESH_MS / 4);
+      return condition();
+    });
+  const close = () => connection.close();
+  return { connection, clock, warnings, count, refreshUntil, [Symbol.dispose]: close };
+}
+
+/** Starts two primaries without replicas. The first has the slot of {@link KEY}. */
+async function startPair(options: RedisClusterOptions = {}) {
+  const cluster = await startRedisCluster({ primaries: 2, replicas: 0, ...options });
+  const [first, second] = cluster.nodes;
+  assert.ok(first && second);
+  return { ...cluster, first, second };
+}
+
+async function beginMigration(from: Redis, to: Redis): Promise<void> {
+  await to.cli('CLUSTER', 'SETSLOT', `${SLOT}`, 'IMPORTING', await idOf(from));
+  await from.cli('CLUSTER', 'SETSLOT', `${SLOT}`, 'MIGRATING', await idOf(to));
+}
+
+/** Returns the IDs of the sockets that the connection has to a node. */
+async function socketsAt(node: Redis): Promise<string[]> {
+  return (await node.cli('CLIENT', 'LIST')).match(/^id=\d+(?=.* name=slot-map )/gm) ?? [];
+}
+
+describe('a slot map with a gap', () => {
+  it('is logged, and is read again without any call until it is complete', async () => {
+    await using node = await startClusterNode();
+    await node.cli('CLUSTER', 'DELSLOTS', `${SLOT}`);
+    using client = await connectTo(addressOf(node));
+    assert.equal(client.connection.nodeOf(SLOT), undefined);
+    assert.equal((await client.count('other')).count, 1);
+
+    await node.cli('CLUSTER', 'ADDSLOTS', `${SLOT}`);
+    await client.refreshUntil('it has a node', () => client.connection.nodeOf(SLOT) !== undefined);
+    assert.equal((await client.count()).count, 1);
+    assert.match(client.warnings.join(), /hash slot not served/);
+  });
+
+  it('keeps the last known primary, as a node reports none during a failover', async () => {
+    await using cluster = await startPair();
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first));
+    await client.count();
+
+    // The redirection of another slot causes a refresh, which also shows the move of a third slot.
+    const unused = SLOT + 1;
+    await cluster.reshard([hashSlot('f'), unused], second);
+    await Promise.all(cluster.nodes.map((node) => node.cli('CLUSTER', 'DELSLOTS', `${SLOT}`)));
+    await client.count('f');
+    await eventually('it has refreshed', () => client.connection.nodeOf(unused) === nameOf(second));
+
+    assert.equal(client.connection.nodeOf(SLOT), nameOf(first));
+    await assert.rejects(client.count(), wasNotExecuted);
+    await first.cli('CLUSTER', 'ADDSLOTS', `${SLOT}`);
+    assert.deepEqual(await client.count(), { count: 2, route: [nameOf(first)] });
+  });
+});
+
+describe('a redirected call', () => {
+  it('follows MOVED and then ASK, and runs once', async () => {
+    await using cluster = await startPair({ primaries: 3 });
+    const { first, second } = cluster;
+    const third = cluster.nodes[2];
+    assert.ok(third);
+    using client = await connectTo(addressOf(first));
+    await cluster.reshard([SLOT], second);
+    await third.cli('CLUSTER', 'SETSLOT', `${SLOT}`, 'NODE', await idOf(second));
+    await beginMigration(second, third);
+
+    const route = [first, second, third].map((node) => nameOf(node));
+    assert.deepEqual(await client.count(), { count: 1, route });
+  });
+
+  it('follows ASK to a node without slots, and keeps its socket while it is used', async () => {
+    await using cluster = await startPair({ primaries: 1, empty: 1 });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first));
+    await beginMigration(first, second);
+
+    const route = [nameOf(first), nameOf(second)];
+    assert.deepEqual(await client.count(), { count: 1, route });
+    assert.equal(client.connection.nodeOf(SLOT), nameOf(first));
+    const sockets = await socketsAt(second);
+
+    // The first node replies to the refresh before it redirects the call.
+    client.clock.advance(REFRESH_MS);
+    await second.cli('SCRIPT', 'FLUSH');
+    assert.deepEqual(await client.count(), { count: 2, route });
+    assert.deepEqual(await socketsAt(second), sockets);
+  });
+
+  it('counts as not executed if its target rejects it or is down', async () => {
+    await using cluster = await startPair();
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first));
+    await beginMigration(first, second);
+    const isRepeatable = (error: unknown) =>
+      error instanceof RedirectedError && wasNotExecuted(error);
+
+    await second.cli('CLUSTER', 'DELSLOTS', `${SLOT}`);
+    await assert.rejects(client.count(), /CLUSTERDOWN/);
+    await assert.rejects(client.count(), isRepeatable);
+
+    await second.kill9();
+    // A call that is sent before the end of the socket is noticed may have been executed.
+    await eventually('it is not sent', () => client.count().then(() => false, isRepeatable));
+  });
+
+  it('is not sent again if the reply of its target is lost', async () => {
+    await using cluster = await startPair({ primaries: 1, empty: 1 });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first));
+    await beginMigration(first, second);
+    await client.count();
+
+    await second.cli('CLIENT', 'PAUSE', `${PATIENCE_MS}`, 'WRITE');
+    const route: string[] = [];
+    const call = client.connection.run(COUNT, [KEY], [], (node) => route.push(node));
+    const rejected = assert.rejects(call, isUnanswered);
+    await eventually('it is redirected', () => route.length === 2);
+    await second.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    await rejected;
+    assert.equal(route.length, 2);
+  });
+});
+
+describe('a node that redirects to itself', () => {
+  /** The second node announces the port of a proxy that still leads to the first node. */
+  async function startBehindProxy() {
+    const cluster = await startPair();
+    const { first, second } = cluster;
+    await cluster.reshard([SLOT], second);
+    const proxy = await startRelay(first.port);
+    await second.cli('CONFIG', 'SET', 'cluster-announce-port', `${proxy.port}`);
+    await eventually('the port is known', async () =>
+      (await first.cli('CLUSTER', 'NODES')).includes(`:${proxy.port}@`),
+    );
+    const stop = async () => {
+      await proxy[Symbol.asyncDispose]();
+      await cluster.stop();
+    };
+    return { first, second, proxy, [Symbol.asyncDispose]: stop };
+  }
+
+  it('gets one new socket, on which all redirected calls run once, in order', async () => {
+    await using setup = await startBehindProxy();
+    const { first, second, proxy } = setup;
+    using client = await connectTo(addressOf(first));
+    const reconnects: string[] = [];
+    client.connection.onReconnect((node) => reconnects.push(node));
+    await client.count('f');
+    await eventually('the proxy is connected', async () => (await socketsAt(first)).length === 2);
+
+    proxy.switchTo(second.port);
+    const results = await Promise.all([client.count(), client.count(), client.count()]);
+    assert.deepEqual(
+      results.map(({ count }) => count),
+      [1, 2, 3],
+    );
+    assert.equal((await socketsAt(second)).length, 1);
+    assert.deepEqual(reconnects, [nameOf(proxy)]);
+  });
+
+  it('fails its calls if a new socket does not help, and opens no more of them', async () => {
+    await using setup = await startBehindProxy();
+    using client = await connectTo(addressOf(setup.first));
+    let reconnects = 0;
+    client.connection.onReconnect(() => reconnects++);
+
+    for (let i = 0; i < 5; i++) {
+      await assert.rejects(client.count(), /redirects to itself/);
+    }
+    await assert.rejects(client.count(), wasNotExecuted);
+    assert.equal(reconnects, 1);
+  });
+});
+
+describe('the hosts that a cluster announces', () => {
+  /** Asserts that both the slot map and a redirection lead to `host`. */
+  async function assertUses(host: string, seedHost: string, args: readonly string[]) {
+    await using cluster = await startPair({ args });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first, seedHost));
+    assert.deepEqual(await client.count(), { count: 1, route: [nameOf(first, host)] });
+
+    await cluster.reshard([SLOT], second);
+    const route = [nameOf(first, host), nameOf(second, host)];
+    assert.deepEqual(await client.count(), { count: 2, route });
+  }
+  const ENDPOINT = '--cluster-preferred-endpoint-type';
+
+  it('can be names', { skip: withoutEndpoints }, () => {
+    const args = [ENDPOINT, 'hostname', '--cluster-announce-hostname', 'localhost'];
+    return assertUses('localhost', '127.0.0.1', args);
+  });
+
+  it('can be IPv6 addresses', { skip: !HAS_IPV6 && 'needs IPv6' }, () =>
+    assertUses('::1', '::1', ['--bind', '127.0.0.1', '::1', '--cluster-announce-ip', '::1']),
+  );
+
+  it('can be empty, which means the host that was asked', { skip: withoutEndpoints }, () =>
+    assertUses('localhost', 'localhost', [ENDPOINT, 'unknown-endpoint']),
+  );
+
+  it('can be unknown, which is logged', { skip: withoutEndpoints }, async () => {
+    await using node = await startClusterNode();
+    await node.cli('CONFIG', 'SET', 'cluster-preferred-endpoint-type', 'hostname');
+    using client = await connectTo(addressOf(node));
+    assert.match(client.warnings.join(), /set cluster-announce-hostname/);
+
+    await node.cli('CONFIG', 'SET', 'cluster-announce-hostname', 'localhost');
+    await client.refreshUntil('it has a node', () => client.connection.nodeOf(SLOT) !== undefined);
+    assert.equal((await client.count()).count, 1);
+  });
+});
+
+describe('the certificate of a node that is announced by its IP address', () => {
+  let certificates: Certificates;
+  before(async () => {
+    certificates = await createCertificates();
+  });
+  after(() => certificates.remove());
+
+  /** Connects by a name, which is all that the certificate has, as with many hosted clusters. */
+  async function countWith(options: { servername?: string }) {
+    await using node = await startClusterNode();
+    const certificate = await certificates.issue('by-name', 'DNS:localhost');
+    await using front = await startTlsFront({ target: node.port, certificate });
+    await node.cli('CONFIG', 'SET', 'cluster-announce-port', `${front.port}`);
+    await eventually('the port is announced', async () =>
+      (await node.cli('CLUSTER', 'SLOTS')).split('\n').includes(`${front.port}`),
+    );
+
+    const ca = readFileSync(certificates.ca, 'utf8');
+    using client = await connectTo(addressOf(front, 'localhost'), { ca, ...options });
+    assert.equal(client.connection.nodeOf(SLOT), nameOf(front));
+    return (await client.count()).count;
+  }
+
+  it('must have that address', () => assert.rejects(countWith({}), /set redis\.tls\.servername/));
+
+  it('must have the name in tls.servername, if that is set', async () => {
+    assert.equal(await countWith({ servername: 'localhost' }), 1);
+  });
+});
