@@ -4,14 +4,18 @@
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Address } from '../../../src/config/config.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { isUnanswered, RedirectedError, wasNotExecuted } from '../../../src/core/store-errors.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
+import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { HAS_IPV6 } from '../../cluster/transport/networks.ts';
 import type { Certificates } from '../../support/certificates.ts';
 import { createCertificates } from '../../support/certificates.ts';
@@ -233,6 +237,49 @@ describe('a node that redirects to itself', () => {
     await assert.rejects(client.count(), wasNotExecuted);
     assert.equal(reconnects, 1);
   });
+});
+
+it('a dead cluster gets five attempts per pause, and each node is tried in turn', async () => {
+  await using cluster = await startPair({ primaries: 7 });
+  const last = cluster.nodes.at(-1);
+  assert.ok(last);
+  using client = await connectTo(addressOf(cluster.first));
+  await eventually('all nodes are connected', async () =>
+    (await Promise.all(cluster.nodes.map(socketsAt))).every((sockets) => sockets.length === 1),
+  );
+  await Promise.all(cluster.nodes.map((node) => node.kill9()));
+
+  let attempts = 0;
+  let open = 0;
+  const onSocket = (message: unknown): void => {
+    attempts++;
+    open++;
+    (message as { socket: Socket }).socket.once('close', () => open--);
+  };
+  /** Lets the longest pause pass, and returns the number of attempts that follow it. */
+  const attemptsAfterPause = async (): Promise<number> => {
+    attempts = 0;
+    client.clock.advance(MAX_RECONNECT_MS);
+    await nextTurn();
+    await eventually('the attempts have failed', () => open === 0);
+    return attempts;
+  };
+  subscribe('net.client.socket', onSocket);
+  try {
+    await eventually('it has noticed', async () => {
+      await attemptsAfterPause();
+      return client.warnings.length > 0;
+    });
+    await attemptsAfterPause();
+    assert.equal(await attemptsAfterPause(), 5);
+  } finally {
+    unsubscribe('net.client.socket', onSocket);
+  }
+
+  const reconnected: string[] = [];
+  client.connection.onReconnect((node) => reconnected.push(node));
+  await last.restart();
+  await client.refreshUntil('it has reconnected', () => reconnected.includes(nameOf(last)));
 });
 
 describe('the hosts that a cluster announces', () => {
