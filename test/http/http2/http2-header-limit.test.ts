@@ -4,16 +4,24 @@ import { createServer } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../../src/core/clock.ts';
+import { NOOP_UPSTREAM_HANDLER } from '../../../src/http/pooled-call.ts';
+import type { UpstreamFailure, UpstreamRequest } from '../../../src/http/upstream-client.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
+import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import {
   exchange,
   limitSet,
+  SERVER,
   startGateway,
   startRawUpstream,
   stoppedClock,
+  UPSTREAM,
   until,
 } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/node-http2.ts';
+import { PATIENCE_MS } from '../../support/patience.ts';
 
 const LIMIT = 8_192;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -59,6 +67,40 @@ function withTrailers(bytes: number): string {
     'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
     `2\r\nhi\r\n0\r\nx-sum: ${value}\r\n\r\n`
   );
+}
+
+/** Returns a pool with one connection. Unlike a gateway, it shows failures that are retried. */
+function openPool(t: TestContext, origin: string): Http2Pool {
+  const options = { ...UPSTREAM, origin, maxConnections: 1, connectTimeoutMs: PATIENCE_MS };
+  const streams = new StreamLimits(SERVER);
+  const pool = new Http2Pool(
+    { ...options, maxAgeMs: () => 60_000, addresses: () => 1 },
+    { clock: systemClock, streams, onFull: () => {}, onSilentCloses: () => {} },
+  );
+  t.after(() => pool.close());
+  return pool;
+}
+
+/** Sends a GET with `bytes` of padding. Resolves with `served`, or with its failure. */
+function send(pool: Http2Pool, bytes: number): Promise<string> {
+  const request: UpstreamRequest = {
+    method: 'GET',
+    target: '/',
+    host: 'h',
+    fields: ['x-pad', 'x'.repeat(bytes)],
+    upgrade: undefined,
+    body: undefined,
+    streaming: false,
+    length: undefined,
+    awaitsTrailers: false,
+    fresh: false,
+    session: undefined,
+  };
+  return new Promise((resolve) => {
+    const onEnd = (): void => resolve('served');
+    const onFailure = ({ kind, cause }: UpstreamFailure): void => resolve(`${kind}: ${cause}`);
+    pool.dispatch(request, { ...NOOP_UPSTREAM_HANDLER, onEnd, onFailure }, 'client');
+  });
 }
 
 const upstream = { http2: true };
@@ -142,6 +184,31 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     isListening = true;
     for (const socket of accepted) server.emit('connection', socket);
     for (const { status } of await Promise.all(responses)) assert.equal(status, 200);
+  });
+
+  test('rejects the requests that have waited and exceed the streams of the server', async (t) => {
+    const server = createServer({ settings: { maxConcurrentStreams: 2 } }, (_, response) =>
+      response.end(),
+    );
+    const { origin } = await startRawUpstream(t, (socket) => {
+      server.emit('connection', socket);
+    });
+    const pool = openPool(t, origin);
+
+    const results = await Promise.all(Array.from({ length: 5 }, () => send(pool, LIMIT / 2)));
+    // A request that the server itself refuses has another cause.
+    const unsent = 'rejected: the server accepts no more streams on this connection';
+    assert.deepEqual(results.sort(), [unsent, unsent, unsent, 'served', 'served']);
+  });
+
+  test('fails thousands of queued requests without overflowing the stack', async (t) => {
+    const server = await startServer(t, LIMIT);
+    const pool = openPool(t, server.origin);
+
+    const results = await Promise.all(Array.from({ length: 5_000 }, () => send(pool, LIMIT)));
+    for (const result of results) assert.match(result, /^too_large/);
+    assert.equal(await send(pool, 0), 'served');
+    assert.equal(server.sockets.size, 1);
   });
 
   test('sends a POST elsewhere if its connection closes before the settings', async (t) => {
