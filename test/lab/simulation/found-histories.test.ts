@@ -13,6 +13,7 @@ import {
   checkSteadyClient,
   withOnlySteadyClient,
 } from '../../../tools/lab/simulation/steady-client.ts';
+import { checkWaiting } from '../../../tools/lab/simulation/waiting-scenario.ts';
 
 const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };
@@ -300,5 +301,32 @@ describe('data files after a crash of all instances', () => {
 
     assert.deepEqual(checkData(history, played), []);
     assert.equal(played.requests.filter(isAllowed).length, clients);
+  });
+});
+
+describe('a reload during a check that times out', () => {
+  async function play(wait: string) {
+    const limitsWith = (rate: string) => ({ a: { rate, onFailure: 'deny', wait } });
+    const history: History = {
+      ...WITH_REDIS,
+      limits: limitsWith('10/2s'),
+      events: [
+        { at: 2_911, do: 'redis hangs', node: 0, ms: 1_000 },
+        ...requests(0, 3_083, 1),
+        { at: 3_084, do: 'reload', limits: limitsWith('17/2s') },
+      ],
+      restMs: 6_000,
+    };
+    const played = await playHistory(history);
+    assert.deepEqual(checkWaiting(history, played), []);
+    return played.requests.map(isAllowed);
+  }
+
+  it('starts no second check for a request whose wait is over', async () => {
+    assert.deepEqual(await play('30ms'), [false]);
+  });
+
+  it('lets a request with time left wait until Redis is back', async () => {
+    assert.deepEqual(await play('5s'), [true]);
   });
 });
