@@ -222,11 +222,20 @@ export class RedisUsage {
     return this.#sending;
   }
 
-  /** Sends all units of one period. Without units, it asks whether Redis still has all batches. */
+  /**
+   * Sends the units that one period has now. Without units, it asks whether Redis still has all
+   * batches. Units that are added meanwhile wait for the next second, because a busy period would
+   * otherwise hold back all other periods. A stopping process has no next second, and sends them.
+   */
   async #sendUsage(name: string, usage: PeriodUsage): Promise<void> {
+    let batchesLeft = Math.ceil(usage.added.size / WRITE_PAGE);
+    const needsBatch = (): boolean => (this.#isStopping ? usage.added.size > 0 : batchesLeft > 0);
     do {
       if (this.#mustWait(usage)) return;
-      if (usage.unconfirmed.length === 0 && usage.added.size > 0) this.#createBatch(name, usage);
+      if (usage.unconfirmed.length === 0 && needsBatch()) {
+        this.#createBatch(name, usage);
+        batchesLeft -= 1;
+      }
       const stored = await this.#sendNextBatch(name, usage);
 
       const isLoss = stored < usage.stored;
@@ -237,7 +246,7 @@ export class RedisUsage {
       usage.stored = stored;
       usage.unconfirmed = usage.unconfirmed.filter(({ number }) => number > stored);
       if (isLoss || usage.repeatAt !== undefined) usage.repeatAt = this.#nextTurn(usage);
-    } while (hasUnsentUnits(usage));
+    } while (usage.unconfirmed.length > 0 || needsBatch());
   }
 
   #mustWait({ repeatAt }: PeriodUsage): boolean {

@@ -140,6 +140,29 @@ test('each unit counts once, or less in a period that is marked as incomplete', 
   }
 });
 
+test('a limit that is used during each call does not hold back the usage of another', async () => {
+  const other = TOTAL.replace('monthly', 'exports');
+  const { fail, start, pass } = redis();
+  const [busy, reader] = [start('busy'), start('reader')];
+  await pass(1);
+  busy.add(TOTAL, used('key', 1));
+  for (let i = 0; i < 450; i++) busy.add(other, used(`key-${i}`, 1));
+  let requestsLeft = 100;
+  fail(() => {
+    if (requestsLeft > 0) busy.add(TOTAL, used('key', 1));
+    requestsLeft -= 1;
+    return undefined;
+  });
+
+  await pass(1);
+  assert.equal([...(await reader.read(other))].length, 450);
+  assert.ok(requestsLeft > 0, 'the other usage was stored before the traffic ended');
+
+  await busy.stop();
+  assert.deepEqual([...(await reader.read(TOTAL))], [used('key', 101)]);
+  assert.equal((await reader.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+});
+
 test('no key is missing if some are used while all are read', async () => {
   const { data, fail, start, pass } = redis();
   const [usage, ids] = [start('a'), Array.from({ length: 2_500 }, (_, i) => `key-${i}`)];
