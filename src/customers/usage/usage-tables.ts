@@ -16,6 +16,9 @@ interface Table {
   readonly maxEntries: number;
 }
 
+/** The reply of `usage_read.lua`. */
+type PageReply = [all: number, page: string[], expiresAt: number, cursor: string];
+
 /** Entries with this prefix number the batches of a process. */
 export const PROCESS_PREFIX = 'process ';
 /** Maximum number of keys in memory for one period. Clients can invent more. */
@@ -24,6 +27,8 @@ export const MAX_KEYS = 200_000;
 /** A key has two entries for estimates. The script keeps the table of models smaller than this. */
 const MAX_DETAILS = 2 * MAX_KEYS;
 const READ_PAGE = 1_000;
+/** A scan of Redis begins and ends with this cursor. */
+const SCAN_BOUNDARY = '0';
 const MODEL_ENTRY = /^(units|estimatedUnits|estimatedRequests) (\S+) (.+)$/s;
 
 /** Reads stored usage, and reports the losses that it finds on the way. */
@@ -94,12 +99,11 @@ export class UsageTables {
   ): Promise<Scores> {
     const { runner, keys, clock } = this.#options;
     const found = new Map<string, number>();
-    let count = maxEntries;
-    for (let rank = 0; found.size < count; rank += READ_PAGE) {
-      const run = (): Promise<unknown> =>
-        runner.run(this.#script, [redisKey, keys.usagePeriods], [rank, READ_PAGE, listedAs]);
+    const readPage = async (order: 'rank' | 'scan', position: number | string) => {
+      const args = [position, READ_PAGE, listedAs, order];
+      const run = () => runner.run(this.#script, [redisKey, keys.usagePeriods], args);
       // Each page is tried twice, because one timeout among many pages is likely.
-      const [all, page, expiresAt] = (await run().catch(run)) as [number, string[], number];
+      const [all, page, expiresAt, cursor] = (await run().catch(run)) as PageReply;
       for (let i = 0; i < page.length; i += 2) {
         const member = String(page[i]);
         const score = Number(page[i + 1]);
@@ -109,10 +113,21 @@ export class UsageTables {
 
       if (all === 0 && expiresAt > clock.now()) this.#losses.add(name, 'Redis has evicted usage');
       if (all > maxEntries) this.#losses.add(name, `the period has more than ${MAX_KEYS} keys`);
-      count = Math.min(maxEntries, all);
-      // Keys that are used meanwhile may have moved to a page that was already read.
-      if (rank + READ_PAGE >= all) rank = -READ_PAGE;
+      return { all, cursor };
+    };
+
+    for (let rank = 0; ; rank += READ_PAGE) {
+      const { all } = await readPage('rank', rank);
+      if (found.size >= Math.min(maxEntries, all)) return found;
+      if (rank + READ_PAGE >= all) break;
     }
+
+    // Keys that were used meanwhile have moved to a page that was already read. That can happen in
+    // every pass by rank, but one scan finds all keys that existed when it began.
+    let cursor = SCAN_BOUNDARY;
+    do {
+      ({ cursor } = await readPage('scan', cursor));
+    } while (cursor !== SCAN_BOUNDARY);
     return found;
   }
 }

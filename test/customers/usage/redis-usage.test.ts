@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Redis } from 'ioredis';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
@@ -15,6 +16,7 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { marksOn, runnerOf } from '../../redis/marked-redis.ts';
 import { randomSeeds } from '../../support/random-runs.ts';
+import { startRedis } from '../../support/redis.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
@@ -181,6 +183,35 @@ test('no key is missing if some are used while all are read', async () => {
   });
   const found = Array.from(await start('reader').read(TOTAL), ({ key }) => key);
   assert.deepEqual(found.sort(), ids.sort());
+});
+
+test('reading a real Redis ends while new keys keep arriving, and misses no key', async (t) => {
+  await using server = await startRedis();
+  const client = new Redis(server.url);
+  t.after(() => client.disconnect());
+  const keys = redisKeys('team');
+  const ids = Array.from({ length: 3_500 }, (_, i) => `key-${i}`);
+  await client.zadd(keys.usage(TOTAL), ...ids.flatMap((id, i) => [i + 2, id]));
+
+  const maxCalls = 50;
+  let calls = 0;
+  const run: ScriptRunner['run'] = async (script, scriptKeys, args) => {
+    // New keys appear on the first and the last page, and an earlier key moves to the first page.
+    const entries = [9_000, `new-large-${calls}`, 1, `new-small-${calls}`, 9_000, `key-${calls}`];
+    if (calls < maxCalls) await client.zadd(keys.usage(TOTAL), ...entries);
+    calls += 1;
+    return client.eval(script.source, scriptKeys.length, ...scriptKeys, ...args);
+  };
+  const usage = new RedisUsage({
+    logger: silentLogger,
+    telemetry: silentTelemetry,
+    ...connected(new VirtualClock(), { run }, 'reader'),
+    keys,
+  });
+
+  const found = Array.from(await usage.read(TOTAL), ({ key }) => key);
+  assert.ok(calls < maxCalls, 'the reading ended before the traffic');
+  assert.deepEqual(found.filter((key) => !key.startsWith('new-')).sort(), ids.sort());
 });
 
 test('an evicted period is incomplete, whether it is read or written next', async () => {

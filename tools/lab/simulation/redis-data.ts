@@ -212,6 +212,11 @@ export class RedisData {
         return set.size;
       case 'ZSCORE':
         return set.has(a) ? String(set.get(a)) : false;
+      case 'ZSCAN': {
+        // Redis, too, ignores COUNT for a small set, and returns all of it.
+        const entries = [...set].flatMap(([member, score]) => [member, String(score)]);
+        return [undefined, '0', [undefined, ...entries]];
+      }
       case 'ZREM':
         return remove((member) => member === a);
       case 'ZREMRANGEBYSCORE': {
