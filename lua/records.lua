@@ -144,17 +144,24 @@ local function write_record(id, version, value)
     end
   end
 
-  if old_member ~= nil then
-    redis.call('ZREM', records_key, old_member)
-    add_to_digest(-1, old_version, old_member)
-  end
-  if value == REMOVE then
+  -- A full Redis accepts this write, and then all other writes of the script.
+  if old_member ~= nil or value == REMOVE then
     redis.call('ZREM', ids_key, id)
+  end
+  if value ~= REMOVE then
+    redis.call('ZADD', ids_key, version, id)
+    redis.call('ZADD', records_key, version, member)
+    add_to_digest(1, version, member)
+  end
+  if old_member == nil then
     return
   end
-  redis.call('ZADD', ids_key, version, id)
-  redis.call('ZADD', records_key, version, member)
-  add_to_digest(1, version, member)
+
+  -- The old record goes last: while a slot moves, its old node refuses to write to an emptied key.
+  if old_member ~= member then
+    redis.call('ZREM', records_key, old_member)
+  end
+  add_to_digest(-1, old_version, old_member)
 end
 
 -- Computes the IDs and the digest from all records.

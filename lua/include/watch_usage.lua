@@ -17,8 +17,12 @@ local function store_run(server_key, now)
   end
 
   local previous = redis.call('ZRANGE', server_key, 0, 0, 'WITHSCORES')
-  redis.call('DEL', server_key)
-  redis.call('ZADD', server_key, now, run.id .. run.aof)
+  local current = run.id .. run.aof
+  -- The old run goes last: while a slot moves, its old node refuses to write to an emptied key.
+  redis.call('ZADD', server_key, now, current)
+  if #previous > 0 and previous[1] ~= current then
+    redis.call('ZREM', server_key, previous[1])
+  end
   if #previous == 0 or string.sub(previous[1], 1, RUN_ID_LENGTH) == run.id then
     return nil
   end
