@@ -1,5 +1,5 @@
 /**
- * Which node of a Redis Cluster has each hash slot, and the two replies that tell it: the reply to
+ * Which node of a Redis Cluster has each hash slot, and the two replies that report it: the reply to
  * CLUSTER SLOTS, and a redirection. This file sends nothing.
  */
 import type { Address } from '../../config/config.ts';
