@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import type { ServerAccess } from '../../src/redis/connections/ioredis-client.ts';
+import type { ServerAccess } from '../../src/redis/connections/connection-options.ts';
 import { end, freeze, hasEnded, spawnOwned } from './child.ts';
 import { freePort } from './free-port.ts';
 import { PATIENCE_MS } from './patience.ts';

@@ -3,7 +3,7 @@ import type { Period } from '../../core/calendar.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
 import { DAY_MS } from '../../core/units.ts';
-import type { FleetSpread } from '../../redis/connections/ioredis-client.ts';
+import type { FleetSpread } from '../../redis/connections/connection-options.ts';
 import { registrationTtlMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
 import type { Marks } from '../../redis/loss-detection/marks.ts';

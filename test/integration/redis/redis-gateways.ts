@@ -12,7 +12,7 @@ import type { Logger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import type { StoreErrorKind } from '../../../src/core/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import type { ServerAccess } from '../../../src/redis/connections/ioredis-client.ts';
+import type { ServerAccess } from '../../../src/redis/connections/connection-options.ts';
 import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
 import type { PrimaryAddress } from '../../../src/redis/connections/redis-connection.ts';
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';

@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/core/random.ts';
 import { NotExecutedError } from '../../../src/core/store-errors.ts';
 import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { reconnectDelay } from '../../../src/redis/connections/ioredis-client.ts';
+import { reconnectDelay } from '../../../src/redis/connections/connection-options.ts';
 import { heartbeatIntervalMs } from '../../../src/redis/fleet-timing.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { recoveryMs } from '../../../src/redis/recovery-timing.ts';
