@@ -1,6 +1,6 @@
 /**
- * Which node of a Redis Cluster has each hash slot, and the two replies that report it: the reply to
- * CLUSTER SLOTS, and a redirection. This file sends nothing.
+ * Which node of a Redis Cluster has each hash slot, and the two replies that report it: the reply
+ * to CLUSTER SLOTS, and a redirection. This file sends nothing.
  */
 import type { Address } from '../../config/config.ts';
 import { isReplyError } from '../redis-errors.ts';
