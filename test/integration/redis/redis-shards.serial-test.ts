@@ -130,8 +130,10 @@ describe('shards of a cluster', { concurrency: 2 }, () => {
       failed.length <= load.seen.length / 20,
       `${failed.length} of ${load.seen.length} failed`,
     );
+    // The new node keeps only six slots, which is worth a warning after some seconds.
+    const isUnexpected = (line: string): boolean => !line.includes('node has so few slots');
     gateways.forEach(({ logs }, i) => {
-      assert.deepEqual(logs.slice(logsBefore[i]), []);
+      assert.deepEqual(logs.slice(logsBefore[i]).filter(isUnexpected), []);
     });
     await assertCounts(gateway, load.seen);
   });
