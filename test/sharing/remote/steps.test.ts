@@ -76,6 +76,11 @@ describe('the steps of keys that are not known to be shared', () => {
       [rate('ann', 1_000, DAY)],
       [rate('acme', 100, SECOND), rate('acme', 100_000, DAY)],
     ],
+    [
+      'go by the rates if the permits are equal',
+      [rate('ann', 10, SECOND), permits('ann', 5)],
+      [org, permits('acme', 5)],
+    ],
     ['put only the lowest of three levels first', [user], [rate('search', 50), org]],
     ['keep an address first', [user, rate('::1', 50, MINUTE, { breadth: 'address' })], [org]],
     ['keep a ban first', [user, rate('acme', 1, DAY, { onlyReads: true })], [org]],
