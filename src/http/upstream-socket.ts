@@ -1,4 +1,5 @@
 /** Connects to upstream servers. */
+import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
@@ -24,6 +25,15 @@ export interface SocketError {
   readonly code: string;
 }
 
+/**
+ * Encodes a protocol for the option `ALPNProtocols`, as its length and its name (RFC 7301, 3.1).
+ * Node.js copies an array or a Buffer into its pool of small buffers, of which each socket would
+ * then keep 64 KiB in memory. A DataView gets a copy of its own.
+ */
+export function alpnOffer(protocol: string): DataView {
+  return new DataView(Uint8Array.of(protocol.length, ...Buffer.from(protocol)).buffer);
+}
+
 /** Prepares the options of all sockets to a server, so that certificates are parsed only once. */
 export function originOf({
   origin,
@@ -41,7 +51,7 @@ export function originOf({
     path: socketPath(origin),
     lookup: address?.lookup,
     noDelay: true,
-    ALPNProtocols: ['http/1.1'],
+    ALPNProtocols: alpnOffer('http/1.1'),
     rejectUnauthorized: verify,
     servername: serverNameOf(servername),
     secureContext: (ca ?? cert) === undefined ? undefined : createSecureContext({ ca, cert, key }),
