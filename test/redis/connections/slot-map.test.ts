@@ -26,6 +26,7 @@ import { NO_CREDENTIALS, REDIS_SERVER } from '../../support/redis.ts';
 import type { RedisClusterOptions } from '../../support/redis-cluster.ts';
 import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
 import { startRelay } from '../../support/relay.ts';
+import { requireServer } from '../../support/servers.ts';
 import { startTlsFront } from '../../support/tls-front.ts';
 
 const source = "return redis.call('INCR', KEYS[1])";
@@ -324,6 +325,8 @@ describe('the hosts that a cluster announces', () => {
 describe('the certificate of a node that is announced by its IP address', () => {
   let certificates: Certificates;
   before(async () => {
+    // Otherwise, `assert.rejects` would catch the error that skips a test without Redis.
+    requireServer('redis-server');
     certificates = await createCertificates();
   });
   after(() => certificates.remove());
