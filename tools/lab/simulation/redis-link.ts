@@ -116,7 +116,7 @@ export class RedisLink {
     keys: readonly string[],
     args: readonly (string | number)[],
   ): Promise<unknown> {
-    // Like the real connection, this sends nothing while there is no connection.
+    // Like the real connection, this link sends nothing until it is ready.
     if (!this.#isReady) {
       const notSent = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
       return Promise.reject(notSent);
