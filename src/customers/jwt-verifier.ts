@@ -11,11 +11,11 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
+import { Turns } from '../overload/turns.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
 import { Claims } from '../request/claims.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import { IssuerKeys, RELOAD_MS } from './issuer-keys.ts';
-import { Turns } from './turns.ts';
 
 /** What the Authorization header proves. */
 export type JwtResult =

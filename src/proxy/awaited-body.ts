@@ -15,6 +15,7 @@ import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
 import type { RequestDecision } from '../limiter/request-decision.ts';
+import type { StepQueue } from '../overload/step-queue.ts';
 import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';
 import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
@@ -22,7 +23,6 @@ import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Resumer } from './resumer.ts';
 import type { Route } from './router.ts';
-import type { StepQueue } from './step-queue.ts';
 
 /** The largest body that limits can read: 8 MiB. */
 export const MAX_READ_BYTES = 8_388_608;

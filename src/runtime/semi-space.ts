@@ -8,7 +8,7 @@
  * gives no bound: the semi-space can double several times before a callback sees its size.
  */
 import { isSea } from 'node:sea';
-import { availableMemory } from '../core/memory-budget.ts';
+import { availableMemory } from '../overload/memory-budget.ts';
 
 const LIMIT_OPTION = '--max-semi-space-size=16';
 /** Earlier versions of Node.js never choose more than 16 MiB. */

@@ -9,10 +9,7 @@ import assert from 'node:assert/strict';
 import { open } from 'node:fs';
 import { systemClock } from '../../src/core/clock.ts';
 import { ClientConnection } from '../../src/http/connections/client-connection.ts';
-import {
-  CONNECTION_BYTES,
-  ConnectionMemory,
-} from '../../src/http/connections/connection-limits.ts';
+import { CONNECTION_BYTES, ConnectionMemory } from '../../src/overload/connection-memory.ts';
 
 /** The memory of the process at one moment. */
 export interface MemoryReading {

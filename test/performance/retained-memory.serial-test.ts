@@ -19,7 +19,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { SecureContextOptions } from 'node:tls';
-import { memoryBudget } from '../../src/core/memory-budget.ts';
+import { memoryBudget } from '../../src/overload/memory-budget.ts';
 import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
 import { RawClient, startRawUpstream, until } from '../proxy/helpers.ts';
 import { createCertificates } from '../support/certificates.ts';

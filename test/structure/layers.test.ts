@@ -15,6 +15,7 @@ const LAYERS = [
   'cluster',
   'redis',
   'sharing',
+  'overload',
   'http',
   'request',
   'customers',

@@ -7,14 +7,15 @@ import type { ErrorLog } from '../../core/logger.ts';
 import type { CidrSet } from '../../core/network/ip-address.ts';
 import { canonicalIp, UNIX_PEER } from '../../core/network/ip-address.ts';
 import type { Telemetry } from '../../core/telemetry.ts';
+import type { OpenConnection } from '../../overload/connection-limits.ts';
+import type { ConnectionMemory } from '../../overload/connection-memory.ts';
+import type { HandshakeQueue } from '../../overload/handshake-queue.ts';
+import type { ReadTurns } from '../../overload/read-turns.ts';
 import type { ClientRequest, ClientResponse, ResponseContext } from '../http-message.ts';
 import type { FloodLog } from '../http2/flood-log.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { rawErrorResponse } from '../problems/http-errors.ts';
-import type { HandshakeQueue } from '../tls/handshake-queue.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
-import type { ConnectionMemory, OpenConnection } from './connection-limits.ts';
-import type { ReadTurns } from './read-turns.ts';
 
 /** Memory of a TLS session, measured with OpenSSL 3.5. */
 const TLS_BYTES = 40_000;

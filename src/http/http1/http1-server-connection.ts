@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-turns.ts';
 import { HEAD_END } from '../characters.ts';
 import { ArrivalTimer, LINGER_MS } from '../connections/arrival-timer.ts';
 import type {
@@ -19,7 +20,6 @@ import type {
 } from '../connections/client-connection.ts';
 import { readDirectly } from '../connections/direct-reads.ts';
 import { parseProxyHeader } from '../connections/proxy-protocol.ts';
-import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../connections/read-turns.ts';
 import type { BodySource } from '../http-message.ts';
 import { ClientRequest, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';

@@ -14,7 +14,6 @@ import type { Clock } from '../../core/clock.ts';
 import { sleep, withDeadline } from '../../core/clock.ts';
 import { reasonOf, SluiceError } from '../../core/errors.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import { availableMemory } from '../../core/memory-budget.ts';
 import type { CircuitState, ServerState, UpstreamState } from '../../core/telemetry.ts';
 import type { SharingName } from '../../core/types.ts';
 import { readCrowd } from '../../diagnosis/crowds/crowd-messages.ts';
@@ -25,6 +24,7 @@ import { mergeLoads } from '../../diagnosis/leading-clients/upstream-clients.ts'
 import { readTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { createTicketKeys } from '../../http/tls/ticket-keys.ts';
+import { availableMemory } from '../../overload/memory-budget.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics/metrics.ts';

@@ -1,20 +1,10 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { Clock } from '../../../src/core/clock.ts';
-import { systemClock } from '../../../src/core/clock.ts';
-import { ERROR } from '../../../src/http/http2/frames.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
-import type { GatewayOptions } from '../../proxy/helpers.ts';
-import {
-  DENIED,
-  limitSet,
-  RawClient,
-  startGateway,
-  startUpstream,
-  stoppedClock,
-  until,
-} from '../../proxy/helpers.ts';
+import type { Clock } from '../../src/core/clock.ts';
+import { systemClock } from '../../src/core/clock.ts';
+import { ERROR } from '../../src/http/http2/frames.ts';
+import { UNLIMITED } from '../../src/limiter/request-decision.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -28,7 +18,17 @@ import {
   PREFACE,
   RawHttp2Client,
   uint32,
-} from '../http2/raw-client.ts';
+} from '../http/http2/raw-client.ts';
+import type { GatewayOptions } from '../proxy/helpers.ts';
+import {
+  DENIED,
+  limitSet,
+  RawClient,
+  startGateway,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../proxy/helpers.ts';
 
 /** A request with this path takes a millisecond, because each of its bytes is escaped. */
 const LONG_PATH = `/${'\xff'.repeat(4_000)}`;

@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Steps } from '../../src/core/steps.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { StepQueue } from '../../src/proxy/step-queue.ts';
+import { StepQueue } from '../../src/overload/step-queue.ts';
 
 /** A queue in which each step takes one millisecond, and adds its name to `ran`. */
 function startQueue(t: TestContext) {

@@ -1,10 +1,10 @@
 /** Sheds load when the measured memory runs out, as Envoy's overload manager does. */
-import type { Clock } from '../../core/clock.ts';
-import { LogThrottle } from '../../core/log-throttle.ts';
-import type { Logger } from '../../core/logger.ts';
-import type { MemoryGauge } from '../../core/memory-gauge.ts';
-import { PLENTIFUL_SHARE } from '../../core/memory-gauge.ts';
-import type { ShedAction, Telemetry } from '../../core/telemetry.ts';
+import type { Clock } from '../core/clock.ts';
+import { LogThrottle } from '../core/log-throttle.ts';
+import type { Logger } from '../core/logger.ts';
+import type { ShedAction, Telemetry } from '../core/telemetry.ts';
+import type { MemoryGauge } from './memory-gauge.ts';
+import { PLENTIFUL_SHARE } from './memory-gauge.ts';
 
 /** Shedding begins if more than this share of the memory remains after a collection. */
 const SCARCE_SHARE = 0.75;

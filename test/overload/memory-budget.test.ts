@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { getHeapStatistics } from 'node:v8';
-import { memoryBudget } from '../../src/core/memory-budget.ts';
+import { memoryBudget } from '../../src/overload/memory-budget.ts';
 
 const MIB = 1024 ** 2;
 

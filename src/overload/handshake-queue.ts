@@ -1,6 +1,6 @@
 /** Keeps bursts of TLS handshakes from blocking the event loop. */
 import assert from 'node:assert/strict';
-import type { Clock } from '../../core/clock.ts';
+import type { Clock } from '../core/clock.ts';
 
 // The bounds of the time for handshakes in one turn of the event loop, in milliseconds.
 const MIN_TURN_MS = 2;

@@ -8,15 +8,15 @@ import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
-import { validityOf } from '../../../src/config/pem-files.ts';
-import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../../src/config/schema.ts';
-import { HandshakeQueue, MAX_UNFINISHED } from '../../../src/http/tls/handshake-queue.ts';
-import type { GatewayOptions } from '../../proxy/helpers.ts';
-import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { withoutSecondLoopback } from '../../support/machine.ts';
+import { validityOf } from '../../src/config/pem-files.ts';
+import { defaultsOf } from '../../src/config/reading/config-reader.ts';
+import { listenerTlsSettings } from '../../src/config/schema.ts';
+import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-queue.ts';
+import type { GatewayOptions } from '../proxy/helpers.ts';
+import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
+import type { Certificates } from '../support/certificates.ts';
+import { createCertificates } from '../support/certificates.ts';
+import { withoutSecondLoopback } from '../support/machine.ts';
 
 describe('HandshakeQueue', () => {
   /** Returns the addresses that are served in each turn, if a handshake takes 1 ms. */

@@ -1,5 +1,5 @@
 /** Keeps the requests of one address from holding up a turn of the event loop. */
-import type { Clock } from '../../core/clock.ts';
+import type { Clock } from '../core/clock.ts';
 
 // Work is estimated from the input. A unit is about a microsecond, or one small frame of HTTP/2.
 

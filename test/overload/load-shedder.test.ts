@@ -2,17 +2,17 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { systemClock } from '../../../src/core/clock.ts';
-import { silentLogger } from '../../../src/core/logger.ts';
-import type { ProcessMemory } from '../../../src/core/memory-gauge.ts';
-import { MemoryGauge } from '../../../src/core/memory-gauge.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
-import { LoadShedder } from '../../../src/http/connections/load-shedder.ts';
-import { ERROR } from '../../../src/http/http2/frames.ts';
-import type { Service } from '../../../src/proxy/service.ts';
-import { RawClient, startGateway, startRawUpstream, until } from '../../proxy/helpers.ts';
-import { Connection, request } from '../../support/http.ts';
-import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http2/raw-client.ts';
+import { systemClock } from '../../src/core/clock.ts';
+import { silentLogger } from '../../src/core/logger.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { ERROR } from '../../src/http/http2/frames.ts';
+import { LoadShedder } from '../../src/overload/load-shedder.ts';
+import type { ProcessMemory } from '../../src/overload/memory-gauge.ts';
+import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
+import type { Service } from '../../src/proxy/service.ts';
+import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
+import { RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+import { Connection, request } from '../support/http.ts';
 
 const COLLECTION_MS = 100;
 

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
-import { availableMemory } from '../../src/core/memory-budget.ts';
-import { processMemory } from '../../src/core/memory-gauge.ts';
+import { availableMemory } from '../../src/overload/memory-budget.ts';
+import { processMemory } from '../../src/overload/memory-gauge.ts';
 
 const MIB = 1024 ** 2;
 

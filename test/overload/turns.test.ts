@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Turns } from '../../src/customers/turns.ts';
+import { Turns } from '../../src/overload/turns.ts';
 
 test('clients take turns, also after a task has failed', async () => {
   const turns = new Turns({ maxRunning: 1, maxWaiting: 100 });

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { ConnectionCloseReason } from '../../../src/core/telemetry.ts';
-import type { RunningGateway } from '../../proxy/helpers.ts';
+import type { ConnectionCloseReason } from '../../src/core/telemetry.ts';
+import type { RunningGateway } from '../proxy/helpers.ts';
 import {
   parseResponse,
   RawClient,
   startGateway,
   startRawUpstream,
   until,
-} from '../../proxy/helpers.ts';
-import { withoutSecondLoopback } from '../../support/machine.ts';
+} from '../proxy/helpers.ts';
+import { withoutSecondLoopback } from '../support/machine.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;

@@ -1,0 +1,109 @@
+/** Protects a process from clients that hold too much memory, by estimates of what they hold. */
+import type { Telemetry } from '../core/telemetry.ts';
+
+/** A client connection, as seen by `ConnectionMemory`. */
+interface Connection {
+  /** Address of the client. */
+  readonly peer: string;
+  /** Bytes buffered for its request and response. */
+  readonly buffered: number;
+  /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
+  evict(excess: number): void;
+}
+
+/** Heap bytes of an idle connection. */
+export const CONNECTION_BYTES = 6_000;
+/**
+ * Connections are checked whenever this fraction of the limit has been received. If they exceed the
+ * limit, memory is freed until this fraction of the limit is available again.
+ */
+const CHECK_FRACTION = 1 / 8;
+/** Data that is not needed yet is only read while less than this fraction of the limit is used. */
+const PLENTIFUL_FRACTION = 1 / 4;
+
+/**
+ * Limits the total memory of all client connections. Over the limit, it closes connections of the
+ * client that uses the most.
+ *
+ * Instead of tracking each buffer, it sums up all connections at regular intervals, and whenever an
+ * eighth of the limit has been received since the last check.
+ */
+export class ConnectionMemory {
+  readonly #maxBytes: number;
+  readonly #connections: Iterable<Connection>;
+  readonly #telemetry: Telemetry;
+  readonly #onChecked: (() => void) | undefined;
+  /** The total at the last check. */
+  #checkedBytes = 0;
+  #uncheckedBytes = 0;
+
+  /** @param onChecked is called after each check, so also whenever much data has arrived */
+  constructor(
+    maxBytes: number,
+    connections: Iterable<Connection>,
+    telemetry: Telemetry,
+    onChecked?: () => void,
+  ) {
+    this.#onChecked = onChecked;
+    this.#maxBytes = maxBytes;
+    this.#connections = connections;
+    this.#telemetry = telemetry;
+  }
+
+  /** Whether so little memory is used that data may be read before it is needed. */
+  get isPlentiful(): boolean {
+    return this.#checkedBytes + this.#uncheckedBytes < this.#maxBytes * PLENTIFUL_FRACTION;
+  }
+
+  /** Accounts for received bytes that may be buffered now. */
+  added(bytes: number): void {
+    this.#uncheckedBytes += bytes;
+    if (this.#uncheckedBytes > this.#maxBytes * CHECK_FRACTION) this.check();
+  }
+
+  /** Sums up the memory of all connections, and evicts connections if it exceeds the limit. */
+  check(): void {
+    this.#uncheckedBytes = 0;
+    const total = estimatedBytes(this.#connections);
+    this.#checkedBytes = total;
+    if (total > this.#maxBytes)
+      this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION), this.#connections);
+    this.#onChecked?.();
+  }
+
+  /** Frees a share of what `candidates` hold, and returns how many of them it has evicted. */
+  evictShare(share: number, candidates: readonly Connection[]): number {
+    return this.#free(estimatedBytes(candidates) * share, candidates);
+  }
+
+  /** Evicts connections, first the largest of the client that holds the most memory. */
+  #free(bytes: number, candidates: Iterable<Connection>): number {
+    const usages: { connection: Connection; bytes: number; client: { bytes: number } }[] = [];
+    const clients = new Map<string, { bytes: number }>();
+    for (const connection of candidates) {
+      const held = CONNECTION_BYTES + connection.buffered;
+      const client = clients.get(connection.peer) ?? { bytes: 0 };
+      client.bytes += held;
+      clients.set(connection.peer, client);
+      usages.push({ connection, bytes: held, client });
+    }
+    usages.sort((a, b) => b.client.bytes - a.client.bytes || b.bytes - a.bytes);
+
+    let left = bytes;
+    let evicted = 0;
+    for (const usage of usages) {
+      if (left <= 0) break;
+      this.#telemetry.connectionClosed('memory');
+      usage.connection.evict(left);
+      left -= usage.bytes;
+      evicted++;
+    }
+    return evicted;
+  }
+}
+
+function estimatedBytes(connections: Iterable<Connection>): number {
+  let total = 0;
+  for (const connection of connections) total += CONNECTION_BYTES + connection.buffered;
+  return total;
+}
