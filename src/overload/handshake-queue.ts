@@ -1,6 +1,6 @@
 /** Keeps bursts of TLS handshakes from blocking the event loop. */
-import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
+import { RoundRobin } from './round-robin.ts';
 
 // The bounds of the time for handshakes in one turn of the event loop, in milliseconds.
 const MIN_TURN_MS = 2;
@@ -38,8 +38,7 @@ interface AddressHandshakes {
  */
 export class HandshakeQueue {
   readonly #clock: Clock;
-  /** The address that is next comes first. No set is empty. */
-  readonly #waiting = new Map<string, Set<BeginHandshake>>();
+  readonly #waiting = new RoundRobin<BeginHandshake>();
   /** The addresses that have unfinished handshakes, except for proxies. */
   readonly #unfinished = new Map<string, AddressHandshakes>();
   #isScheduled = false;
@@ -77,9 +76,7 @@ export class HandshakeQueue {
 
   /** Forgets a handshake that has ended or is abandoned. Further calls have no effect. */
   remove(address: string, begin: BeginHandshake): void {
-    const handshakes = this.#waiting.get(address);
-    handshakes?.delete(begin);
-    if (handshakes?.size === 0) this.#waiting.delete(address);
+    this.#waiting.delete(address, begin);
     this.#release(address, begin);
   }
 
@@ -116,8 +113,7 @@ export class HandshakeQueue {
   }
 
   #enqueue(address: string, begin: BeginHandshake): void {
-    const handshakes = this.#waiting.get(address) ?? new Set();
-    this.#waiting.set(address, handshakes.add(begin));
+    this.#waiting.add(address, begin);
     if (!this.#isScheduled) this.#schedule();
   }
 
@@ -140,26 +136,15 @@ export class HandshakeQueue {
   }
 
   #runUntil(deadline: number): void {
-    this.#takeNext()?.();
+    if (this.#waiting.size > 0) {
+      const begin = this.#waiting.shift();
+      begin();
+    }
     // Node.js does the work in the next tick, so its duration is only known afterwards.
     process.nextTick(() => {
       if (this.#waiting.size === 0) this.#isScheduled = false;
       else if (this.#clock.monotonic() < deadline) this.#runUntil(deadline);
       else this.#schedule();
     });
-  }
-
-  /** Takes the oldest handshake of the first address, and moves that address to the end. */
-  #takeNext(): BeginHandshake | undefined {
-    const [first] = this.#waiting;
-    if (first === undefined) return undefined;
-
-    const [address, handshakes] = first;
-    const [begin] = handshakes;
-    assert(begin !== undefined, 'an address in the queue has a handshake');
-    handshakes.delete(begin);
-    this.#waiting.delete(address);
-    if (handshakes.size > 0) this.#waiting.set(address, handshakes);
-    return begin;
   }
 }

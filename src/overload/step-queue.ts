@@ -3,8 +3,8 @@
  * arrived. Reading each chunk on arrival would not be enough, because one turn of the event loop
  * can deliver megabytes from each connection.
  */
-import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
+import { RoundRobin } from './round-robin.ts';
 
 /** Time after which the queue lets the event loop continue, in milliseconds. */
 const TURN_MS = 4;
@@ -17,8 +17,7 @@ const TURN_MS = 4;
  */
 export class StepQueue {
   readonly #clock: Clock;
-  /** The computations by address. What is next comes first, and no set is empty. */
-  readonly #waiting = new Map<string, Set<Iterator<void>>>();
+  readonly #waiting = new RoundRobin<Iterator<void>>();
   #isScheduled = false;
 
   constructor(clock: Clock) {
@@ -32,17 +31,13 @@ export class StepQueue {
    * @param steps yields after a few milliseconds at most, and never throws
    */
   add(address: string, steps: Iterator<void>): void {
-    const computations = this.#waiting.get(address) ?? new Set();
-    computations.add(steps);
-    this.#waiting.set(address, computations);
+    this.#waiting.add(address, steps);
     this.#schedule();
   }
 
   /** Abandons a computation, unless it has ended. */
   remove(address: string, steps: Iterator<void>): void {
-    const computations = this.#waiting.get(address);
-    computations?.delete(steps);
-    if (computations?.size === 0) this.#waiting.delete(address);
+    this.#waiting.delete(address, steps);
   }
 
   #schedule(): void {
@@ -54,25 +49,11 @@ export class StepQueue {
   #run(): void {
     this.#isScheduled = false;
     const deadline = this.#clock.monotonic() + TURN_MS;
-    for (const [address, computations] of this.#waiting) {
-      this.#step(address, computations);
+    while (this.#waiting.size > 0) {
+      const { address, item: steps } = this.#waiting.rotate();
+      if (steps.next().done) this.#waiting.delete(address, steps);
       if (this.#clock.monotonic() >= deadline) break;
     }
     this.#schedule();
-  }
-
-  /** Runs one step of an address, and moves both the computation and the address to the back. */
-  #step(address: string, computations: Set<Iterator<void>>): void {
-    const [steps] = computations;
-    assert(steps !== undefined, 'an address waits only while it has a computation');
-
-    const { done } = steps.next();
-    // The step itself may have removed its computation, or added others.
-    if (done) this.remove(address, steps);
-    else if (computations.delete(steps)) computations.add(steps);
-
-    const remaining = this.#waiting.get(address);
-    this.#waiting.delete(address);
-    if (remaining !== undefined) this.#waiting.set(address, remaining);
   }
 }

@@ -1,5 +1,5 @@
 /** A fair queue, which keeps one client from delaying the expensive tasks of all others. */
-import assert from 'node:assert/strict';
+import { RoundRobin } from './round-robin.ts';
 
 /**
  * Runs a limited number of tasks at once, and lets the clients that wait take turns (round robin).
@@ -8,10 +8,9 @@ import assert from 'node:assert/strict';
 export class Turns {
   readonly #maxRunning: number;
   readonly #maxWaiting: number;
-  /** The functions that start the waiting tasks, by client. The first client is next. */
-  readonly #queues = new Map<string, Set<() => void>>();
+  /** The functions that start the waiting tasks. */
+  readonly #waiting = new RoundRobin<() => void>();
   #running = 0;
-  #waiting = 0;
 
   constructor({ maxRunning, maxWaiting }: { maxRunning: number; maxWaiting: number }) {
     this.#maxRunning = maxRunning;
@@ -32,24 +31,19 @@ export class Turns {
     if (this.#running < this.#maxRunning) return this.#start(task);
     if (signal?.aborted) return Promise.reject(signal.reason);
 
-    const queue = this.#queues.get(client) ?? new Set();
-    const freePlaces = this.#maxWaiting - this.#waiting;
-    if (queue.size >= freePlaces) return undefined;
+    const freePlaces = this.#maxWaiting - this.#waiting.size;
+    if (this.#waiting.sizeOf(client) >= freePlaces) return undefined;
 
-    this.#queues.set(client, queue);
-    this.#waiting++;
     return new Promise((resolve, reject) => {
       const start = (): void => {
         signal?.removeEventListener('abort', leave);
         resolve(this.#start(task));
       };
       const leave = (): void => {
-        queue.delete(start);
-        this.#waiting--;
-        if (queue.size === 0) this.#queues.delete(client);
+        this.#waiting.delete(client, start);
         reject(signal?.reason);
       };
-      queue.add(start);
+      this.#waiting.add(client, start);
       signal?.addEventListener('abort', leave, { once: true });
     });
   }
@@ -65,18 +59,8 @@ export class Turns {
   }
 
   #startNext(): void {
-    const [next] = this.#queues;
-    if (next === undefined) return;
-
-    const [client, queue] = next;
-    const [start] = queue;
-    assert(start !== undefined, 'a client without waiting tasks has a turn');
-    queue.delete(start);
-    this.#waiting--;
-
-    // Moves the client to the end of the round.
-    this.#queues.delete(client);
-    if (queue.size > 0) this.#queues.set(client, queue);
+    if (this.#waiting.size === 0) return;
+    const start = this.#waiting.shift();
     start();
   }
 }
