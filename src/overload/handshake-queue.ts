@@ -1,12 +1,11 @@
 /** Keeps bursts of TLS handshakes from blocking the event loop. */
 import type { Clock } from '../core/clock.ts';
+import type { AcceptPriority } from './accept-priority.ts';
 import { RoundRobin } from './round-robin.ts';
 
 // The bounds of the time for handshakes in one turn of the event loop, in milliseconds.
 const MIN_TURN_MS = 2;
 const MAX_TURN_MS = 10;
-/** Handshakes pause for at most this long while connections arrive in every turn. */
-const MAX_PAUSE_MS = 10;
 /**
  * An address may have this many unfinished handshakes. Their later messages can take 5 ms each. A
  * much smaller number would let a few stalled phones block all others behind their NAT.
@@ -38,24 +37,15 @@ interface AddressHandshakes {
  */
 export class HandshakeQueue {
   readonly #clock: Clock;
+  readonly #priority: AcceptPriority;
   readonly #waiting = new RoundRobin<BeginHandshake>();
   /** The addresses that have unfinished handshakes, except for proxies. */
   readonly #unfinished = new Map<string, AddressHandshakes>();
   #isScheduled = false;
-  #hasNewConnection = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, priority: AcceptPriority) {
     this.#clock = clock;
-  }
-
-  /**
-   * Reports a new connection, for which handshakes pause. Node.js accepts only one connection in
-   * each turn. With a handshake in each turn, a burst would therefore wait in the backlog of the
-   * kernel instead of this queue, and other addresses would wait behind all of it.
-   */
-  connectionAccepted(): void {
-    this.#hasNewConnection = true;
-    if (!this.#isScheduled) this.#schedule();
+    this.#priority = priority;
   }
 
   /**
@@ -117,19 +107,11 @@ export class HandshakeQueue {
     if (!this.#isScheduled) this.#schedule();
   }
 
-  /** @param pausedAt the monotonic time since which no handshake has had a turn */
-  #schedule(pausedAt = this.#clock.monotonic()): void {
+  #schedule(): void {
     this.#isScheduled = true;
     const scheduledAt = this.#clock.monotonic();
-    this.#clock.endOfTurn(() => {
+    this.#priority.afterAccepts(() => {
       const now = this.#clock.monotonic();
-      const keepsPausing = this.#hasNewConnection && now - pausedAt < MAX_PAUSE_MS;
-      this.#hasNewConnection = false;
-      if (keepsPausing) {
-        this.#schedule(pausedAt);
-        return;
-      }
-
       const otherWorkMs = now - scheduledAt;
       this.#runUntil(now + Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, otherWorkMs)));
     });

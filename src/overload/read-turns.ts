@@ -1,5 +1,5 @@
 /** Keeps the requests of one address from holding up a turn of the event loop. */
-import type { Clock } from '../core/clock.ts';
+import type { AcceptPriority } from './accept-priority.ts';
 
 // Work is estimated from the input. A unit is about a microsecond, or one small frame of HTTP/2.
 
@@ -37,10 +37,13 @@ type Resume = () => void;
  * bound, they leave their input unread, and continue in the next turn, one after the other. Nothing
  * is refused, and the last request of a turn may exceed the bound.
  *
+ * The turns of a pause for new connections (see {@link AcceptPriority}) count as one. Otherwise an
+ * address that stays just below the bound could make each of them long.
+ *
  * The total of all addresses is not bounded, because visitors would then wait behind a flood.
  */
 export class ReadTurns {
-  readonly #clock: Clock;
+  readonly #priority: AcceptPriority;
   /** The work of each address in this turn. */
   #work = new Map<string, number>();
   #totalWork = 0;
@@ -50,8 +53,8 @@ export class ReadTurns {
   #maxWork = ADDRESS_WORK;
   #isScheduled = false;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  constructor(priority: AcceptPriority) {
+    this.#priority = priority;
   }
 
   /** Records work that a connection of `address` has caused. */
@@ -81,7 +84,7 @@ export class ReadTurns {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#clock.endOfTurn(() => this.#beginTurn());
+    this.#priority.afterAccepts(() => this.#beginTurn());
   }
 
   #beginTurn(): void {

@@ -4,6 +4,7 @@
  * can deliver megabytes from each connection.
  */
 import type { Clock } from '../core/clock.ts';
+import type { AcceptPriority } from './accept-priority.ts';
 import { RoundRobin } from './round-robin.ts';
 
 /** Time after which the queue lets the event loop continue, in milliseconds. */
@@ -17,11 +18,13 @@ const TURN_MS = 4;
  */
 export class StepQueue {
   readonly #clock: Clock;
+  readonly #priority: AcceptPriority;
   readonly #waiting = new RoundRobin<Iterator<void>>();
   #isScheduled = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, priority: AcceptPriority) {
     this.#clock = clock;
+    this.#priority = priority;
   }
 
   /**
@@ -43,7 +46,7 @@ export class StepQueue {
   #schedule(): void {
     if (this.#isScheduled || this.#waiting.size === 0) return;
     this.#isScheduled = true;
-    this.#clock.endOfTurn(() => this.#run());
+    this.#priority.afterAccepts(() => this.#run());
   }
 
   #run(): void {

@@ -11,6 +11,8 @@ import { connect } from 'node:tls';
 import { validityOf } from '../../src/config/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema.ts';
+import type { Clock } from '../../src/core/clock.ts';
+import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-queue.ts';
 import type { GatewayOptions } from '../proxy/helpers.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
@@ -19,10 +21,14 @@ import { createCertificates } from '../support/certificates.ts';
 import { withoutSecondLoopback } from '../support/machine.ts';
 
 describe('HandshakeQueue', () => {
+  function createQueue(clock: Clock): HandshakeQueue {
+    return new HandshakeQueue(clock, new AcceptPriority(clock));
+  }
+
   /** Returns the addresses that are served in each turn, if a handshake takes 1 ms. */
   async function turnsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
     const { clock, skip } = stoppedClock();
-    const queue = new HandshakeQueue(clock);
+    const queue = createQueue(clock);
     // The first handshake of a turn does not wait.
     queue.add('first', () => {});
     let served = '';
@@ -54,14 +60,15 @@ describe('HandshakeQueue', () => {
     assert.deepEqual(await counts(100), [10, 2]);
   });
 
-  it('pauses while connections are accepted, but not for long', async () => {
+  it('pauses while connections are accepted, and then gets the time of the pause', async () => {
     const { clock, skip } = stoppedClock();
-    const queue = new HandshakeQueue(clock);
+    const priority = new AcceptPriority(clock);
+    const queue = new HandshakeQueue(clock, priority);
+    queue.add('first', () => {});
     let served = '';
     // Like Node.js, the test accepts one connection in each turn.
     for (const address of 'aaaaaaaaab') {
-      assert.equal(served, '');
-      queue.connectionAccepted();
+      priority.onAccepted();
       queue.add(address, () => {
         served += address;
         process.nextTick(skip, 1);
@@ -69,11 +76,14 @@ describe('HandshakeQueue', () => {
       skip(1);
       await nextTurn();
     }
-    assert.equal(served, 'ab');
+    assert.equal(served, '');
+
+    await nextTurn();
+    assert.equal(served, 'abaaaaaaaa');
   });
 
   it('begins a handshake at once if it is idle, and skips abandoned ones', async () => {
-    const queue = new HandshakeQueue(stoppedClock().clock);
+    const queue = createQueue(stoppedClock().clock);
     const begun: string[] = [];
     const abandoned = (): void => void begun.push('abandoned');
     queue.add('a', () => begun.push('first'));
@@ -85,7 +95,7 @@ describe('HandshakeQueue', () => {
   });
 
   it('keeps the handshakes of an address waiting while too many are unfinished', async () => {
-    const queue = new HandshakeQueue(stoppedClock().clock);
+    const queue = createQueue(stoppedClock().clock);
     const begun: number[] = [];
     const handshakes = Array.from({ length: MAX_UNFINISHED + 3 }, (_, i) => () => begun.push(i));
     for (const begin of [...handshakes, ...handshakes]) queue.add('a', begin);

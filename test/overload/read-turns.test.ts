@@ -87,6 +87,14 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   });
   const running = await startGateway(t, { clock, limits, ...options });
 
+  let hasNewVisitor = false;
+  const endOneTurn = (): number => {
+    const before = begun.length;
+    hasNewVisitor = false;
+    for (const task of tasks?.splice(0) ?? []) task();
+    return begun.length - before;
+  };
+
   return {
     ...running,
     begun,
@@ -94,11 +102,14 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
     holdTurn(): void {
       tasks = [];
     },
-    /** Ends the turn, and returns how many requests begin as a result. */
+    skip,
+    endOneTurn,
+    /**
+     * Ends the turn, and returns how many requests begin as a result. After a visitor, a turn
+     * without a new connection has to follow, before waiting connections continue.
+     */
     endTurn(): number {
-      const before = begun.length;
-      for (const task of tasks?.splice(0) ?? []) task();
-      return begun.length - before;
+      return (hasNewVisitor ? endOneTurn() : 0) + endOneTurn();
     },
     /** Lets time pass without the end of a turn, and checks the timeouts. */
     stall(ms: number): void {
@@ -112,6 +123,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
       visitor.send(`PROXY TCP4 192.0.2.9 192.0.2.1 1 1\r\n${http1('/visitor')}`);
       await until(() => visits > earlier, 'the visitor');
       visitor.socket.destroy();
+      hasNewVisitor = true;
     },
     /** Opens a connection of the one address whose work the tests count. */
     async open(): Promise<RawHttp2Client> {
@@ -276,6 +288,57 @@ test('the connections of an address take turns', async (t) => {
   assert.equal(target.begun.indexOf('/neighbor'), LONG_PATHS_PER_TURN + flooders.length);
 });
 
+describe('while a new connection arrives in each turn', () => {
+  /** Ends turns until requests of a flood continue, and returns how many visitors were served. */
+  async function visitorsBeforeFlood(t: TestContext, turnMs: number): Promise<number> {
+    const target = await startBehindProxy(t);
+    await useUpTurn(target);
+
+    let visitors = 1;
+    for (; target.endOneTurn() === 0; visitors++) {
+      assert.ok(visitors < 1_000, 'the open connection starves');
+      target.skip(turnMs);
+      await target.visit();
+    }
+    return visitors;
+  }
+
+  test('a flood pauses for many turns, but not forever', async (t) => {
+    assert.equal(await visitorsBeforeFlood(t, 0), 129);
+  });
+
+  test('a flood pauses for few turns if they are long', async (t) => {
+    assert.equal(await visitorsBeforeFlood(t, 25), 3);
+  });
+
+  test('a flood that stays below the bound of each turn pauses, too', async (t) => {
+    const target = await startBehindProxy(t);
+    const flooders = await openMany(target, 6);
+    target.holdTurn();
+
+    for (const flooder of flooders) {
+      flooder.send(longPaths(LONG_PATHS_PER_TURN / 2));
+      await target.visit();
+      target.endOneTurn();
+    }
+
+    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+  });
+
+  test('a load balancer with one request on each connection does not wait', async (t) => {
+    const target = await startBehindProxy(t);
+    target.holdTurn();
+
+    for (let sent = 1; sent <= 400; sent++) {
+      const client = await target.open();
+      client.send(`GET / HTTP/1.1\r\nHost: h\r\nCookie: ${'c'.repeat(4_000)}\r\n\r\n`);
+      await until(() => target.begun.length === sent, 'the request');
+      client.socket.destroy();
+      target.endOneTurn();
+    }
+  });
+});
+
 describe('a wait for a turn', () => {
   test('causes no timeout', async (t) => {
     const target = await startBehindProxy(t, { server: { minBodyRate: 0 } });
@@ -371,6 +434,37 @@ describe('a wait for a turn', () => {
     target.runFreely();
 
     await client.until(() => responses(client) === 1);
+  });
+
+  test('lets a connection be closed to make room again afterwards', async (t) => {
+    const target = await startBehindProxy(t, { server: { maxConnectionsPerClient: 2 } });
+    const client = await target.open();
+    const flooder = await openHttp2(target);
+    flooder.send(headers(1, POST, 0) + PING);
+    await flooder.frame(FRAMES.ping);
+    target.holdTurn();
+    client.send(`${http1(LONG_PATH).repeat(LONG_PATHS_PER_TURN)}GET / HTTP/1.1\r\n`);
+    await target.visit();
+    target.endTurn();
+    target.runFreely();
+
+    const newcomer = await target.open();
+    newcomer.send(http1('/'));
+
+    assert.match(await newcomer.until((text) => text !== ''), /^HTTP\/1.1 429/);
+  });
+
+  test('leaves its address the whole bound for the rest of the next turn', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await openHttp2(target);
+    await useUpTurn(target);
+    assert.equal(target.endTurn(), 1);
+    const before = target.begun.length;
+
+    client.send(longPaths(LONG_PATHS_PER_TURN - 1));
+    await target.visit();
+
+    assert.equal(target.begun.length - before, LONG_PATHS_PER_TURN - 1);
   });
 
   test('loses no request of a client that has ended its input', async (t) => {

@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Steps } from '../../src/core/steps.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { StepQueue } from '../../src/overload/step-queue.ts';
 
 /** A queue in which each step takes one millisecond, and adds its name to `ran`. */
@@ -20,7 +21,8 @@ function startQueue(t: TestContext) {
       yield;
     }
   }
-  return { queue: new StepQueue(clock), turns, count, ran: () => ran };
+  const priority = new AcceptPriority(clock);
+  return { queue: new StepQueue(clock, priority), priority, turns, count, ran: () => ran };
 }
 
 test('computations take turns, share the time of a turn, and can be abandoned', (t) => {
@@ -42,4 +44,16 @@ test('an address gets every second step, however many computations another one h
 
   while (turns.length > 0) turns.shift()?.();
   assert.equal(ran(), 'aXbXcXabcabc');
+});
+
+test('computations pause while new connections arrive', (t) => {
+  const { queue, priority, turns, count, ran } = startQueue(t);
+  queue.add('192.0.2.1', count('a'));
+
+  priority.onAccepted();
+  turns.shift()?.();
+  assert.equal(ran(), '');
+
+  turns.shift()?.();
+  assert.equal(ran(), 'aaa');
 });

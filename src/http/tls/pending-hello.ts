@@ -38,7 +38,6 @@ export class PendingHello implements ConnectionProtocol {
   ): () => void {
     const pending = new PendingHello(client, owner, handshake, beginHandshake);
     client.protocol = pending;
-    owner.handshakes.connectionAccepted();
     client.socket.on('readable', pending.#readable);
     // Bytes may have arrived together with a PROXY header.
     if (client.socket.readableLength > 0) pending.#readable();
@@ -55,7 +54,7 @@ export class PendingHello implements ConnectionProtocol {
     this.#owner = owner;
     this.#handshake = handshake;
     this.#beginHandshake = beginHandshake;
-    this.#address = client.registration.client ?? client.peer;
+    this.#address = client.address;
   }
 
   get buffered(): number {
