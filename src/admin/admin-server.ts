@@ -53,6 +53,8 @@ const MAX_CONNECTIONS = 4096;
 const MAX_CONNECTIONS_PER_CLIENT = 1024;
 /** The IPv6 addresses of a network of this size count as one client. */
 const IPV6_PREFIX = 56;
+/** A connection is closed if more of its pipelined requests than this are unanswered. */
+const MAX_UNANSWERED_REQUESTS = 32;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
 /** This is longer than the 60 s for which proxies usually keep an idle connection. */
@@ -96,6 +98,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   }).withTypeProvider<TypeBoxProvider>();
 
   limitConnections(app.server, deps);
+  limitPipelining(app.server);
   app.decorateReply('problem', function problem(this: FastifyReply, what: Problem) {
     return sendProblem(this, what);
   });
@@ -205,6 +208,21 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   });
 }
 
+/**
+ * Closes connections with too many unanswered requests. Node.js would otherwise parse megabytes of
+ * pipelined requests in one turn of the event loop, and keep them all in memory.
+ */
+function limitPipelining(server: Server): void {
+  const pipelines = new WeakMap<Socket, { unanswered: number }>();
+  server.on('request', ({ socket }, response) => {
+    const pipeline = pipelines.get(socket) ?? { unanswered: 0 };
+    pipelines.set(socket, pipeline);
+    pipeline.unanswered++;
+    response.once('close', () => pipeline.unanswered--);
+    if (pipeline.unanswered > MAX_UNANSWERED_REQUESTS) socket.destroy();
+  });
+}
+
 function sendError(
   error: FastifyError,
   request: FastifyRequest,
@@ -243,7 +261,7 @@ function sendNotFound(
   });
 }
 
-/** Responds to invalid HTTP. */
+/** Responds to invalid HTTP or to a request that has timed out, and closes the connection. */
 function sendMalformed(error: Error & { readonly code?: string }, socket: Socket): void {
   if (error.code === 'ECONNRESET' || !socket.writable) {
     socket.destroy();
@@ -258,7 +276,9 @@ function sendMalformed(error: Error & { readonly code?: string }, socket: Socket
     `Content-Length: ${Buffer.byteLength(body)}`,
     'Connection: close',
   ];
-  socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
+  socket.write(`${head.join('\r\n')}\r\n\r\n${body}`);
+  // No timeout applies anymore, so the connection must not wait for its client to read or close.
+  socket.destroy();
 }
 
 /** The methods of each path, to distinguish 405 from 404 (RFC 9110, section 15.5). */
