@@ -316,7 +316,7 @@ export type ConnectionCloseReason =
   | 'memory'
   /** HTTP/2: its client sent too many frames that achieve nothing, such as resets and pings. */
   | 'flood'
-  /** The TLS handshake failed or took too long. */
+  /** TLS failed, its handshake took too long, or the client renegotiated or flooded key updates. */
   | 'tls';
 
 /** How the attempt of an instance to become the leader of a partition has ended. */

@@ -89,7 +89,11 @@ export function openSocket(
     socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
     established();
   });
-  socket.on('error', (error) => failed(socketError(error)));
+  socket.on('error', (error) => {
+    failed(socketError(error));
+    // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.
+    socket.destroy();
+  });
   socket.on('close', () => timer.cancel());
   return socket;
 }

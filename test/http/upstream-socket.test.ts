@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { createServer } from 'node:tls';
 import { systemClock } from '../../src/core/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
 import { echo, startUpstream } from '../proxy/helpers.ts';
+import { createCertificates } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import { withoutLinux } from '../support/machine.ts';
 
@@ -65,4 +68,32 @@ test('a connection accepted while the event loop was blocked does not time out',
   await setImmediate();
   assert.deepEqual(errors, []);
   assert.equal(socket.destroyed, false);
+});
+
+test('an invalid TLS record of the server closes the connection', async (t) => {
+  const files = await createCertificates();
+  t.after(() => files.remove());
+  const server = createServer({ cert: readFileSync(files.cert), key: readFileSync(files.key) });
+  t.after(() => server.close());
+  server.on('connection', (raw) =>
+    server.once('secureConnection', (secure) =>
+      secure.on('error', () => {}).once('data', () => raw.write('This is no record.')),
+    ),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+
+  const origin = originAt(`https://127.0.0.1:${(server.address() as AddressInfo).port}`, 60_000);
+  const errors: SocketError[] = [];
+  const socket = openSocket(
+    origin,
+    { ca: readFileSync(files.ca) },
+    systemClock,
+    () => socket.resume().write('request'),
+    (error) => errors.push(error),
+  );
+  t.after(() => socket.destroy());
+  const [error] = await once(socket, 'error');
+  assert.match(error.code, /^ERR_SSL_/);
+  assert.equal(errors.length, 1);
+  assert.equal(socket.destroyed, true);
 });

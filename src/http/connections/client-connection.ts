@@ -130,12 +130,13 @@ export class ClientConnection {
     this.socket.destroy();
   }
 
-  /** Continues with the decrypted content, after the TLS handshake is complete. */
+  /**
+   * Continues with the decrypted content, after the TLS handshake is complete. The caller handles
+   * the errors of `socket`.
+   */
   encrypt(socket: TLSSocket): void {
     this.socket = socket;
     this.scheme = 'https';
-    // Every error is followed by `close`.
-    socket.on('error', () => {});
   }
 
   /** Whether the peer is a trusted proxy; cached for each set that cannot change. */

@@ -1,5 +1,5 @@
 /** Terminates TLS for client connections. */
-import { constants, hash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import { createSecureContext, createServer } from 'node:tls';
@@ -122,9 +122,6 @@ function contextOptions({ cert, key }: Certificate, clientCa: string | undefined
     // Clients know best which cipher is fast on their hardware.
     honorCipherOrder: false,
     minVersion: 'TLSv1.2',
-    // Clients could repeat handshakes without a connection limit. `disableRenegotiation` does not
-    // prevent them.
-    secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
   } as const;
 }
 
@@ -203,6 +200,7 @@ class TlsHandshake implements ConnectionProtocol {
     const client = this.#client;
     this.closed();
     socket.allowHalfOpen = true;
+    closeOnMisuse(socket, this.#owner);
     joinRecords(socket, this.#owner.clock);
     client.encrypt(socket);
 
@@ -234,6 +232,37 @@ class TlsHandshake implements ConnectionProtocol {
   close(): void {
     this.#client.socket.destroy();
   }
+}
+
+/** A key update replaces up to two secrets. Honest clients send one after gigabytes or minutes. */
+const SECRETS_PER_SECOND = 2;
+const SECRETS_IN_BURST = 32;
+
+/**
+ * Closes a connection after an error of TLS, a renegotiation, or a flood of key updates. OpenSSL
+ * handles all of these without delivering data, so no limit on reading would notice them.
+ */
+function closeOnMisuse(socket: TLSSocket, { clock, telemetry }: ConnectionOwner): void {
+  const close = (): void => {
+    // An error of TCP, such as a reset, has closed the socket already.
+    if (socket.destroyed) return;
+    telemetry.connectionClosed('tls');
+    socket.destroy();
+  };
+
+  // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.
+  socket.on('error', close);
+  // This makes an attempt an error. With SSL_OP_NO_RENEGOTIATION, OpenSSL would instead refuse any
+  // number of attempts, one by one.
+  socket.disableRenegotiation();
+
+  // Node.js reports key updates only as new secrets, which this token bucket counts.
+  let fullAt = 0;
+  socket.on('keylog', () => {
+    const now = clock.monotonic() / 1_000;
+    fullAt = Math.max(fullAt, now) + 1 / SECRETS_PER_SECOND;
+    if (fullAt - now > SECRETS_IN_BURST / SECRETS_PER_SECOND) close();
+  });
 }
 
 /** Larger records are not joined, because copying them would cost more than it saves. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+import { createCipheriv, createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { RequestOptions } from 'node:https';
@@ -25,6 +25,7 @@ import {
   startGateway,
   startRawUpstream,
   startUpstream,
+  stoppedClock,
   until,
   values,
 } from '../../proxy/helpers.ts';
@@ -349,16 +350,6 @@ describe('a TLS listener', () => {
     assert.ok(closed.includes('memory'));
   });
 
-  it('rejects renegotiation', async (t) => {
-    const { port } = await start(t);
-    const socket = await handshake(t, port, { maxVersion: 'TLSv1.2' });
-    const result = new Promise<NodeJS.ErrnoException | null>((resolve) => {
-      socket.on('error', resolve);
-      socket.renegotiate({}, resolve);
-    });
-    assert.equal((await result)?.code, 'ERR_SSL_NO_RENEGOTIATION');
-  });
-
   it('joins small records that arrive together, in their order', async (t) => {
     let pieces = 0;
     let received = '';
@@ -423,5 +414,133 @@ describe('a TLS listener', () => {
     await client.until((text) => text.endsWith('hello, again'));
     client.socket.end();
     await client.closed();
+  });
+});
+
+const HANDSHAKE = 22;
+const APPLICATION_DATA = 23;
+
+/**
+ * Opens a connection with TLS 1.3 on which the test writes the records itself (RFC 8446, 5.2 and
+ * 7), because Node.js cannot send a KeyUpdate.
+ */
+async function openRecordWriter(t: TestContext, port: number, options: ConnectionOptions = {}) {
+  const { socket: raw } = await RawClient.open(t, port);
+  raw.removeAllListeners('data');
+  const wire = new Duplex({ read: () => {}, write: (chunk, _, done) => raw.write(chunk, done) });
+  raw.on('data', (chunk) => wire.push(chunk));
+  const secure = connect({
+    socket: wire,
+    host: '127.0.0.1',
+    ca,
+    ciphers: 'TLS_AES_128_GCM_SHA256',
+    ...options,
+  });
+  let secret = Buffer.alloc(0);
+  let sequence = 0;
+  let received = '';
+  secure.on('error', () => {}).on('data', (chunk) => (received += chunk));
+  secure.on('keylog', (line) => {
+    const [label, , hex = ''] = String(line).trim().split(' ');
+    if (label === 'CLIENT_TRAFFIC_SECRET_0') secret = Buffer.from(hex, 'hex');
+  });
+  // The server sends a ticket once it has completed the handshake.
+  await once(secure, 'session');
+
+  const expand = (label: string, length: number) =>
+    createHmac('sha256', secret)
+      .update(Buffer.of(0, length, `tls13 ${label}`.length))
+      .update(`tls13 ${label}\x00\x01`)
+      .digest()
+      .subarray(0, length);
+  const send = (type: number, content: Buffer): void => {
+    const head = Buffer.of(APPLICATION_DATA, 3, 3, 0, 0);
+    head.writeUInt16BE(content.length + 17, 3);
+    const nonce = expand('iv', 12);
+    nonce.writeInt32BE(nonce.readInt32BE(8) ^ sequence++, 8);
+    const cipher = createCipheriv('aes-128-gcm', expand('key', 16), nonce).setAAD(head);
+    const sealed = [cipher.update(content), cipher.update(Buffer.of(type)), cipher.final()];
+    raw.write(Buffer.concat([head, ...sealed, cipher.getAuthTag()]));
+  };
+  return {
+    raw,
+    received: () => received,
+    write: (text: string) => send(APPLICATION_DATA, Buffer.from(text)),
+    /** Updates the key of the client, and asks the server to update its key, too. */
+    updateKeys(): void {
+      send(HANDSHAKE, Buffer.of(24, 0, 0, 1, 1));
+      secret = expand('traffic upd', 32);
+      sequence = 0;
+    },
+  };
+}
+
+describe('after the handshake, a TLS listener', () => {
+  async function startCounting(t: TestContext, options: GatewayOptions = {}) {
+    const closed: string[] = [];
+    const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+    return { closed, ...(await start(t, { telemetry, ...options })) };
+  }
+
+  it('closes a connection that sends an invalid record', async (t) => {
+    const { port, gateway, closed } = await startCounting(t);
+    const client = await openRecordWriter(t, port);
+    client.raw.write('This is no record.');
+    await until(() => gateway.connections === 0, 'the end of the connection');
+    assert.deepEqual(closed, ['tls']);
+  });
+
+  it('does not count a reset as a failure of TLS', async (t) => {
+    const { port, gateway, closed } = await startCounting(t);
+    (await openRecordWriter(t, port)).raw.resetAndDestroy();
+    await until(() => gateway.connections === 0, 'the end of the connection');
+    assert.deepEqual(closed, []);
+  });
+
+  for (const servername of ['localhost', 'second.test']) {
+    const client = { servername, checkServerIdentity: () => undefined };
+    const twoCertificates = async () => ({
+      tls: tlsWith([files, await files.issue('second', 'DNS:second.test')]),
+    });
+
+    it(`closes a connection to ${servername} that renegotiates`, async (t) => {
+      const { port, gateway, closed } = await startCounting(t, await twoCertificates());
+      const socket = await handshake(t, port, { ...client, maxVersion: 'TLSv1.2' });
+      let isRenegotiated = false;
+      socket.on('error', () => {}).resume();
+      socket.renegotiate({}, (error) => (isRenegotiated = error === null));
+      await until(() => gateway.connections === 0, 'the end of the connection');
+      assert.deepEqual(closed, ['tls']);
+      assert.equal(isRenegotiated, false);
+    });
+
+    it(`closes a connection to ${servername} that floods key updates`, async (t) => {
+      const { port, gateway, closed } = await startCounting(t, await twoCertificates());
+      const writer = await openRecordWriter(t, port, client);
+      for (let i = 0; i < 200; i++) writer.updateKeys();
+      await until(() => gateway.connections === 0, 'the end of the connection');
+      assert.deepEqual(closed, ['tls']);
+    });
+  }
+
+  it('serves a long upload whose client updates its keys once a second', async (t) => {
+    const [pieces, piece] = [40, 'x'.repeat(16_000)];
+    let uploaded = 0;
+    const upstream = await startUpstream(t, (incoming, response) => {
+      incoming.on('data', (chunk) => (uploaded += chunk.length)).on('end', () => response.end());
+    });
+    const { clock, skip } = stoppedClock();
+    const { port, closed } = await startCounting(t, { servers: [upstream.origin], clock });
+    const client = await openRecordWriter(t, port);
+
+    client.write(`POST / HTTP/1.1\r\nHost: a\r\nContent-Length: ${pieces * piece.length}\r\n\r\n`);
+    for (let sent = 1; sent <= pieces; sent++) {
+      client.updateKeys();
+      client.write(piece);
+      await until(() => uploaded === sent * piece.length, 'the piece');
+      if (sent < pieces) skip(1_000);
+    }
+    await until(() => client.received().startsWith('HTTP/1.1 200 '), 'the response');
+    assert.deepEqual(closed, []);
   });
 });
