@@ -3,8 +3,13 @@ import type { Telemetry } from '../core/telemetry.ts';
 
 /** A client connection, as seen by `ConnectionMemory`. */
 interface Connection {
-  /** Address of the client. */
-  readonly peer: string;
+  /**
+   * The address of the client, which for IPv6 is a network. It never comes from a forwarded header,
+   * which an attacker can vary.
+   */
+  readonly address: string;
+  /** If true, it is evicted only after the other connections of its client. */
+  readonly isEvictedLast?: boolean;
   /** Bytes buffered for its request and response. */
   readonly buffered: number;
   /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
@@ -82,12 +87,17 @@ export class ConnectionMemory {
     const clients = new Map<string, { bytes: number }>();
     for (const connection of candidates) {
       const held = CONNECTION_BYTES + connection.buffered;
-      const client = clients.get(connection.peer) ?? { bytes: 0 };
+      const client = clients.get(connection.address) ?? { bytes: 0 };
       client.bytes += held;
-      clients.set(connection.peer, client);
+      clients.set(connection.address, client);
       usages.push({ connection, bytes: held, client });
     }
-    usages.sort((a, b) => b.client.bytes - a.client.bytes || b.bytes - a.bytes);
+    usages.sort(
+      (a, b) =>
+        b.client.bytes - a.client.bytes ||
+        rankOf(a.connection) - rankOf(b.connection) ||
+        b.bytes - a.bytes,
+    );
 
     let left = bytes;
     let evicted = 0;
@@ -100,6 +110,11 @@ export class ConnectionMemory {
     }
     return evicted;
   }
+}
+
+/** Among the connections of one client, a lower rank is evicted first. */
+function rankOf(connection: Connection): number {
+  return connection.isEvictedLast ? 1 : 0;
 }
 
 function estimatedBytes(connections: Iterable<Connection>): number {

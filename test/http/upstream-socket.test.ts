@@ -77,7 +77,7 @@ test('an invalid TLS record of the server closes the connection', async (t) => {
   t.after(() => server.close());
   server.on('connection', (raw) =>
     server.once('secureConnection', (secure) =>
-      secure.on('error', () => {}).once('data', () => raw.write('This is no record.')),
+      secure.on('error', () => {}).once('data', () => raw.write('This is not a record.')),
     ),
   );
   await once(server.listen(0, '127.0.0.1'), 'listening');

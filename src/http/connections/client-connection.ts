@@ -66,7 +66,7 @@ export class ClientConnection {
     return !this.awaitsTurn && (this.protocol?.idle ?? true);
   }
 
-  /** The address under which {@link ReadTurns} counts the work of this connection. */
+  /** The address under which the work and the memory of this connection are counted. */
   get address(): string {
     return this.registration.client ?? this.peer;
   }

@@ -33,6 +33,8 @@ const CIPHERS = [
 ].join(':');
 /** OpenSSL accepts at most this many bytes as the context of a session ID. */
 const SESSION_CONTEXT_LENGTH = 32;
+/** The memory of OpenSSL and Node.js for a handshake, without the messages of the client. */
+const HANDSHAKE_BYTES = 60_000;
 
 /**
  * Accepts TLS connections with the certificates of one configuration. A changed configuration gets
@@ -174,7 +176,6 @@ function chooseContext({ certificates, clientCa }: ListenerTls) {
 /** The stage of a connection in which OpenSSL performs the handshake. */
 class TlsHandshake implements ConnectionProtocol {
   readonly idle = true;
-  readonly buffered = 0;
   readonly #client: ClientConnection;
   readonly #owner: ConnectionOwner;
   readonly #startHttp1: (client: ClientConnection) => void;
@@ -193,6 +194,11 @@ class TlsHandshake implements ConnectionProtocol {
     this.#startHttp1 = startHttp1;
     this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
     this.closed = ended;
+  }
+
+  /** OpenSSL keeps each message of the client until it is complete, which can take 128 KiB. */
+  get buffered(): number {
+    return HANDSHAKE_BYTES + this.#client.socket.bytesRead;
   }
 
   /** Continues the encrypted connection with the version of HTTP that the client has chosen. */

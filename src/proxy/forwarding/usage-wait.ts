@@ -41,6 +41,8 @@ export class UsageWait implements UpstreamHandler {
    * are for a client that stays.
    */
   hasFailed = false;
+  /** Invoices depend on the wait, so its client loses its connections first if memory is short. */
+  readonly isEvictedLast = true;
 
   /** Prepares the wait, which `start` begins. */
   constructor(downstream: Downstream, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
@@ -51,8 +53,8 @@ export class UsageWait implements UpstreamHandler {
   }
 
   /** The address of the connection that the client has left. */
-  get peer(): string {
-    return this.#downstream.client.peer;
+  get address(): string {
+    return this.#downstream.client.address;
   }
 
   /** The bytes of memory that the request holds, including the buffer for its response. */

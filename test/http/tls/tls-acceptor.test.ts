@@ -350,6 +350,34 @@ describe('a TLS listener', () => {
     assert.ok(closed.includes('memory'));
   });
 
+  it('evicts a client with unfinished handshakes instead of a smaller client', async (t) => {
+    const closed: string[] = [];
+    const { port } = await start(t, {
+      telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
+      connectionBytes: 500_000,
+      server: { proxyProtocol: true, headersTimeoutMs: 600_000 },
+      trustedProxies: ['127.0.0.1'],
+    });
+    const openFrom = async (address: string) => {
+      const { socket } = await RawClient.open(t, port);
+      socket.write(`PROXY TCP4 ${address} 127.0.0.1 1000 443\r\n`);
+      return socket.removeAllListeners('data');
+    };
+    const visitor = new RawClient(
+      await handshake(t, port, { socket: await openFrom('192.0.2.1') }),
+    );
+
+    for (let i = 0; i < 12; i++) {
+      const raw = await openFrom('192.0.2.2');
+      // This client never sees the answer to its ClientHello.
+      const wire = new Duplex({ read() {}, write: (chunk, _, done) => raw.write(chunk, done) });
+      connect({ socket: wire }).on('error', () => {});
+    }
+    await until(() => closed.includes('memory'), 'an eviction');
+    visitor.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    assert.match(await visitor.closed(), /^HTTP\/1\.1 200 /);
+  });
+
   it('joins small records that arrive together, in their order', async (t) => {
     let pieces = 0;
     let received = '';
@@ -485,7 +513,7 @@ describe('after the handshake, a TLS listener', () => {
   it('closes a connection that sends an invalid record', async (t) => {
     const { port, gateway, closed } = await startCounting(t);
     const client = await openRecordWriter(t, port);
-    client.raw.write('This is no record.');
+    client.raw.write('This is not a record.');
     await until(() => gateway.connections === 0, 'the end of the connection');
     assert.deepEqual(closed, ['tls']);
   });

@@ -14,12 +14,21 @@ import OpenAI, { APIUserAbortError } from 'openai';
 import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
 import { logLines, startApp } from '../../support/app.ts';
 import { MID_MONTH } from '../../support/endless-window.ts';
 import { eventually } from '../../support/eventually.ts';
 import { formatRequest, request } from '../../support/http.ts';
 import { destroySession, openSession } from '../../support/node-http2.ts';
-import { limitSet, RawClient, startGateway, startUpstream, until } from '../helpers.ts';
+import type { GatewayOptions } from '../helpers.ts';
+import {
+  limitSet,
+  RawClient,
+  startGateway,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../helpers.ts';
 
 const PATH = '/v1/chat/completions';
 const QUOTA = 1_000_000;
@@ -140,6 +149,37 @@ async function leaveStream(setup: Setup, isCompressed = false) {
   for await (const _ of await answer) break;
   await setup.noticed();
   return { call, body };
+}
+
+/** Starts a gateway whose upstream never answers, so that each client that leaves begins a wait. */
+async function startWaiting(t: TestContext, options: GatewayOptions) {
+  const meter: Meter = {
+    body: undefined,
+    awaitsUsage: true,
+    isLlmCall: true,
+    rejected: () => false,
+    begin: () => {},
+    data: (chunk) => chunk,
+    end: () => undefined,
+  };
+  let received = 0;
+  const { origin } = await startUpstream(t, () => received++);
+  const running = await startGateway(t, {
+    servers: [origin],
+    upstream: { usageTimeoutMs: 600_000 },
+    limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),
+    ...options,
+  });
+  /** Sends a request, and disconnects once the upstream has it. */
+  const leaveRequest = async (): Promise<void> => {
+    const before = received;
+    const client = await RawClient.open(t, running.port);
+    client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    await until(() => received > before, 'the request');
+    client.socket.destroy();
+    await until(() => running.gateway.connections === 0, 'the disconnect');
+  };
+  return { ...running, leaveRequest, received: () => received };
 }
 
 function unitsIn(line: Readonly<Record<string, unknown>>): number | undefined {
@@ -320,41 +360,63 @@ describe('the call is canceled', () => {
   }
 
   it('if the requests of clients that have left hold too much memory', async (t) => {
-    const meter: Meter = {
-      body: undefined,
-      awaitsUsage: true,
-      isLlmCall: true,
-      rejected: () => false,
-      begin: () => {},
-      data: (chunk) => chunk,
-      end: () => undefined,
-    };
-    let received = 0;
-    const { origin } = await startUpstream(t, () => received++);
-    const { port, events, gateway } = await startGateway(t, {
-      servers: [origin],
-      upstream: { usageTimeoutMs: 600_000 },
-      limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),
+    const { events, gateway, leaveRequest, received } = await startWaiting(t, {
       connectionBytes: 1_000_000,
     });
     const count = 20;
     for (let sent = 1; sent <= count; sent++) {
-      const client = await RawClient.open(t, port);
-      client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
-      await until(() => received === sent, 'the request');
-      client.socket.destroy();
-      await until(() => gateway.connections === 0, 'the disconnect');
+      await leaveRequest();
       if (events.length > 0) break;
     }
     await until(() => events.length > 0, 'an eviction');
     assert.ok(gateway.inFlight > 0);
     // No client loses a response.
     assert.equal(await gateway.drain(0), true);
-    assert.equal(events.length, received);
+    assert.equal(events.length, received());
   });
 });
 
 describe('the usage is not lost', () => {
+  it('if closing other connections of its client frees enough memory', async (t) => {
+    const closed: string[] = [];
+    const { port, events, leaveRequest } = await startWaiting(t, {
+      connectionBytes: 300_000,
+      telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
+    });
+    await leaveRequest();
+    for (let i = 0; i < 50; i++) await RawClient.open(t, port);
+    await until(() => closed.includes('memory'), 'an eviction');
+    assert.equal(events.length, 0);
+  });
+
+  it('before the last step of load shedding', async (t) => {
+    const { clock, skip } = stoppedClock();
+    let share = 0;
+    let measurements = 0;
+    const shares = (): number[] => {
+      measurements++;
+      return [share];
+    };
+    const gauge = new MemoryGauge(clock, { shares, collect: () => {} });
+    const { events, leaveRequest } = await startWaiting(t, {
+      clock,
+      gauge,
+      // Short timeouts make the gateway measure its memory more often.
+      server: { headersTimeoutMs: 200 },
+    });
+    await leaveRequest();
+
+    share = 0.82;
+    let steps = 0;
+    while (events.length === 0) {
+      const before = measurements;
+      skip(1_000);
+      await until(() => measurements > before, 'a measurement');
+      steps++;
+    }
+    assert.ok(steps >= 7, `the wait was evicted in step ${steps}`);
+  });
+
   it('in a reload', async (t) => {
     const setup = await start(t);
     const { body } = await leaveStream(setup);
