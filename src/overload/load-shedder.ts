@@ -71,7 +71,7 @@ interface Shedding {
  *
  * Shedding takes the {@link STEPS} until memory is plentiful again. If it is not after the last
  * step, something else fills the memory, such as a large file that a reload has loaded. That memory
- * then stops counting, so shedding always ends.
+ * then becomes the baseline of the gauge, so shedding always ends.
  */
 export class LoadShedder {
   readonly #deps: LoadShedderDeps;
@@ -124,6 +124,13 @@ export class LoadShedder {
     else if (this.#isExhausted) this.#evict(EVICTED_ON_GROWTH);
   }
 
+  /** Attributes the memory in use to the process instead of its clients, and ends any shedding. */
+  acceptAsBaseline(): void {
+    this.#deps.gauge.acceptAsBaseline();
+    this.#shedding = undefined;
+    this.#isExhausted = false;
+  }
+
   #tryBegin(client: string | undefined): boolean {
     if (this.#shedding === undefined) return true;
     const { step, begun } = this.#shedding;
@@ -147,9 +154,7 @@ export class LoadShedder {
 
   /** Serves clients again, because they are not what fills the memory. */
   #giveUp(): void {
-    this.#deps.gauge.acceptAsBaseline();
-    this.#shedding = undefined;
-    this.#isExhausted = false;
+    this.acceptAsBaseline();
     this.#deps.logger.warn(
       { hint: 'raise the memory limit, or load smaller files and fewer customers' },
       'memory is nearly full even without clients: serving them with what is left',

@@ -3,7 +3,7 @@ import { memoryUsage } from 'node:process';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Clock } from '../core/clock.ts';
-import { availableMemory } from './memory-budget.ts';
+import type { MemoryLimits } from './memory-limits.ts';
 
 /** Below this share, memory is plentiful. */
 export const PLENTIFUL_SHARE = 0.7;
@@ -13,12 +13,15 @@ const COLLECT_SHARE = 0.8;
 const COLLECT_STEP = 0.03;
 /** The pause after a collection is this many times as long as the collection has blocked. */
 const PAUSE_FACTOR = 3;
-/** However much the process needs for itself, clients may use this share of the memory. */
-const MIN_CLIENT_SHARE = 1 / 8;
-/** V8's heap limit includes three semi-spaces for new objects, which hold nothing for long. */
-const YOUNG_BYTES = 3 * 16 * 1024 ** 2;
-/** With up to this much memory, a semi-space has 1 MiB instead of 16 MiB, which is negligible. */
-const SMALL_MEMORY_BYTES = 512 * 1024 ** 2;
+/**
+ * What the process needs without clients counts as at most this share. A higher value would leave
+ * clients too little room before shedding, and a lower one would leave bursts too little after it.
+ */
+const MAX_OWN_SHARE = 0.6;
+/** V8 can end a process whose heap is this full, because objects do not fill its pages. */
+const USABLE_SHARE = 0.95;
+/** However much the process needs for itself, this share of the memory counts as left. */
+const MIN_LEFT_SHARE = 1 / 8;
 
 /** The memory that Node.js needs outside of the heap and the buffers. */
 const NATIVE_BYTES = 64 * 1024 ** 2;
@@ -49,11 +52,16 @@ export interface MemoryReading {
  * V8 does not report how much is garbage, and an idle process may keep its garbage for minutes. So
  * the gauge forces a collection when memory seems to run out. A collection blocks the process for
  * up to a second, and collections take at most a quarter of the time.
+ *
+ * What the process has loaded, such as customers or a GeoIP database, must not cause refusals. If
+ * this baseline is above {@link MAX_OWN_SHARE}, the gauge reports it as that share, and stretches
+ * the memory that is left over the rest of the scale. Clients then get about half of what is left.
+ * Smaller baselines change nothing, and a larger one never gives clients more room.
  */
 export class MemoryGauge {
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #memory: ProcessMemory;
-  /** The share that each kind of memory has without clients, until that kind is plentiful. */
+  /** The share that each kind of memory has without clients. It falls when less is in use. */
   readonly #baselines = new Map<number, number>();
   /** The lowest share since the last collection. */
   #liveShare = 0;
@@ -63,9 +71,6 @@ export class MemoryGauge {
   constructor(clock: Pick<Clock, 'monotonic'>, memory: ProcessMemory) {
     this.#clock = clock;
     this.#memory = memory;
-    // What is loaded at the start, such as a GeoIP database, must not cause any refusals.
-    const isFull = this.#share() > PLENTIFUL_SHARE && this.read(true).share > PLENTIFUL_SHARE;
-    if (isFull) this.acceptAsBaseline();
   }
 
   /**
@@ -81,38 +86,48 @@ export class MemoryGauge {
       share = this.#share();
     }
 
-    const startedAt = this.#clock.monotonic();
-    if (share <= mark || startedAt < this.#pausedUntil) {
+    if (share <= mark || this.#clock.monotonic() < this.#pausedUntil) {
       this.#liveShare = Math.min(this.#liveShare, share);
       return { share, isExact: false };
     }
 
-    this.#memory.collect('major');
-    const endedAt = this.#clock.monotonic();
-    this.#pausedUntil = endedAt + (endedAt - startedAt) * PAUSE_FACTOR;
+    this.#collectAll();
     this.#liveShare = this.#share();
     return { share: this.#liveShare, isExact: true };
   }
 
-  /**
-   * Stops counting what is in use now, until memory is plentiful. Shares then refer to the
-   * remaining room. Call it only after an exact reading, and while clients hold nothing.
-   */
+  /** Takes what is in use now, without garbage, as the baseline. Clients must hold little. */
   acceptAsBaseline(): void {
-    for (const [kind, share] of this.#memory.shares().entries()) this.#baselines.set(kind, share);
-    this.#liveShare = 0;
+    if (this.#share() <= MAX_OWN_SHARE) return;
+
+    this.#collectAll();
+    for (const [kind, used] of this.#memory.shares().entries()) this.#baselines.set(kind, used);
+    this.#liveShare = this.#share();
+  }
+
+  #collectAll(): void {
+    const startedAt = this.#clock.monotonic();
+    this.#memory.collect('major');
+    const endedAt = this.#clock.monotonic();
+    this.#pausedUntil = endedAt + (endedAt - startedAt) * PAUSE_FACTOR;
   }
 
   /** Returns the highest share of any kind of memory. */
   #share(): number {
     let highest = 0;
-    for (const [kind, share] of this.#memory.shares().entries()) {
-      if (share < PLENTIFUL_SHARE) this.#baselines.delete(kind);
-      const baseline = this.#baselines.get(kind) ?? 0;
-      highest = Math.max(highest, (share - baseline) / Math.max(1 - baseline, MIN_CLIENT_SHARE));
+    for (const [kind, used] of this.#memory.shares().entries()) {
+      const baseline = Math.min(this.#baselines.get(kind) ?? 0, Math.max(used, 0));
+      this.#baselines.set(kind, baseline);
+      highest = Math.max(highest, shareOnScale(used, baseline));
     }
     return highest;
   }
+}
+
+/** Returns the share that the gauge reports for a kind of memory. See {@link MemoryGauge}. */
+function shareOnScale(used: number, baseline: number): number {
+  const usedOfLeft = (used - baseline) / Math.max(USABLE_SHARE - baseline, MIN_LEFT_SHARE);
+  return Math.min(used, MAX_OWN_SHARE + usedOfLeft * (1 - MAX_OWN_SHARE));
 }
 
 /**
@@ -122,15 +137,13 @@ export class MemoryGauge {
  * Only the resident memory shows TLS sessions. It also includes freed buffers that the allocator
  * keeps, which shedding cannot release. Its share therefore rises late: it is 0 when the process
  * uses half of its memory, and 1 when it uses all of it.
- *
- * @param processes the number of processes that share the container or machine
  */
-export function processMemory(clock: Pick<Clock, 'monotonic'>, processes: number): ProcessMemory {
-  const available = availableMemory();
-  const half = available / processes / 2;
-  const youngBytes = available > SMALL_MEMORY_BYTES ? YOUNG_BYTES : 0;
-  const maxHeapBytes = getHeapStatistics().heap_size_limit - youngBytes;
-  const maxTotalBytes = Math.max(2 * half - NATIVE_BYTES, half);
+export function processMemory(
+  clock: Pick<Clock, 'monotonic'>,
+  { processBytes, oldSpaceBytes }: MemoryLimits,
+): ProcessMemory {
+  const half = processBytes / 2;
+  const maxTotalBytes = Math.max(processBytes - NATIVE_BYTES, half);
   let collector: NodeJS.GCFunction | undefined;
   let residentShare = 0;
   let residentReadAt = Number.NEGATIVE_INFINITY;
@@ -141,7 +154,7 @@ export function processMemory(clock: Pick<Clock, 'monotonic'>, processes: number
         residentReadAt = clock.monotonic();
       }
       const { used_heap_size: heap, external_memory: buffers } = getHeapStatistics();
-      return [heap / maxHeapBytes, (heap + buffers) / maxTotalBytes, residentShare];
+      return [heap / oldSpaceBytes, (heap + buffers) / maxTotalBytes, residentShare];
     },
     collect(type) {
       collector ??= exposeCollector();

@@ -28,8 +28,9 @@ import type { AccessRules } from '../http/access-rules.ts';
 import { loadPriceCatalog } from '../limiter/costs/price-catalog.ts';
 import { InstanceLimiter } from '../limiter/create-limiter.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
-import { availableMemory, memoryBudget } from '../overload/memory-budget.ts';
+import { memoryBudget } from '../overload/memory-budget.ts';
 import { MemoryGauge, processMemory } from '../overload/memory-gauge.ts';
+import { memoryLimits } from '../overload/memory-limits.ts';
 import { Gateway } from '../proxy/gateway.ts';
 import type { Route } from '../proxy/router.ts';
 import type { ProxySnapshot } from '../proxy/routing-snapshot.ts';
@@ -100,7 +101,8 @@ export class DataPlane {
     const serviceFamilies = envoy?.metrics.families;
     const metrics = new Metrics({ version, clock, accessLog, serviceFamilies });
     const instance = random.hex(8);
-    const memory = memoryBudget(availableMemory() / processes);
+    const memory = memoryLimits(processes);
+    const budget = memoryBudget(memory.processBytes, memory.oldSpaceBytes);
     const deps = { clock, random, telemetry: metrics, logger: logs.logger };
     await loadPriceCatalog(config);
     const geoIp = GeoIp.read(config.geoip);
@@ -115,7 +117,7 @@ export class DataPlane {
     const limiter = await InstanceLimiter.create(config, {
       ...deps,
       instance,
-      counterBytes: memory.counters,
+      counterBytes: budget.counters,
       supervisorStrategies,
       inheritedCredentials: options.inheritedCredentials,
       overviewExtras: {
@@ -140,8 +142,8 @@ export class DataPlane {
       crowd,
       server: config.server,
       snapshot: snapshotOf(config, routesOf(config, limiter.limits), files, options.isSupervisor),
-      connectionBytes: memory.connections,
-      gauge: new MemoryGauge(clock, processMemory(clock, processes)),
+      connectionBytes: budget.connections,
+      gauge: new MemoryGauge(clock, processMemory(clock, memory)),
       maxOpenFiles: maxOpenFiles(),
       ticketKeys: options.ticketKeys,
     });
@@ -177,6 +179,8 @@ export class DataPlane {
     this.#config = config;
     this.#forwardAuthRules = forwardAuthRules(config);
     this.#declare(config);
+    // Customers can arrive after the gateway has begun to listen.
+    limiter.records.onFirstSync(() => gateway.acceptLoadedData());
     metrics.watch({
       requestsInFlight: () => gateway.inFlight,
       liveInstances: () => limiter.sharing.liveInstances,
@@ -222,6 +226,8 @@ export class DataPlane {
   async listen(): Promise<Address> {
     const { listen, tls, forwardAuth, routes } = this.#config;
     const { gateway } = this;
+    // The first sync may never come, and files and saved counters are already loaded.
+    gateway.acceptLoadedData();
     const service = await this.envoy?.listen(gateway, this.limiter.sharing.redis);
     const address =
       service !== undefined && routes.length === 0 ? service : await gateway.listen(listen);

@@ -8,13 +8,9 @@
  * gives no bound: the semi-space can double several times before a callback sees its size.
  */
 import { isSea } from 'node:sea';
-import { availableMemory } from '../overload/memory-budget.ts';
+import { memoryLimits, nodeOptions } from '../overload/memory-limits.ts';
 
-const LIMIT_OPTION = '--max-semi-space-size=16';
-/** Earlier versions of Node.js never choose more than 16 MiB. */
-const FIRST_VERSION_WITH_LARGER_DEFAULT = 24;
-/** With up to this much memory, Node.js chooses 16 MiB or less, which the option would raise. */
-const SMALL_MEMORY_BYTES = 1024 ** 3;
+const LIMIT_MIB = 16;
 
 /** Matches the options that determine the size. V8 accepts underscores in place of hyphens. */
 const SIZE_OPTION = /-(?:(?:max|min)[-_]semi[-_]space|max[-_]heap)[-_]size/;
@@ -23,25 +19,16 @@ const OPTION_AGAINST_RESTART = /--(?:inspect|permission)/;
 /** Matches the path of an inherited file descriptor, which a shell passes for `<(command)`. */
 const DESCRIPTOR_PATH = /\/(?:dev|proc\/\w+)\/fd\//;
 
-/** The facts that determine the size of the semi-space of a process. */
-export interface HeapConditions {
-  /** The options of Node.js, from `NODE_OPTIONS` and from the command line. */
-  readonly options: string;
-  /** The major version of Node.js. */
-  readonly nodeVersion: number;
-  /** The memory of the container or machine. */
-  readonly memoryBytes: number;
-}
-
 /**
  * Returns the options of Node.js that limit the semi-space. The list is empty if the user has set a
  * size, or if Node.js stays within the limit anyway.
  */
-export function semiSpaceOptions(conditions = conditionsOfProcess()): readonly string[] {
-  const { options, nodeVersion, memoryBytes } = conditions;
-  const hasLargerDefault =
-    nodeVersion >= FIRST_VERSION_WITH_LARGER_DEFAULT && memoryBytes > SMALL_MEMORY_BYTES;
-  return hasLargerDefault && !SIZE_OPTION.test(options) ? [LIMIT_OPTION] : [];
+export function semiSpaceOptions(
+  semiSpaceBytes = memoryLimits().semiSpaceBytes,
+  options = nodeOptions(),
+): readonly string[] {
+  const isNeeded = semiSpaceBytes > LIMIT_MIB * 1024 ** 2 && !SIZE_OPTION.test(options);
+  return isNeeded ? [`--max-semi-space-size=${LIMIT_MIB}`] : [];
 }
 
 /**
@@ -67,23 +54,11 @@ export function restartWithSmallSemiSpace(): void {
 
 /** Whether the system can restart this process, and nothing that it needs would be lost. */
 function canRestart(): boolean {
-  if (process.platform === 'win32' || OPTION_AGAINST_RESTART.test(optionsOfProcess())) return false;
+  if (process.platform === 'win32' || OPTION_AGAINST_RESTART.test(nodeOptions())) return false;
 
   // A restart closes all descriptors but the standard streams, including the channel to a parent
   // such as pm2.
   const hasChannel = process.send !== undefined;
   const texts = [...process.execArgv, ...process.argv, ...Object.values(process.env)];
   return !hasChannel && !DESCRIPTOR_PATH.test(texts.join(' '));
-}
-
-function conditionsOfProcess(): HeapConditions {
-  return {
-    options: optionsOfProcess(),
-    nodeVersion: Number.parseInt(process.versions.node, 10),
-    memoryBytes: availableMemory(),
-  };
-}
-
-function optionsOfProcess(): string {
-  return [process.env['NODE_OPTIONS'] ?? '', ...process.execArgv].join(' ');
 }

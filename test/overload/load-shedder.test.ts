@@ -55,6 +55,7 @@ function createShedder(memory = new DictatedMemory()) {
       return 1;
     },
   });
+  shedder.acceptAsBaseline();
   const pass = (seconds: number): void => {
     for (let i = 0; i < seconds; i++) {
       memory.now += 1_000;
@@ -66,6 +67,13 @@ function createShedder(memory = new DictatedMemory()) {
     Array.from({ length: 10 }).filter(() => !(shedder.onRequest() && shedder.refuses(client)))
       .length;
   return { shedder, memory, evictions, warnings, pass, admitted };
+}
+
+/** Returns the share of the memory that clients hold at the first refusal. */
+function roomOfClients(own: number): number {
+  const { shedder, memory, pass } = createShedder(Object.assign(new DictatedMemory(), { own }));
+  for (; !shedder.onRequest(); pass(1)) memory.clients += 1 / 1024;
+  return memory.clients;
 }
 
 describe('LoadShedder', () => {
@@ -115,6 +123,28 @@ describe('LoadShedder', () => {
     assert.equal(memory.collections, 1);
   });
 
+  test('evicts before a step is over if exhausted memory still grows', () => {
+    const { shedder, memory, evictions, pass } = createShedder();
+    memory.clients = 0.62;
+    pass(1);
+    memory.now += 500;
+    shedder.measure();
+    assert.deepEqual(evictions, []);
+
+    memory.clients = 0.7;
+    shedder.measure();
+    assert.deepEqual(evictions, [1 / 8]);
+  });
+
+  test('never leaves clients less room because less was in use at the start', () => {
+    const rooms = Array.from({ length: 130 }, (_, percent) => roomOfClients(percent / 100 - 0.2));
+    assert.deepEqual(
+      rooms,
+      rooms.toSorted((a, b) => b - a),
+    );
+    assert.ok(Math.min(...rooms) > 0.05);
+  });
+
   for (const own of [0.82, 1.2]) {
     test(`is not stuck after a reload that fills ${own} of the memory`, () => {
       const { memory, pass, admitted, evictions, warnings } = createShedder();
@@ -126,7 +156,7 @@ describe('LoadShedder', () => {
       assert.deepEqual([admitted(), memory.collections, evictions.length], [10, ...before]);
 
       // What is left is still protected.
-      memory.clients = 0.17;
+      memory.clients = 0.1;
       pass(1);
       assert.equal(admitted(), 0);
     });
@@ -148,7 +178,7 @@ describe('LoadShedder', () => {
 });
 
 /** Starts a gateway with two services, of which only the first sheds load. */
-async function startShedding(t: TestContext) {
+async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   const upstream = await startRawUpstream(t, (socket) =>
     socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')),
   );
@@ -161,6 +191,7 @@ async function startShedding(t: TestContext) {
     trustedProxies: ['127.0.0.1'],
     server: { headersTimeoutMs: 0, keepAliveTimeoutMs: 0 },
     clock,
+    connectionBytes,
     gauge: new MemoryGauge(memory, memory),
     telemetry: {
       loadShed(action, count) {
@@ -214,6 +245,23 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
     for (const client of ['192.0.2.1', '192.0.2.1', '192.0.2.1', '192.0.2.2'])
       statuses.push((await request({ port, headers: { 'X-Forwarded-For': client } })).status);
     assert.deepEqual(statuses, [200, 200, 503, 200]);
+  });
+
+  test('serves again as soon as it accepts the memory as loaded data', async (t) => {
+    const { port, gateway, fill } = await startShedding(t);
+    await fill(0.7);
+    gateway.acceptLoadedData();
+    assert.equal((await request({ port })).status, 200);
+  });
+
+  test('does not take the memory of clients for loaded data', async (t) => {
+    const { port, gateway, fill } = await startShedding(t, 1024 ** 2);
+    const visitors = Array.from({ length: 60 }, () => RawClient.open(t, port));
+    await Promise.all(visitors);
+    await until(() => gateway.connections === visitors.length, 'the connections');
+    await fill(0.7);
+    gateway.acceptLoadedData();
+    assert.equal((await request({ port })).status, 503);
   });
 
   test('keeps the connections of services, and refuses only forward auth', async (t) => {

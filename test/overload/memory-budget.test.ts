@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { getHeapStatistics } from 'node:v8';
 import { memoryBudget } from '../../src/overload/memory-budget.ts';
 
 const MIB = 1024 ** 2;
@@ -13,15 +12,10 @@ describe('the memory budget', () => {
     });
   });
 
-  it('leaves a quarter of the heap to everything else', () => {
+  it('leaves a quarter of the old space to everything else', () => {
     assert.deepEqual(memoryBudget(24_000 * MIB, 400 * MIB), {
       counters: 100 * MIB,
       connections: 200 * MIB,
     });
-  });
-
-  it('depends on the heap limit of this process', () => {
-    const { counters } = memoryBudget();
-    assert.ok(counters > 0 && counters <= getHeapStatistics().heap_size_limit / 4);
   });
 });

@@ -25,6 +25,8 @@ const OLD_SPACE = '--max-old-space-size=500';
 const SEMI_SPACE_MIB =
   "(require('node:v8').getHeapStatistics().heap_size_limit / 2 ** 20 - 500) / 3";
 
+const PERCENTAGE = '--max-old-space-size-percentage';
+
 const preload = join(folder, 'preload.cjs');
 writeFileSync(
   preload,
@@ -67,6 +69,16 @@ describe('the semi-space of a gateway and its workers', () => {
     const sizes = await sizesWith([], '', { SECRET_FILE: '/dev/fd/3' });
     assert.deepEqual(sizes, [defaultMiB, limitedMiB, limitedMiB]);
   });
+});
+
+it('workers start if a percentage for the heap is an argument of its own', {
+  skip: !process.allowedNodeEnvironmentFlags.has(PERCENTAGE),
+}, async () => {
+  await using gateway = await startGateway({
+    config: { ...CONFIG, workers: 2 },
+    program: [process.execPath, PERCENTAGE, '50', COMMAND],
+  });
+  assert.equal((await fetch(gateway.url)).status, 200);
 });
 
 describe('a gateway keeps what it has inherited', () => {

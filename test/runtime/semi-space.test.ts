@@ -2,21 +2,18 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { semiSpaceOptions } from '../../src/runtime/semi-space.ts';
 
-const GIB = 1024 ** 3;
-const LARGE = { options: '', nodeVersion: 24, memoryBytes: 8 * GIB };
+const MIB = 1024 ** 2;
 
 describe('semiSpaceOptions', () => {
-  it('limits the semi-space where Node.js would choose more than 16 MiB', () => {
-    const changes = [{}, { memoryBytes: 1.1 * GIB }, { options: '--max-old-space-size=512' }];
-    for (const change of changes) {
-      assert.deepEqual(semiSpaceOptions({ ...LARGE, ...change }), ['--max-semi-space-size=16']);
+  it('limits the semi-space where Node.js has chosen more than 16 MiB', () => {
+    for (const options of ['', '--max-old-space-size=512']) {
+      assert.deepEqual(semiSpaceOptions(32 * MIB, options), ['--max-semi-space-size=16']);
     }
   });
 
   it('never raises a smaller default', () => {
-    assert.deepEqual(semiSpaceOptions({ ...LARGE, memoryBytes: GIB / 2 }), []);
-    assert.deepEqual(semiSpaceOptions({ ...LARGE, memoryBytes: GIB }), []);
-    assert.deepEqual(semiSpaceOptions({ ...LARGE, nodeVersion: 22 }), []);
+    assert.deepEqual(semiSpaceOptions(MIB, ''), []);
+    assert.deepEqual(semiSpaceOptions(16 * MIB, ''), []);
   });
 
   for (const options of [
@@ -26,7 +23,7 @@ describe('semiSpaceOptions', () => {
     '--max-heap-size=200',
   ]) {
     it(`respects ${options}`, () => {
-      assert.deepEqual(semiSpaceOptions({ ...LARGE, options }), []);
+      assert.deepEqual(semiSpaceOptions(64 * MIB, options), []);
     });
   }
 });

@@ -24,7 +24,11 @@ import { mergeLoads } from '../../diagnosis/leading-clients/upstream-clients.ts'
 import { readTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { createTicketKeys } from '../../http/tls/ticket-keys.ts';
-import { availableMemory } from '../../overload/memory-budget.ts';
+import {
+  LARGE_OLD_SPACE_BYTES,
+  memoryLimits,
+  OLD_SPACE_SHARE,
+} from '../../overload/memory-limits.ts';
 import type { Strategy } from '../../sharing/strategy.ts';
 import type { LogSink } from '../../telemetry/log.ts';
 import type { MetricsReport } from '../../telemetry/metrics/metrics.ts';
@@ -91,10 +95,8 @@ const STOP_MS = 5_000;
 const SNAPSHOT_MS = 250;
 /** Busiest keys cover one to two minutes. */
 const TOP_AGE_MS = 120_000;
-/** The default of Node.js on machines with much memory. */
-const MAX_HEAP_MIB = 4_096;
 /** Workers do not inherit this option, because each of them would take the whole percentage. */
-const HEAP_PERCENTAGE = /--max-old-space-size-percentage\S*/;
+const HEAP_PERCENTAGE = /--max[-_]old[-_]space[-_]size[-_]percentage[= ]+\S+/g;
 /** The instance reports the worst state that the circuit breaker of any worker has. */
 const WORST_FIRST: readonly CircuitState[] = ['open', 'half_open', 'closed'];
 
@@ -152,11 +154,10 @@ export class WorkerPool {
   async start(): Promise<Address> {
     const { count } = this.#options;
     cluster.schedulingPolicy = cluster.SCHED_NONE;
-    const execArgv = process.execArgv.filter((flag) => !HEAP_PERCENTAGE.test(flag));
     cluster.setupPrimary({
       exec: WORKER_FILE,
       args: [],
-      execArgv: [...semiSpaceOptions(), ...execArgv],
+      execArgv: [...semiSpaceOptions(), ...inheritedArguments()],
     });
     this.#isRunning = true;
 
@@ -498,17 +499,28 @@ function exitOf(worker: Worker, state: WorkerState): Promise<Exit> {
   });
 }
 
+/** Returns the options from the command line of Node.js that a worker inherits. */
+function inheritedArguments(): string[] {
+  // The percentage can be an argument of its own, after the name of the option.
+  const isPercentage = (text: string): boolean => text.search(HEAP_PERCENTAGE) === 0;
+  return process.execArgv.filter((argument, i, all) => {
+    const isValue = !argument.startsWith('-');
+    return !isPercentage(isValue ? `${all[i - 1]} ${argument}` : `${argument} ${all[i + 1]}`);
+  });
+}
+
 /**
- * The variables of a worker that differ from those of this process. Half of its part of the memory
- * is for the heap.
+ * Returns the variables of a worker that differ from those of this process. Node.js would size the
+ * old space of each worker by the whole memory, so the worker gets the size for its part.
  */
 function environment(processes: number): Record<string, string> {
-  const heapMiB = Math.floor(availableMemory() / processes / 2 / 1024 ** 2);
+  const { processBytes } = memoryLimits(processes);
+  const oldSpaceBytes = Math.min(processBytes * OLD_SPACE_SHARE, LARGE_OLD_SPACE_BYTES);
   const options = (process.env['NODE_OPTIONS'] ?? '').replace(HEAP_PERCENTAGE, '');
   const cache = getCompileCacheDir();
   return {
     // This option comes first, so that a size that the user has set takes precedence.
-    NODE_OPTIONS: `--max-old-space-size=${Math.min(heapMiB, MAX_HEAP_MIB)} ${options}`,
+    NODE_OPTIONS: `--max-old-space-size=${Math.floor(oldSpaceBytes / 1024 ** 2)} ${options}`,
     // Node.js appends the folder of its version.
     ...(cache !== undefined && { NODE_COMPILE_CACHE: dirname(cache) }),
   };
