@@ -206,7 +206,7 @@ class TlsHandshake implements ConnectionProtocol {
     const client = this.#client;
     this.closed();
     socket.allowHalfOpen = true;
-    closeOnMisuse(socket, this.#owner);
+    closeOnMisuse(socket, client, this.#owner);
     joinRecords(socket, this.#owner.clock);
     client.encrypt(socket);
 
@@ -248,12 +248,16 @@ const SECRETS_IN_BURST = 32;
  * Closes a connection after an error of TLS, a renegotiation, or a flood of key updates. OpenSSL
  * handles all of these without delivering data, so no limit on reading would notice them.
  */
-function closeOnMisuse(socket: TLSSocket, { clock, telemetry }: ConnectionOwner): void {
+function closeOnMisuse(socket: TLSSocket, client: ClientConnection, owner: ConnectionOwner): void {
+  const { clock, telemetry } = owner;
   const close = (): void => {
     // An error of TCP, such as a reset, has closed the socket already.
     if (socket.destroyed) return;
     telemetry.connectionClosed('tls');
     socket.destroy();
+    // OpenSSL still handles the 64 KiB that were read, which can take 100 ms. The other connections
+    // of the address must not do the same in this turn.
+    owner.endTurnOf(client);
   };
 
   // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.

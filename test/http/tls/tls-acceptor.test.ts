@@ -16,6 +16,7 @@ import type { ListenerTls } from '../../../src/config/config.ts';
 import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import type { Clock } from '../../../src/core/clock.ts';
 import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import {
@@ -550,6 +551,33 @@ describe('after the handshake, a TLS listener', () => {
       assert.deepEqual(closed, ['tls']);
     });
   }
+
+  it('reads one flood of an address in a turn, and its other connections later', async (t) => {
+    const heldTasks: (() => void)[] = [];
+    let holdsTurn = false;
+    const clock: Clock = {
+      ...stoppedClock().clock,
+      endOfTurn: (task) => void (holdsTurn ? heldTasks.push(task) : setImmediate(task)),
+    };
+    const { port, closed } = await startCounting(t, { clock });
+    const neighbor = await openRecordWriter(t, port);
+    const flooders = await Promise.all([1, 2, 3].map(() => openRecordWriter(t, port)));
+
+    holdsTurn = true;
+    for (const flooder of flooders) for (let i = 0; i < 200; i++) flooder.updateKeys();
+    await until(() => closed.length > 0, 'the first flood');
+    neighbor.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+    // The gateway has looked at all earlier input by the time that it answers a new connection.
+    const later = await RawClient.open(t, port);
+    later.send('This is not TLS.');
+    await later.closed();
+    assert.deepEqual(closed, ['tls']);
+
+    holdsTurn = false;
+    for (const task of heldTasks) task();
+    await until(() => closed.length === flooders.length, 'the other floods');
+    await until(() => neighbor.received().startsWith('HTTP/1.1 200 '), 'the response');
+  });
 
   it('serves a long upload whose client updates its keys once a second', async (t) => {
     const [pieces, piece] = [40, 'x'.repeat(16_000)];

@@ -1,0 +1,24 @@
+/** Pauses a socket below TLS, for which Node.js has no public method. */
+import type { Socket } from 'node:net';
+
+/** The native part of a socket. */
+interface SocketHandle {
+  /** Whether the stream wants data. Stopping and starting the handle does not change it. */
+  readonly reading: boolean;
+  readStop(): void;
+  readStart(): void;
+}
+
+/**
+ * Leaves the input of a socket in the kernel, and returns a function that reads on.
+ *
+ * `pause` is not enough: a paused socket reads until its buffer is full, and input that OpenSSL
+ * handles by itself never fills that buffer.
+ */
+export function stopReading(socket: Socket): () => void {
+  const handle: SocketHandle | null = Reflect.get(socket, '_handle');
+  handle?.readStop();
+  return () => {
+    if (!socket.destroyed && handle?.reading) handle.readStart();
+  };
+}
