@@ -1,0 +1,34 @@
+/** Finds the dead connections that Sluice never releases. */
+import { eventually } from '../../support/eventually.ts';
+import type { Link } from './link.ts';
+import { heldSockets } from './proc.ts';
+import type { Scene } from './scene.ts';
+import type { DeadCell } from './sockets.ts';
+import { enter } from './sockets.ts';
+
+/**
+ * Leaves a dead connection for each cell, and rejects with the names of those that Sluice still
+ * holds at the deadline. All cells wait for their timeouts together.
+ */
+export async function expectRelease(scene: Scene, cells: readonly DeadCell[]): Promise<void> {
+  let held: { readonly name: string; readonly link: Link }[] = [];
+  for (const cell of cells) {
+    const link = await enter(scene, cell);
+    link.tcp.pause();
+    if (cell.behavior === 'half-close') link.tcp.end();
+    held.push({ name: cell.name, link });
+    // Sluice must not take this connection from its pool for the next cell.
+    await scene.catchUp();
+  }
+
+  const check = (): true => {
+    const sockets = heldSockets();
+    held = held.filter(({ link }) => sockets.has(link.farEnd));
+    if (held.length === 0) return true;
+    throw new Error(`it holds\n${held.map(({ name }) => name).join('\n')}`);
+  };
+  await eventually('Sluice releases every dead connection', check, { every: 1_000 });
+
+  // A process that has ended holds no connection either.
+  await scene.catchUp();
+}

@@ -1,0 +1,83 @@
+/**
+ * No input ends Sluice or harms other clients, in any stage of any connection. This test runs every
+ * cell of the matrix in `sockets.ts`. `--test-name-pattern` selects floods by the name of the cell.
+ */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { withoutLinux, withoutSecondLoopback } from '../../support/machine.ts';
+import { expectRelease } from './dead-connections.ts';
+import type { Bounds, FloodResult } from './flood-target.ts';
+import { FloodTarget } from './flood-target.ts';
+import { cpuMs } from './proc.ts';
+import { Scene } from './scene.ts';
+import type { FloodCell } from './sockets.ts';
+import { DEAD_CELLS, FLOOD_CELLS } from './sockets.ts';
+
+const skip = withoutLinux || withoutSecondLoopback;
+
+const BOUNDS: Bounds = { inputMiB: 64, growthMiB: 48, stallMs: 250 };
+
+/**
+ * Garbage, also that of earlier cells, takes memory and causes pauses, but does not double with
+ * four times the input. A cell that exceeds `BOUNDS` therefore has to keep these bounds in a new
+ * process.
+ */
+const BOUNDS_OF_LONG_FLOOD: Bounds = { ...BOUNDS, inputMiB: 256, growthMiB: 96 };
+
+/** These cells can stall the visitor, for the given cause. Such a stall counts as a todo. */
+const OPEN_FAULTS = new Map([
+  ['admin / in a body / chunks', 'Node.js parses many tiny chunks in one turn'],
+  ['admin / in an ignored body / chunks', 'Node.js parses many tiny chunks in one turn'],
+  ['admin / after a request / requests', 'Fastify handles all 64 kB of a read after the close'],
+]);
+
+describe('a flood is bounded', { skip }, () => {
+  let target: FloodTarget | undefined;
+
+  async function stopTarget(): Promise<void> {
+    await target?.[Symbol.asyncDispose]();
+    target = undefined;
+  }
+
+  /** Floods the process of the previous cell, unless that has another setup or was harmed. */
+  async function flood(cell: FloodCell, bounds: Bounds): Promise<FloodResult> {
+    if (target?.setup !== cell.socket.setup) await stopTarget();
+    target ??= await FloodTarget.start(cell.socket.setup);
+    let result: FloodResult | undefined;
+    try {
+      result = await target.flood(cell, bounds);
+      return result;
+    } finally {
+      if (!result?.isBounded) await stopTarget();
+    }
+  }
+
+  before(() => assert.ok(cpuMs(process.pid) > 0, 'the kernel does not report CPU time'));
+  after(stopTarget);
+
+  for (const cell of FLOOD_CELLS) {
+    const isAcceptable = ({ isBounded, outcome }: FloodResult): boolean =>
+      isBounded || (outcome === 'stalls the visitor' && cell.socket.mayStall === true);
+
+    it(cell.name, async (t) => {
+      let result = await flood(cell, BOUNDS);
+      t.diagnostic(result.summary);
+      if (!isAcceptable(result) && result.outcome !== 'loses the visitor') {
+        result = await flood(cell, BOUNDS_OF_LONG_FLOOD);
+        t.diagnostic(`in a new process, ${result.summary}`);
+      }
+      const cause = OPEN_FAULTS.get(cell.name);
+      if (cause !== undefined && result.outcome === 'stalls the visitor') t.todo(cause);
+      assert.ok(isAcceptable(result), result.summary);
+    });
+  }
+});
+
+describe('dead connections are released', { skip, concurrency: true }, () => {
+  for (const [setup, cells] of Map.groupBy(DEAD_CELLS, ({ socket }) => socket.setup)) {
+    it(`${cells.length} cells with the setup "${setup}"`, async () => {
+      await using scene = await Scene.start(setup, '3s');
+      await expectRelease(scene, cells);
+    });
+  }
+});

@@ -1,0 +1,106 @@
+/**
+ * Runs the cells of the matrix in `sockets.ts` that have once found a fault. Unlike the long test
+ * of all cells, it asserts no times: Sluice has to close these connections.
+ */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { withoutLinux, withoutSecondLoopback } from '../../support/machine.ts';
+import { expectRelease } from './dead-connections.ts';
+import type { Bounds } from './flood-target.ts';
+import { FloodTarget, Sender } from './flood-target.ts';
+import { heldSockets } from './proc.ts';
+import { Scene } from './scene.ts';
+import type { Cell } from './sockets.ts';
+import { DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';
+
+const skip = withoutLinux || withoutSecondLoopback;
+
+/** After an error of TLS, Node.js leaves the socket open, and keeps all further input in memory. */
+const TLS_ERRORS = [
+  'proxy with TLS / TLSv1.3, after a request / junk',
+  'proxy with TLS / TLSv1.2, after a request / junk',
+  'proxy with TLS / TLSv1.3, h2 after the preface / junk',
+  'envoy with TLS / TLSv1.3, h2 after the preface / junk',
+  'upstream with TLS / TLSv1.3, in a response / junk',
+  'upstream with TLS / TLSv1.3, in the pool / junk',
+];
+
+/** Node.js handles thousands of these messages in one turn of the event loop. */
+const EXPENSIVE_MESSAGES = [
+  'proxy with TLS / TLSv1.2, after a request / empty ClientHello',
+  'proxy with TLS / TLSv1.3, after a request / key updates',
+  'envoy with TLS / TLSv1.2, after a request / empty ClientHello',
+  'envoy with TLS / TLSv1.3, after a request / key updates',
+  'admin / after a request / requests',
+];
+
+/** No further timeout of Node.js watches a connection that has timed out. */
+const TIMEOUTS = ['admin / before a request / silence', 'admin / in a header / silence'];
+
+const MEMORY_ONLY: Bounds = { inputMiB: 256, growthMiB: 96, stallMs: Infinity };
+
+/** `DOSE_BYTES` of a flood must close its connection within `VISITS_TO_CLOSE` requests. */
+const DOSE_BYTES = 65_536;
+const VISITS_TO_CLOSE = 200;
+
+function cellNamed<T extends Cell>(cells: readonly T[], name: string): T {
+  return cells.find((cell) => cell.name === name) ?? assert.fail(`no cell is named "${name}"`);
+}
+
+const FLOODS = [...TLS_ERRORS, ...EXPENSIVE_MESSAGES].map((name) => cellNamed(FLOOD_CELLS, name));
+
+for (const [setup, cells] of Map.groupBy(FLOODS, ({ socket }) => socket.setup)) {
+  describe(`floods with the setup "${setup}"`, { skip }, () => {
+    let target: FloodTarget;
+    before(async () => {
+      target = await FloodTarget.start(setup);
+    });
+    after(() => target?.[Symbol.asyncDispose]());
+
+    for (const cell of cells) {
+      it(`closes ${cell.name}`, async (t) => {
+        const link = await enter(target.scene, cell);
+        t.after(() => link.close());
+
+        link.tcp.pause().write(new Sender(link, cell.flood).take(DOSE_BYTES));
+        const deadline = target.visitor.visits.length + VISITS_TO_CLOSE;
+        while (heldSockets().has(link.farEnd)) {
+          assert.ok(target.visitor.visits.length < deadline, 'the connection is still open');
+          await target.visitor.waitForVisits(10);
+          assert.ok(target.visitor.isServed);
+        }
+        await target.scene.catchUp();
+      });
+    }
+
+    // One cell is enough, because memory that it left behind would fail all later ones.
+    const junk = cells.find(({ name }) => TLS_ERRORS.includes(name));
+    it('holds no memory for junk after a TLS error', async () => {
+      assert.ok(junk);
+      const { isBounded, summary } = await target.flood(junk, MEMORY_ONLY);
+      assert.ok(isBounded, summary);
+    });
+  });
+}
+
+it('releases admin connections that have timed out', { skip }, async () => {
+  await using scene = await Scene.start('plain');
+  await expectRelease(
+    scene,
+    TIMEOUTS.map((name) => cellNamed(DEAD_CELLS, name)),
+  );
+});
+
+// Sluice would close every flood whose records are wrongly encrypted, and the tests would pass.
+it('serves an honest client that writes its records as the floods do', { skip }, async () => {
+  await using scene = await Scene.start('TLS');
+
+  for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
+    const link = await scene.dial('proxy');
+    await link.encrypt({ version });
+    await link.say('GET /visit ');
+    if (version === 'TLSv1.3') link.tcp.write(link.keyUpdate());
+    link.tcp.write(link.data('HTTP/1.1\r\nHost: localhost\r\n\r\n'));
+    await link.expect('HTTP/1.1 200 ');
+  }
+});

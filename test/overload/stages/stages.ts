@@ -1,0 +1,348 @@
+/** The stages of each protocol: how a link gets there, and which floods are valid there. */
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '../../support/eventually.ts';
+import type { Floods } from './floods.ts';
+import {
+  ALL_FRAMES,
+  allRecords,
+  CANCEL,
+  CHUNKS,
+  data,
+  EMPTY_LINES,
+  ENCRYPTED_JUNK,
+  FIELDS,
+  PINGS,
+  PLAIN_RECORDS,
+  streams,
+} from './floods.ts';
+import type { Link, TlsVersion } from './link.ts';
+import type { Scene } from './scene.ts';
+import type { Bytes } from './wire.ts';
+import {
+  bytes,
+  FLAG,
+  FRAME,
+  frame,
+  HANDSHAKE,
+  headerBlock,
+  plainRecord,
+  RECORD,
+  requestHead,
+} from './wire.ts';
+
+type Step = (link: Link, scene: Scene) => Promise<unknown>;
+
+export interface Stage {
+  readonly name: string;
+  /** The steps that bring a new link into this stage. */
+  readonly steps: readonly Step[];
+  /** The floods of this stage, in addition to the behaviors that every stage gets. */
+  readonly floods: Floods;
+  /** Whether Sluice may keep a silent connection in this stage. */
+  readonly mayIdle?: boolean;
+}
+
+/** The paths that a listener serves with GET and with POST. */
+export interface Paths {
+  readonly get: string;
+  readonly post: string;
+}
+
+function say(...parts: readonly Bytes[]): Step {
+  return (link) => link.say(...parts);
+}
+
+function expect(part: Bytes): Step {
+  return (link) => link.expect(part);
+}
+
+const CHUNKED = ['Transfer-Encoding: chunked', 'Content-Type: application/json'];
+const UPGRADE = ['Connection: Upgrade', 'Upgrade: websocket'];
+const CLOSE = 'Connection: close';
+
+/** Returns the stages of a client of HTTP/1.1. */
+export function http1({ get, post }: Paths): Stage[] {
+  const requests = data(requestHead(`GET ${get}`));
+  const upload = requestHead(`POST ${post}`, ...CHUNKED);
+  return [
+    { name: 'before a request', steps: [], floods: { 'empty lines': EMPTY_LINES } },
+    { name: 'in a header', steps: [say(`GET ${get} HTTP/1.1\r\n`)], floods: { fields: FIELDS } },
+    { name: 'in a body', steps: [say(upload)], floods: { chunks: CHUNKS } },
+    { name: 'in a chunk extension', steps: [say(upload, '1')], floods: { extensions: data(';a') } },
+    { name: 'in trailers', steps: [say(upload, '0\r\n')], floods: { fields: FIELDS } },
+    {
+      name: 'in an ignored body',
+      steps: [say(requestHead(`GET ${get}`, ...CHUNKED))],
+      floods: { chunks: CHUNKS },
+    },
+    {
+      name: 'after a request',
+      steps: [say(requestHead(`GET ${get}`)), expect('HTTP/1.1 ')],
+      floods: { requests, 'empty lines': EMPTY_LINES },
+      mayIdle: true,
+    },
+    {
+      name: 'after an error',
+      steps: [say('GET\x01 / HTTP/1.1\r\n\r\n'), expect('HTTP/1.1 4')],
+      floods: { requests },
+    },
+    {
+      name: 'after a last request',
+      steps: [say(requestHead(`GET ${get}`, CLOSE)), expect('HTTP/1.1 ')],
+      floods: { requests },
+    },
+  ];
+}
+
+/** Returns the further stages of a client of HTTP/1.1 whose request goes to an upstream. */
+export function forwarded({ get }: Paths): Stage[] {
+  const requests = data(requestHead(`GET ${get}`));
+  const emptyWebSocketPing = [0x89, 0x80, 0, 0, 0, 0];
+  return [
+    { name: 'before a response', steps: [say(requestHead('GET /hang'))], floods: { requests } },
+    {
+      name: 'before a last response',
+      steps: [say(requestHead('GET /hang', CLOSE))],
+      floods: { requests },
+    },
+    { name: 'in an unread response', steps: [leaveResponseUnread], floods: { requests } },
+    { name: 'before a tunnel', steps: [say(requestHead('GET /hang', ...UPGRADE))], floods: {} },
+    {
+      name: 'in a tunnel',
+      steps: [say(requestHead('GET /echo', ...UPGRADE)), expect('HTTP/1.1 101')],
+      floods: { pings: data(emptyWebSocketPing) },
+    },
+  ];
+}
+
+async function leaveResponseUnread(link: Link): Promise<void> {
+  link.tcp.pause();
+  await link.say(requestHead('GET /endless'));
+  await eventually('the response begins', () => link.tcp.readableLength > 0);
+}
+
+const H2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
+const SETTINGS_ACK = frame(FRAME.settings, FLAG.ack, 0);
+const WHOLE_MESSAGE = FLAG.endHeaders | FLAG.endStream;
+const ONE_BYTE_OF_DATA = data(frame(FRAME.data, FLAG.none, 1, ' '));
+
+/**
+ * Returns the stages of a client of HTTP/2. With `mayStreamIdle`, the listener has no timeout for
+ * an open stream.
+ */
+export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Stage[] {
+  // The client opens its windows wide, so that flow control does not hold responses back.
+  const wide = [127, 0, 0, 0];
+  const initialWindowSize = [0, 4];
+  const preface = [
+    say(
+      H2_PREFACE,
+      frame(FRAME.settings, FLAG.none, 0, [...initialWindowSize, ...wide]),
+      frame(FRAME.windowUpdate, FLAG.none, 0, wide),
+    ),
+    expect(SETTINGS_ACK),
+    say(SETTINGS_ACK),
+  ];
+  const upload = frame(FRAME.headers, FLAG.endHeaders, 1, headerBlock('POST', post));
+  const request = (stream: number): Buffer =>
+    frame(FRAME.headers, WHOLE_MESSAGE, stream, headerBlock('GET', get));
+  const requests = streams(request);
+  const resets = streams((stream) =>
+    bytes(request(stream), frame(FRAME.reset, FLAG.none, stream, CANCEL)),
+  );
+  const invalidFrame = frame(FRAME.data, FLAG.none, 0, 'x');
+  return [
+    {
+      name: 'h2 after the preface',
+      steps: preface,
+      floods: { PING: PINGS, requests, resets },
+      mayIdle: true,
+    },
+    {
+      name: 'h2 in a header',
+      steps: [...preface, say(frame(FRAME.headers, FLAG.none, 1, headerBlock('GET', get)))],
+      floods: { CONTINUATION: data(frame(FRAME.continuation, FLAG.none, 1)) },
+    },
+    {
+      name: 'h2 in a body',
+      steps: [...preface, say(upload)],
+      floods: { DATA: ONE_BYTE_OF_DATA, ...ALL_FRAMES },
+      mayIdle: mayStreamIdle,
+    },
+    {
+      name: 'h2 after a GOAWAY of the client',
+      steps: [...preface, say(upload, frame(FRAME.goAway, FLAG.none, 0, Buffer.alloc(8)))],
+      floods: { PING: PINGS, requests },
+      mayIdle: mayStreamIdle,
+    },
+    {
+      name: 'h2 after a GOAWAY of Sluice',
+      steps: [...preface, say(invalidFrame), expect([FRAME.goAway, FLAG.none, 0, 0, 0, 0])],
+      floods: { PING: PINGS },
+    },
+  ];
+}
+
+const PEER_PREFACE = 'SLU1';
+
+export const PEER: readonly Stage[] = [
+  { name: 'before the preface', steps: [], floods: { prefaces: data(PEER_PREFACE) } },
+  {
+    name: 'after the preface',
+    steps: [say(PEER_PREFACE)],
+    floods: { 'empty greetings': data([1, 0, 0, 0]) },
+  },
+  { name: 'in a greeting', steps: [say(PEER_PREFACE, [1, 0, 2, 0])], floods: {} },
+];
+
+const PROXY_V1 = 'PROXY TCP4 127.7.0.1 127.0.0.1 1 2\r\n';
+/** This header announces 65,535 bytes, and ends after its addresses. */
+const PROXY_V2_START = bytes('\r\n\r\n\0\r\nQUIT\n', [0x21, 0x11, 255, 255], Buffer.alloc(12, 127));
+
+export const PROXY_HEADER: readonly Stage[] = [
+  { name: 'before the header', steps: [], floods: { headers: data(PROXY_V1) } },
+  { name: 'in a header of version 1', steps: [say('PROXY TCP4 ')], floods: {} },
+  {
+    name: 'in a header of version 2',
+    steps: [say(PROXY_V2_START)],
+    floods: { 'empty options': data([4, 0, 0]) },
+  },
+];
+
+const REQUEST = expect('\r\n\r\n');
+const OK = 'HTTP/1.1 200 OK\r\n';
+const CHUNKED_OK = `${OK}Transfer-Encoding: chunked\r\n\r\n`;
+const EMPTY_OK = `${OK}Content-Length: 0\r\n\r\n`;
+
+export const HTTP1_UPSTREAM: readonly Stage[] = [
+  {
+    name: 'before a response',
+    steps: [REQUEST],
+    floods: {
+      '100 Continue': data('HTTP/1.1 100 Continue\r\n\r\n'),
+      '103 Early Hints': data('HTTP/1.1 103 Early Hints\r\n\r\n'),
+      'empty lines': EMPTY_LINES,
+    },
+  },
+  { name: 'in a header', steps: [REQUEST, say(OK)], floods: { fields: FIELDS } },
+  {
+    name: 'in a response',
+    steps: [REQUEST, say(CHUNKED_OK, '1\r\nx\r\n')],
+    floods: { chunks: CHUNKS },
+  },
+  { name: 'in trailers', steps: [REQUEST, say(CHUNKED_OK, '0\r\n')], floods: { fields: FIELDS } },
+  {
+    name: 'in the pool',
+    steps: [REQUEST, say(EMPTY_OK)],
+    floods: { responses: data(EMPTY_OK) },
+    mayIdle: true,
+  },
+];
+
+const H2_REQUEST = [
+  expect(H2_PREFACE),
+  say(frame(FRAME.settings, FLAG.none, 0), SETTINGS_ACK),
+  expect([FRAME.headers, WHOLE_MESSAGE, 0, 0, 0, 1]),
+];
+/** Two header blocks in HPACK. */
+const STATUS_200 = [0x88];
+const STATUS_103 = bytes([8, 3], '103');
+
+/** A timeout ends only the stream, so the connection may idle in each of these stages. */
+export const HTTP2_UPSTREAM: readonly Stage[] = [
+  {
+    name: 'h2 before a response',
+    steps: H2_REQUEST,
+    floods: { '103 Early Hints': data(frame(FRAME.headers, FLAG.endHeaders, 1, STATUS_103)) },
+    mayIdle: true,
+  },
+  {
+    name: 'h2 in a response',
+    steps: [...H2_REQUEST, say(frame(FRAME.headers, FLAG.endHeaders, 1, STATUS_200))],
+    floods: { DATA: ONE_BYTE_OF_DATA, ...ALL_FRAMES },
+    mayIdle: true,
+  },
+  {
+    name: 'h2 in the pool',
+    steps: [...H2_REQUEST, say(frame(FRAME.headers, WHOLE_MESSAGE, 1, STATUS_200))],
+    floods: { PING: PINGS },
+    mayIdle: true,
+  },
+];
+
+const REPLIES = data('+OK\r\n');
+
+export const REDIS: readonly Stage[] = [
+  { name: 'in the login', steps: [expect('\r\n')], floods: { replies: REPLIES } },
+  { name: 'after the login', steps: [relayLogin], floods: { replies: REPLIES }, mayIdle: true },
+];
+
+/** Sluice has logged in when it has sent no further command for this time. */
+const LOGIN_PAUSE_MS = 100;
+
+async function relayLogin(link: Link, scene: Scene): Promise<void> {
+  await link.expect('\r\n');
+  const redis = scene.relayToRedis(link);
+  let commands: string;
+  do {
+    commands = link.text;
+    await sleep(LOGIN_PAUSE_MS);
+  } while (link.text !== commands);
+  redis.destroy();
+}
+
+/** Returns the stages of a TLS handshake, in which the hostile end owes the message `hello`. */
+export function handshake(hello: 'ClientHello' | 'ServerHello'): Stage[] {
+  const startOfLongHello = plainRecord(RECORD.handshake, [HANDSHAKE[hello], 0, 60, 0, 3]);
+  // With TLS 1.3, the first flight of a server is all that its client needs.
+  const versions: TlsVersion[] = hello === 'ClientHello' ? ['TLSv1.3', 'TLSv1.2'] : ['TLSv1.2'];
+  return [
+    { name: 'before TLS', steps: [], floods: PLAIN_RECORDS },
+    { name: `in the ${hello}`, steps: [say(startOfLongHello)], floods: PLAIN_RECORDS },
+    ...versions.map((version) => ({
+      name: `in a handshake of ${version}`,
+      steps: [(link: Link) => link.encrypt({ version, isAbandoned: true })],
+      floods: PLAIN_RECORDS,
+    })),
+  ];
+}
+
+/** Puts stages behind a TLS handshake. Those whose name starts with "h2" negotiate HTTP/2. */
+export function encrypted(version: TlsVersion, stages: readonly Stage[]): Stage[] {
+  return stages.map((stage) => {
+    const protocol = stage.name.startsWith('h2') ? 'h2' : 'http/1.1';
+    return {
+      ...stage,
+      name: `${version}, ${stage.name}`,
+      steps: [(link) => link.encrypt({ version, protocol }), ...stage.steps],
+      floods: { 'encrypted junk': ENCRYPTED_JUNK, ...stage.floods },
+    };
+  });
+}
+
+/**
+ * Returns `stages` behind TLS 1.3, and the stage named `probed` behind TLS 1.2, too. Only that
+ * stage gets every type of record, because OpenSSL treats them alike in all stages.
+ */
+export function bothTlsVersions(stages: readonly Stage[], probed: string): Stage[] {
+  const probe = (version: TlsVersion): Stage[] =>
+    encrypted(version, only(stages, probed)).map((stage) => ({
+      ...stage,
+      floods: { ...stage.floods, ...allRecords(version) },
+    }));
+  const others = stages.filter(({ name }) => name !== probed);
+  return [...encrypted('TLSv1.3', others), ...probe('TLSv1.3'), ...probe('TLSv1.2')];
+}
+
+/** Puts stages behind a header of the PROXY protocol. */
+export function afterProxyHeader(stages: readonly Stage[]): Stage[] {
+  return stages.map((stage) => ({ ...stage, steps: [say(PROXY_V1), ...stage.steps] }));
+}
+
+export function only(stages: readonly Stage[], ...names: readonly string[]): Stage[] {
+  return names.map(
+    (name) =>
+      stages.find((stage) => stage.name === name) ?? assert.fail(`no stage is named "${name}"`),
+  );
+}
