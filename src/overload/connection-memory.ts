@@ -9,7 +9,7 @@ interface Connection {
    */
   readonly address: string;
   /** If true, it is evicted only after the other connections of its client. */
-  readonly isEvictedLast?: boolean;
+  readonly isEvictedLastOfClient?: boolean;
   /** Bytes buffered for its request and response. */
   readonly buffered: number;
   /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
@@ -81,7 +81,10 @@ export class ConnectionMemory {
     return this.#free(estimatedBytes(candidates) * share, candidates);
   }
 
-  /** Evicts connections, first the largest of the client that holds the most memory. */
+  /**
+   * Evicts connections, beginning with the client that holds the most memory. Within a client, the
+   * largest go first, except for those that ask to be evicted last.
+   */
   #free(bytes: number, candidates: Iterable<Connection>): number {
     const usages: { connection: Connection; bytes: number; client: { bytes: number } }[] = [];
     const clients = new Map<string, { bytes: number }>();
@@ -114,7 +117,7 @@ export class ConnectionMemory {
 
 /** Among the connections of one client, a lower rank is evicted first. */
 function rankOf(connection: Connection): number {
-  return connection.isEvictedLast ? 1 : 0;
+  return connection.isEvictedLastOfClient ? 1 : 0;
 }
 
 function estimatedBytes(connections: Iterable<Connection>): number {

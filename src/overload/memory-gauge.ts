@@ -56,7 +56,8 @@ export interface MemoryReading {
  * What the process has loaded, such as customers or a GeoIP database, must not cause refusals. If
  * this baseline is above {@link MAX_OWN_SHARE}, the gauge reports it as that share, and stretches
  * the memory that is left over the rest of the scale. Clients then get about half of what is left.
- * Smaller baselines change nothing, and a larger one never gives clients more room.
+ * For example, with a baseline of 80%, a use of 87.5% is reported as 80%. A smaller baseline than
+ * that share changes nothing, and loading more data never gives clients more room.
  */
 export class MemoryGauge {
   readonly #clock: Pick<Clock, 'monotonic'>;
@@ -96,7 +97,10 @@ export class MemoryGauge {
     return { share: this.#liveShare, isExact: true };
   }
 
-  /** Takes what is in use now, without garbage, as the baseline. Clients must hold little. */
+  /**
+   * Takes what is in use now, without garbage, as the baseline. Clients must hold little. It does
+   * nothing while no more than {@link MAX_OWN_SHARE} is in use.
+   */
   acceptAsBaseline(): void {
     if (this.#share() <= MAX_OWN_SHARE) return;
 

@@ -78,7 +78,7 @@ function expectedOldSpace({ availableBytes, heapBytes, options }: MemoryFacts): 
 
   if (optionValue('max-heap-size', options) > 0) return heapBytes * MIN_SHARE_OF_HEAP;
 
-  // The default of the semi-space differs between versions of Node.js, but this one does not.
+  // Versions of Node.js have different defaults for the semi-space, but the same for the old space.
   const maxBytes = heapBytes > LARGE_OLD_SPACE_BYTES ? LARGE_OLD_SPACE_BYTES : MAX_OLD_SPACE_BYTES;
   return Math.min(Math.max(availableBytes * OLD_SPACE_SHARE, MIN_OLD_SPACE_BYTES), maxBytes);
 }

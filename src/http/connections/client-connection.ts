@@ -224,7 +224,7 @@ export interface ConnectionOwner extends ResponseContext {
   /** Counts a new connection toward the connection limits. */
   register(client: ClientConnection): OpenConnection;
   /** Reads nothing more in this turn from the address of `client`, unless it is a trusted proxy. */
-  endTurnOf(client: ClientConnection): void;
+  pauseAddressOf(client: ClientConnection): void;
   /** The header of a request is complete. */
   serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
   /**

@@ -1,4 +1,4 @@
-/** Pauses a socket below TLS, for which Node.js has no public method. */
+/** Stops the native reads of a socket, for which Node.js has no public method. */
 import type { Socket } from 'node:net';
 
 /** The native part of a socket. */
@@ -10,7 +10,7 @@ interface SocketHandle {
 }
 
 /**
- * Leaves the input of a socket in the kernel, and returns a function that reads on.
+ * Leaves the input of a socket in the kernel, and returns a function that resumes reading.
  *
  * `pause` is not enough: a paused socket reads until its buffer is full, and input that OpenSSL
  * handles by itself never fills that buffer.

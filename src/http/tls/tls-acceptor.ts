@@ -257,7 +257,7 @@ function closeOnMisuse(socket: TLSSocket, client: ClientConnection, owner: Conne
     socket.destroy();
     // OpenSSL still handles the 64 KiB that were read, which can take 100 ms. The other connections
     // of the address must not do the same in this turn.
-    owner.endTurnOf(client);
+    owner.pauseAddressOf(client);
   };
 
   // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.

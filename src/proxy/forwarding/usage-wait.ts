@@ -41,8 +41,8 @@ export class UsageWait implements UpstreamHandler {
    * are for a client that stays.
    */
   hasFailed = false;
-  /** Invoices depend on the wait, so its client loses its connections first if memory is short. */
-  readonly isEvictedLast = true;
+  /** Invoices depend on the wait, so it is evicted only after the connections of its client. */
+  readonly isEvictedLastOfClient = true;
 
   /** Prepares the wait, which `start` begins. */
   constructor(downstream: Downstream, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
