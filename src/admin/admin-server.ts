@@ -22,6 +22,7 @@ import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import { STATUS_CODES } from '../core/network/http.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
+import { stopReading } from '../http/connections/stop-reading.ts';
 import type { Problem } from '../http/problems/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 import type { OpenConnection } from '../overload/connection-limits.ts';
@@ -98,7 +99,8 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   }).withTypeProvider<TypeBoxProvider>();
 
   limitConnections(app.server, deps);
-  limitPipelining(app.server);
+  limitPipelining(app);
+  readOncePerTurn(app.server, deps);
   app.decorateReply('problem', function problem(this: FastifyReply, what: Problem) {
     return sendProblem(this, what);
   });
@@ -212,14 +214,29 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
  * Closes connections with too many unanswered requests. Node.js would otherwise parse megabytes of
  * pipelined requests in one turn of the event loop, and keep them all in memory.
  */
-function limitPipelining(server: Server): void {
+function limitPipelining(app: AdminApp): void {
   const pipelines = new WeakMap<Socket, { unanswered: number }>();
-  server.on('request', ({ socket }, response) => {
+  app.server.on('request', ({ socket }, response) => {
     const pipeline = pipelines.get(socket) ?? { unanswered: 0 };
     pipelines.set(socket, pipeline);
     pipeline.unanswered++;
     response.once('close', () => pipeline.unanswered--);
     if (pipeline.unanswered > MAX_UNANSWERED_REQUESTS) socket.destroy();
+  });
+  // Node.js still parses what it has read. These requests would change data without a response.
+  app.addHook('onRequest', (request, reply, done) => {
+    if (request.socket.destroyed) reply.hijack();
+    done();
+  });
+}
+
+/**
+ * Lets a connection read 64 KiB in a turn of the event loop. Node.js would read 2 MiB, which takes
+ * a second to parse if it is a body in tiny chunks.
+ */
+function readOncePerTurn(server: Server, { clock }: AdminDeps): void {
+  server.on('connection', (socket) => {
+    socket.on('data', () => clock.endOfTurn(stopReading(socket)));
   });
 }
 

@@ -24,13 +24,6 @@ const BOUNDS: Bounds = { inputMiB: 64, growthMiB: 48, stallMs: 250 };
  */
 const BOUNDS_OF_LONG_FLOOD: Bounds = { ...BOUNDS, inputMiB: 256, growthMiB: 96 };
 
-/** These cells can stall the visitor, for the given cause. Such a stall counts as a todo. */
-const OPEN_FAULTS = new Map([
-  ['admin / in a body / chunks', 'Node.js parses many tiny chunks in one turn'],
-  ['admin / in an ignored body / chunks', 'Node.js parses many tiny chunks in one turn'],
-  ['admin / after a request / requests', 'Fastify handles all 64 kB of a read after the close'],
-]);
-
 describe('a flood is bounded', { skip }, () => {
   let target: FloodTarget | undefined;
 
@@ -66,8 +59,6 @@ describe('a flood is bounded', { skip }, () => {
         result = await flood(cell, BOUNDS_OF_LONG_FLOOD);
         t.diagnostic(`in a new process, ${result.summary}`);
       }
-      const cause = OPEN_FAULTS.get(cell.name);
-      if (cause !== undefined && result.outcome === 'stalls the visitor') t.todo(cause);
       assert.ok(isAcceptable(result), result.summary);
     });
   }
