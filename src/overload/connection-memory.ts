@@ -16,6 +16,14 @@ interface Connection {
   evict(excess: number): void;
 }
 
+/** What a {@link ConnectionMemory} reports to its owner. */
+interface MemoryEvents {
+  /** Is called after each check, so also whenever much data has arrived. */
+  onChecked(): void;
+  /** Is called once for each address that an eviction has hit. */
+  onEvicted(address: string): void;
+}
+
 /** Heap bytes of an idle connection. */
 export const CONNECTION_BYTES = 6_000;
 /**
@@ -37,19 +45,18 @@ export class ConnectionMemory {
   readonly #maxBytes: number;
   readonly #connections: Iterable<Connection>;
   readonly #telemetry: Telemetry;
-  readonly #onChecked: (() => void) | undefined;
+  readonly #events: MemoryEvents;
   /** The total at the last check. */
   #checkedBytes = 0;
   #uncheckedBytes = 0;
 
-  /** @param onChecked is called after each check, so also whenever much data has arrived */
   constructor(
     maxBytes: number,
     connections: Iterable<Connection>,
     telemetry: Telemetry,
-    onChecked?: () => void,
+    events: MemoryEvents,
   ) {
-    this.#onChecked = onChecked;
+    this.#events = events;
     this.#maxBytes = maxBytes;
     this.#connections = connections;
     this.#telemetry = telemetry;
@@ -73,7 +80,7 @@ export class ConnectionMemory {
     this.#checkedBytes = total;
     if (total > this.#maxBytes)
       this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION), this.#connections);
-    this.#onChecked?.();
+    this.#events.onChecked();
   }
 
   /** Frees a share of what `candidates` hold, and returns how many of them it has evicted. */
@@ -104,13 +111,16 @@ export class ConnectionMemory {
 
     let left = bytes;
     let evicted = 0;
+    const addresses = new Set<string>();
     for (const usage of usages) {
       if (left <= 0) break;
       this.#telemetry.connectionClosed('memory');
       usage.connection.evict(left);
       left -= usage.bytes;
       evicted++;
+      addresses.add(usage.connection.address);
     }
+    for (const address of addresses) this.#events.onEvicted(address);
     return evicted;
   }
 }

@@ -1,6 +1,7 @@
 /** A connection of a client, and the interfaces between it, its protocols and the gateway. */
 import type { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import type { Clock } from '../../core/clock.ts';
 import type { ErrorLog } from '../../core/logger.ts';
@@ -28,6 +29,8 @@ export class ClientConnection {
   peer: string;
   registration: OpenConnection;
   protocol: ConnectionProtocol | undefined = undefined;
+  /** After an upgrade, the socket of the upstream, whose input also fills this connection. */
+  upstreamSocket: Duplex | undefined = undefined;
   /** The scheme of all requests on the connection. */
   scheme: 'http' | 'https' = 'http';
   /** The certificate of the client, if TLS has verified one. */
@@ -223,8 +226,8 @@ export interface ConnectionOwner extends ResponseContext {
   readonly draining: boolean;
   /** Counts a new connection toward the connection limits. */
   register(client: ClientConnection): OpenConnection;
-  /** Reads nothing more in this turn from the address of `client`, unless it is a trusted proxy. */
-  pauseAddressOf(client: ClientConnection): void;
+  /** Reads nothing more from the connections of an address in this turn of the event loop. */
+  pauseAddress(address: string): void;
   /** The header of a request is complete. */
   serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;
   /**

@@ -1,5 +1,5 @@
 /** Stops the native reads of a socket, for which Node.js has no public method. */
-import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 
 /** The native part of a socket. */
 interface SocketHandle {
@@ -15,7 +15,7 @@ interface SocketHandle {
  * `pause` is not enough: a paused socket reads until its buffer is full, and input that OpenSSL
  * handles by itself never fills that buffer.
  */
-export function stopReading(socket: Socket): () => void {
+export function stopReading(socket: Duplex): () => void {
   const handle: SocketHandle | null = Reflect.get(socket, '_handle');
   handle?.readStop();
   return () => {

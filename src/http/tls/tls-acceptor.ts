@@ -256,8 +256,9 @@ function closeOnMisuse(socket: TLSSocket, client: ClientConnection, owner: Conne
     telemetry.connectionClosed('tls');
     socket.destroy();
     // OpenSSL still handles the 64 KiB that were read, which can take 100 ms. The other connections
-    // of the address must not do the same in this turn.
-    owner.pauseAddressOf(client);
+    // of the address must not do the same in this turn, unless they belong to a trusted proxy.
+    const address = client.registration.client;
+    if (address !== undefined) owner.pauseAddress(address);
   };
 
   // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.

@@ -2,6 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import { HeldBytes } from '../../http/held-bytes.ts';
+import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 
 /** Maximum bytes buffered from the client until the upstream has accepted the upgrade. */
 const EARLY_BYTES = 65_536;
@@ -9,6 +10,7 @@ const EARLY_BYTES = 65_536;
 /** Copies bytes between two sockets in both directions after an upgrade, with backpressure. */
 export class Tunnel {
   readonly #client: Duplex;
+  readonly #memory: ConnectionMemory;
   readonly #onClosed: () => void;
   #upstream: Duplex | undefined;
   /** What the client has sent before the upstream accepted the upgrade. */
@@ -26,11 +28,15 @@ export class Tunnel {
    *
    * @param closed is called once, when both directions have ended or one has failed
    */
-  constructor(client: Duplex, head: Buffer, closed: () => void) {
+  constructor(client: Duplex, head: Buffer, memory: ConnectionMemory, closed: () => void) {
     this.#client = client;
+    this.#memory = memory;
     this.#onClosed = closed;
     if (head.length > 0) this.#fromClient(head);
-    client.on('data', (chunk: Buffer) => this.#fromClient(chunk));
+    client.on('data', (chunk: Buffer) => {
+      this.#fromClient(chunk);
+      memory.added(chunk.length);
+    });
     client.on('error', () => this.destroy());
     client.on('close', () => this.destroy());
     client.on('end', () => this.#clientEnded());
@@ -57,7 +63,10 @@ export class Tunnel {
     this.#upstream = upstream;
     const client = this.#client;
     client.on('drain', () => upstream.resume());
-    upstream.on('data', (chunk: Buffer) => this.#fromUpstream(chunk));
+    upstream.on('data', (chunk: Buffer) => {
+      this.#fromUpstream(chunk);
+      this.#memory.added(chunk.length);
+    });
     upstream.on('end', () => client.end());
     upstream.on('drain', () => client.resume());
     upstream.on('error', () => this.destroy());

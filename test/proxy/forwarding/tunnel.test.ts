@@ -1,7 +1,7 @@
 /** Tests upgrades to WebSocket and other protocols through the proxy. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
@@ -307,6 +307,76 @@ describe('upgrades', { concurrency: true }, () => {
       () => new Promise((resolve) => setTimeout(resolve, 150)),
     );
     assert.ok(written < 40_000_000, `${written} bytes`);
+  });
+
+  for (const sender of ['client', 'upstream'] as const) {
+    test(`what the ${sender} sends into a tunnel causes checks of the memory`, async (t) => {
+      const flood = Buffer.alloc(32_000_000);
+      const upstream = await startRawUpstream(t, (socket) =>
+        socket.once('data', () => {
+          socket.pause().write(SWITCHED);
+          if (sender === 'upstream') socket.write(flood);
+        }),
+      );
+      const closed: string[] = [];
+      const { port } = await startGateway(t, {
+        servers: [upstream.origin],
+        // Without ticks, only received bytes cause a check.
+        clock: { ...stoppedClock().clock, every: NEVER },
+        connectionBytes: 40_000,
+        telemetry: { connectionClosed: (reason) => void closed.push(reason) },
+      });
+      const raw = await RawClient.open(t, port);
+      raw.send(UPGRADE);
+
+      if (sender === 'client') {
+        await raw.until((text) => text.includes('101'));
+        raw.socket.write(flood);
+      } else raw.socket.pause();
+
+      await until(() => closed.includes('memory'), 'the eviction');
+    });
+  }
+
+  test('after an eviction, the other tunnels of its address wait for the next turn', async (t) => {
+    const servers: Socket[] = [];
+    const upstream = await startRawUpstream(t, (socket) =>
+      socket.once('data', () => {
+        servers.push(socket);
+        socket.pause().write(SWITCHED);
+      }),
+    );
+    let heldTasks: (() => void)[] | undefined;
+    const closed: string[] = [];
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      clock: {
+        ...stoppedClock().clock,
+        endOfTurn: (task) => void (heldTasks?.push(task) ?? setImmediate(task)),
+      },
+      connectionBytes: 60_000,
+      telemetry: { connectionClosed: (reason) => void closed.push(reason) },
+    });
+    const [neighbor, flooder] = [await RawClient.open(t, port), await RawClient.open(t, port)];
+    for (const client of [neighbor, flooder]) {
+      client.send(UPGRADE);
+      await client.until((text) => text.includes('101'));
+    }
+    const server = servers[0] ?? assert.fail();
+
+    heldTasks = [];
+    flooder.socket.write(Buffer.alloc(32_000_000));
+    await until(() => closed.includes('memory'), 'the eviction');
+    neighbor.send('ping');
+    server.write('pong');
+    // The gateway has looked at all earlier input by the time that it answers a new connection.
+    await exchange(t, port, 'invalid\r\n\r\n');
+    assert.equal(server.readableLength, 0);
+    assert.ok(!neighbor.text.endsWith('pong'));
+
+    for (const task of heldTasks) task();
+    heldTasks = undefined;
+    await until(() => server.readableLength > 0 && neighbor.text.endsWith('pong'), 'the messages');
   });
 
   test('an idle tunnel is closed after the timeout', async (t) => {
