@@ -5,7 +5,7 @@ import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { StoreLookups } from '../../../src/core/network/store-lookups.ts';
-import { checkServer } from '../../../src/redis/connections/ready-check.ts';
+import { acceptsWrites, checkServer } from '../../../src/redis/connections/ready-check.ts';
 import { Reconnector } from '../../../src/redis/connections/reconnector.ts';
 import type { SocketOptions } from '../../../src/redis/connections/redis-socket.ts';
 import { RedisSocket } from '../../../src/redis/connections/redis-socket.ts';
@@ -101,3 +101,103 @@ it('causes no warning if each of many rejected calls closes the socket', async (
   for (let call = 0; call < 20; call++) socket.close();
   assert.equal(warn.mock.callCount(), 0);
 });
+
+it('delivers the pending replies of a socket that it retires', async () => {
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis);
+  const socket = reconnector.socket ?? assert.fail();
+
+  const reply = socket.call('blpop', ['list', 0]);
+  reconnector.retire();
+  await redis.cli('RPUSH', 'list', 'late');
+  assert.deepEqual(await reply, ['list', 'late']);
+  await socket.ended;
+});
+
+const WRITES = acceptsWrites('sluice:{key}');
+const refuseWrites = (redis: Redis) => redis.cli('CONFIG', 'SET', 'min-replicas-to-write', '1');
+const untilUnused = (redis: Redis) =>
+  eventually('the server has no connection', async () => {
+    return !(await redis.cli('CLIENT', 'LIST')).includes('name=test');
+  });
+
+it('moves to a server that accepts writes, and delivers the replies of the old one', async () => {
+  await using old = await startRedis();
+  // A primary without free memory is still the right server.
+  await using next = await startRedis({ args: ['--maxmemory', '1'] });
+  using reconnector = await connectTo(old);
+  const first = reconnector.socket ?? assert.fail();
+
+  await refuseWrites(old);
+  let reply: Promise<unknown> | undefined;
+  await reconnector.relocate(
+    async (socket) => {
+      const isRight = await WRITES(socket);
+      if (socket === first) reply = first.call('xread', ['BLOCK', 0, 'STREAMS', 'stream', 0]);
+      return isRight;
+    },
+    () => addressOf(next),
+  );
+  assert.ok(reconnector.isAt(addressOf(next)));
+
+  await old.cli('CONFIG', 'SET', 'min-replicas-to-write', '0');
+  await old.cli('XADD', 'stream', '*', 'reply', 'late');
+  assert.match(String(await reply), /late/);
+  await first.ended;
+  assert.match(String(await reconnector.socket?.call('info')), new RegExp(`port:${next.port}`));
+});
+
+it('stays if the other server refuses writes, too, or its own accepts them again', async () => {
+  await using own = await startRedis();
+  await using other = await startRedis();
+
+  for (const refusing of [[], [own, other]]) {
+    using reconnector = await connectTo(own);
+    const { socket } = reconnector;
+    await Promise.all(refusing.map(refuseWrites));
+    await reconnector.relocate(WRITES, () => addressOf(other));
+    assert.equal(reconnector.socket, socket);
+    await untilUnused(other);
+  }
+});
+
+it('shares a search between callers, and doubles the pause after it', async (t) => {
+  const pauses: { ms: number; end: () => void }[] = [];
+  const stopped: Clock = Object.assign(Object.create(systemClock), {
+    after: (ms: number, end: () => void) => pauses.push({ ms, end }),
+  });
+  await using redis = await startRedis();
+  using reconnector = await connectTo(redis, checkServer, stopped);
+  const locate = t.mock.fn(() => addressOf(redis));
+  const search = () => reconnector.relocate(WRITES, locate);
+
+  for (let searches = 1; searches <= 3; searches++) {
+    await Promise.all([search(), search()]);
+    await search();
+    assert.equal(locate.mock.callCount(), searches);
+    pauses.at(-1)?.end();
+  }
+  assert.deepEqual(
+    pauses.map(({ ms }) => ms),
+    [50, 100, 200],
+  );
+});
+
+for (const stop of ['close', 'retire', 'reconnect'] as const) {
+  it(`gives up a search at ${stop}()`, async () => {
+    await using own = await startRedis();
+    await using other = await startRedis();
+    using reconnector = await connectTo(own);
+    const first = reconnector.socket;
+
+    await reconnector.relocate(
+      async (socket) => {
+        if (socket === first) reconnector[stop]();
+        return socket !== first;
+      },
+      () => addressOf(other),
+    );
+    assert.ok(reconnector.isAt(addressOf(own)));
+    await untilUnused(other);
+  });
+}
