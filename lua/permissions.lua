@@ -20,13 +20,13 @@ local function contains(text, part)
 end
 
 -- Runs a command, and notes its name if Redis denies it. The wording of the errors depends on the
--- version of Redis.
+-- version of Redis. Other errors also speak of access to a key, such as that of a slot that moves.
 local function try(name, ...)
   local reply = redis.pcall(name, ...)
   local message = type(reply) == 'table' and reply.err or ''
   if contains(message, 'run this command') or contains(message, 'permissions to run') then
     denied_commands[#denied_commands + 1] = name
-  elseif contains(message, 'access') and contains(message, 'key') then
+  elseif contains(message, "can't access") or contains(message, 'permissions to access') then
     commands_without_access[#commands_without_access + 1] = name
   elseif contains(message, 'command called from') or contains(message, 'allowed from script') then
     missing_commands[#missing_commands + 1] = name
