@@ -101,6 +101,12 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
     await eventually('the instance is ready', async () => (await probe(fresh)) === 200);
   });
 
+  it('waits if only one of its routes has the setting', async () => {
+    const routes = [{ match: { path: '/health' }, respond: {} }, ...REQUIRED];
+    await using app = await startApp({ ...IN_OUTAGE, routes });
+    assert.equal(await probe(app), 503);
+  });
+
   it('does not wait if it has loaded a customer from data', async () => {
     await using app = await restartInOutage('customer', CUSTOMER);
     assert.deepEqual([await probe(app), await statusOfCustomer(app)], [200, 200]);
