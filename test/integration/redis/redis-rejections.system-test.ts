@@ -3,14 +3,22 @@
  * failure.
  */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import type { Server } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { eventually } from '../../support/eventually.ts';
+import { freePort } from '../../support/free-port.ts';
 import type { CommandResult } from '../../support/gateway-process.ts';
 import { runSluice, startGateway } from '../../support/gateway-process.ts';
 import { request, startUpstream } from '../../support/http.ts';
+import { withoutSecondLoopback } from '../../support/machine.ts';
 import { PATIENCE } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
 import { startRedis } from '../../support/redis.ts';
@@ -208,6 +216,74 @@ describe('a cluster rejects the instance', { concurrency: 2 }, () => {
       /^sluice: redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*\n$/,
     );
   });
+});
+
+describe('a Redis in protected mode', { skip: withoutSecondLoopback }, () => {
+  const REASON = /protected mode \(DENIED\): give the server a password/;
+  let redis: Redis;
+  let relay: Server;
+  let url: string;
+  before(async () => {
+    redis = await startRedis();
+    // The Redis of Debian 12 takes a client at this address for another machine.
+    const target = { host: '127.0.0.1', port: redis.port, localAddress: '127.0.0.2' };
+    relay = createServer((client) => pipeline(client, connect(target), client, () => {}));
+    const port = await freePort();
+    await once(relay.listen(port, '127.0.0.1'), 'listening');
+    url = `redis://127.0.0.1:${port}`;
+  });
+  after(async () => {
+    relay.close();
+    await redis.stop();
+  });
+
+  /** Turns protected mode on, and returns whether Redis then refuses the clients of the relay. */
+  async function protect(): Promise<boolean> {
+    await redis.cli('CONFIG', 'SET', 'protected-mode', 'yes');
+    const client = connect(Number(new URL(url).port), '127.0.0.1');
+    client.write('PING\r\n');
+    const [reply] = await once(client, 'data');
+    client.destroy();
+    return String(reply).startsWith('-DENIED');
+  }
+
+  it('ends the start with the cause and the fix, and nothing else', async (t) => {
+    if (!(await protect())) return t.skip('this Redis trusts all loopback addresses');
+
+    const { code, stdout, stderr } = await runRejected({ url });
+    assert.deepEqual([code, stdout], [2, '']);
+    assert.match(stderr, /^sluice: redis: .*\n$/);
+    assert.match(stderr, REASON);
+  });
+
+  it('is logged by a running instance, which goes on', async (t) => {
+    await redis.cli('CONFIG', 'SET', 'protected-mode', 'no');
+    await using upstream = await startUpstream();
+    const config = configOf({ url }, upstream.url);
+    await using gateway = await startGateway({ config });
+    if (!(await protect())) return t.skip('this Redis trusts all loopback addresses');
+
+    await redis.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    await eventually('the cause is logged', () => REASON.test(gateway.stdout()));
+    assert.equal((await request({ port: gateway.port })).status, 200);
+    assert.doesNotMatch(gateway.stderr(), /password/);
+  });
+});
+
+it('a slot that moves is no missing permission', async () => {
+  await using cluster = await startRedisCluster({ primaries: 2, replicas: 0 });
+  const key = redisKeys('team').probe(0);
+  const from = await cluster.primaryOf(key);
+  const to = cluster.nodes.find((node) => node !== from) ?? assert.fail();
+  const slot = `${hashSlot(key)}`;
+  await from.cli('SET', key, '0');
+  await to.cli('CLUSTER', 'SETSLOT', slot, 'IMPORTING', await from.cli('CLUSTER', 'MYID'));
+  await from.cli('CLUSTER', 'SETSLOT', slot, 'MIGRATING', await to.cli('CLUSTER', 'MYID'));
+
+  // The first check runs on the old node, and deletes its key. The second is redirected.
+  const config = configOf({ cluster: [from.url] });
+  await using _first = await startGateway({ config });
+  await using _second = await startGateway({ config });
 });
 
 describe('a primary behind sentinels rejects the instance', () => {
