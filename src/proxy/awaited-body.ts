@@ -30,10 +30,8 @@ export const MAX_READ_BYTES = 8_388_608;
 /** What all awaited bodies of a gateway share. */
 export interface AwaitedBodyContext {
   readonly clock: Clock;
-  /** Monotonic milliseconds as of the last tick. */
-  readonly coarseNow: number;
-  /** The maximum age of `coarseNow`. */
-  readonly tickMs: number;
+  /** When the next tick is due, in monotonic milliseconds. */
+  readonly nextTickAt: number;
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
   readonly snapshot: { readonly ipv6Prefix: number };
@@ -79,7 +77,7 @@ export class AwaitedBody implements BodyReader {
   /** The check without the body, which begins at the end of the request's first turn. */
   #earlyCheck: Promise<void> | undefined = undefined;
   #isAborted = false;
-  /** When the client last sent a part of the body, in monotonic milliseconds. */
+  /** When the client last sent a part of the body, rounded up to the next tick. */
   #movedAt: number;
 
   constructor(
@@ -95,7 +93,7 @@ export class AwaitedBody implements BodyReader {
     this.#route = route;
     this.#address = countedAddress(downstream.request.clientIp, context.snapshot.ipv6Prefix);
     this.#parsing = parsing;
-    this.#movedAt = context.coarseNow;
+    this.#movedAt = context.nextTickAt;
   }
 
   /** Begins to collect the body. */
@@ -118,13 +116,12 @@ export class AwaitedBody implements BodyReader {
     const { received, response } = this.#downstream;
     if (received.complete || response.started) return false;
 
-    // The time of the last movement can be one tick too early.
-    return now - this.#movedAt - this.#context.tickMs > idleMs;
+    return now - this.#movedAt > idleMs;
   }
 
   /** Notes that a part of the body has arrived. */
   bodyMoved(): void {
-    this.#movedAt = this.#context.coarseNow;
+    this.#movedAt = this.#context.nextTickAt;
   }
 
   /** Reads a small body at once, and a large body in steps between other requests. */

@@ -1,0 +1,94 @@
+/** Tests that no time limit ends early because the gateway reads the time only at its ticks. */
+import assert from 'node:assert/strict';
+import type { ServerResponse } from 'node:http';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { systemClock } from '../../src/core/clock.ts';
+import { silentLogger } from '../../src/core/logger.ts';
+import { seededRandom } from '../../src/core/random.ts';
+import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { Gateway } from '../../src/proxy/gateway.ts';
+import { parseResponse, RawClient, SERVER, snapshotOf, startUpstream, until } from './helpers.ts';
+
+/** With this timeout, the gateway ticks every 500 ms. */
+const TIMEOUT_MS = 4_000;
+
+/** Starts a gateway that begins to listen a minute after it was created, and connects to it. */
+async function startSlowly(t: TestContext) {
+  const clock = new VirtualClock();
+  clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+  const responses: ServerResponse[] = [];
+  const { origin } = await startUpstream(t, (request, response) => {
+    request.resume().on('end', () => responses.push(response));
+  });
+  const snapshot = (timeoutMs: number) =>
+    snapshotOf({ servers: [origin], upstream: { timeoutMs } });
+  const gateway = new Gateway({
+    clock,
+    random: seededRandom(1),
+    telemetry: silentTelemetry,
+    logger: silentLogger,
+    server: SERVER,
+    snapshot: snapshot(TIMEOUT_MS),
+    connectionBytes: 100_000_000,
+  });
+  clock.advance(60_000);
+  const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 });
+  t.after(() => gateway.drain(0));
+  const raw = await RawClient.open(t, port);
+  await until(() => gateway.connections === 1, 'the connection');
+
+  return {
+    clock,
+    reload: (timeoutMs: number) => gateway.apply(snapshot(timeoutMs)),
+    /** Sends a body that is too large to be collected, and waits until the server has it. */
+    async upload(): Promise<void> {
+      raw.send(
+        `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 150000\r\n\r\n${'x'.repeat(150_000)}`,
+      );
+      await until(() => responses.length > 0 || raw.text !== '', 'the upload');
+    },
+    /** Lets the server respond after `ms`, and returns the status that the client gets. */
+    async respondAfter(ms: number): Promise<number> {
+      clock.advance(ms);
+      responses[0]?.end();
+      return parseResponse(await raw.until((text) => text.includes('\r\n\r\n'))).status;
+    },
+  };
+}
+
+test('the first upload after a slow start has the whole timeout', async (t) => {
+  const { upload, respondAfter } = await startSlowly(t);
+  await upload();
+  assert.equal(await respondAfter(TIMEOUT_MS), 200);
+});
+
+test('the first upload after a slow start times out if the server is late', async (t) => {
+  const { upload, respondAfter } = await startSlowly(t);
+  await upload();
+  assert.equal(await respondAfter(TIMEOUT_MS + 1_000), 504);
+});
+
+test('the first connection after a slow start has the whole headersTimeout', async (t) => {
+  const { clock, upload, respondAfter } = await startSlowly(t);
+  clock.advance(SERVER.headersTimeoutMs);
+  await upload();
+  assert.equal(await respondAfter(0), 200);
+});
+
+test('an upload after a reload that shortens the ticks has the whole new timeout', async (t) => {
+  const { clock, reload, upload, respondAfter } = await startSlowly(t);
+  clock.advance(999);
+  reload(200);
+  await upload();
+  assert.equal(await respondAfter(200), 200);
+});
+
+test('an upload before a reload that shortens the ticks keeps its whole timeout', async (t) => {
+  const { clock, reload, upload, respondAfter } = await startSlowly(t);
+  clock.advance(999);
+  await upload();
+  reload(200);
+  assert.equal(await respondAfter(TIMEOUT_MS), 200);
+});
