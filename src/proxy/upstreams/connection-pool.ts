@@ -63,6 +63,11 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     return this.#shares.dispatch(request, handler, client);
   }
 
+  /** Whether a request of `client` would start without waiting. */
+  hasRoomFor(client: string, isUpgrade: boolean): boolean {
+    return this.#shares.hasRoomFor(client, isUpgrade);
+  }
+
   /** Closes the idle connections now, and the others after their requests. */
   close(): void {
     this.#isClosing = true;

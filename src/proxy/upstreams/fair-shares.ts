@@ -81,9 +81,16 @@ export class FairShares implements CallOwner {
       this.#shares.set(client, share);
     }
     const call = new PooledCall(request, handler, share, this);
-    if (!this.#waiting.has(share) && this.#mayHold(call)) this.#hold(call);
+    if (!this.#waiting.has(share) && this.#mayHold(share, this.#slotsOf(call))) this.#hold(call);
     else this.#enqueue(call);
     return call;
+  }
+
+  /** Whether {@link dispatch} would start a request of this client now, instead of queuing it. */
+  hasRoomFor(client: string, isUpgrade: boolean): boolean {
+    const share = this.#shares.get(client) ?? { client, held: 0, returned: 0 };
+    const slots = isUpgrade ? this.#slot.perConnection : 1;
+    return !this.#waiting.has(share) && this.#mayHold(share, slots);
   }
 
   /** Counts a call as a stream if there is room, and gives its slot to a waiting request. */
@@ -119,7 +126,7 @@ export class FairShares implements CallOwner {
     for (const [share, calls] of this.#waiting) {
       if (this.#held >= this.#slots) return;
       const [call] = calls.keys();
-      if (call === undefined || !this.#mayHold(call)) continue;
+      if (call === undefined || !this.#mayHold(share, this.#slotsOf(call))) continue;
       this.#remove(call);
       // This loop also reaches the clients that move to the end.
       if (this.#waiting.delete(share)) this.#waiting.set(share, calls);
@@ -142,9 +149,14 @@ export class FairShares implements CallOwner {
     return this.#waiting.size > 0;
   }
 
-  /** The number of slots of this server. All addresses of a name share `maxConnections`. */
+  /**
+   * The number of slots of this server. A `maxConnections` that is set describes one server, so it
+   * applies to each address of a name. The addresses share the default.
+   */
   get #slots(): number {
-    return this.#slotsPerAddress(this.#options.maxConnections ?? DEFAULT_MAX_CONNECTIONS);
+    const { maxConnections } = this.#options;
+    if (maxConnections === undefined) return this.#slotsPerAddress(DEFAULT_MAX_CONNECTIONS);
+    return maxConnections * this.#slot.perConnection;
   }
 
   #slotsPerAddress(connections: number): number {
@@ -160,12 +172,12 @@ export class FairShares implements CallOwner {
     return !started.isStream || this.#options.maxConnections !== undefined;
   }
 
-  #mayHold(call: PooledCall): boolean {
+  #mayHold(share: ClientShare, slots: number): boolean {
     const free = this.#slots - this.#held;
-    if (free < this.#slotsOf(call)) return false;
+    if (free < slots) return false;
 
-    if (this.#options.maxConnectionsPerClient === undefined) return call.share.held <= free;
-    return !this.#isAtClientLimit(call.share);
+    if (this.#options.maxConnectionsPerClient === undefined) return share.held <= free;
+    return !this.#isAtClientLimit(share);
   }
 
   /** Whether a client has reached a `maxConnectionsPerClient` that is set, with its streams. */

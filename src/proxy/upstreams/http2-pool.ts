@@ -62,6 +62,11 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
     return this.#shares.dispatch(request, handler, client);
   }
 
+  /** Whether a request of `client` would start without waiting. */
+  hasRoomFor(client: string, isUpgrade: boolean): boolean {
+    return this.#shares.hasRoomFor(client, isUpgrade);
+  }
+
   /** Closes each connection after its last request. */
   close(): void {
     this.#isClosing = true;

@@ -1,6 +1,6 @@
 /**
  * The servers of an upstream. An entry of the setting `servers` follows its name in DNS, and has a
- * server for each address. The servers of an entry share its origin and its `maxConnections`.
+ * server for each address. The servers of an entry share its origin.
  */
 import type { LookupAddress } from 'node:dns';
 import { lookup as resolve, resolveSrv } from 'node:dns/promises';

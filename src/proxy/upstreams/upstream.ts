@@ -49,19 +49,23 @@ export class Upstream {
 
   /**
    * Selects the next available server that responds; otherwise one that may hang, or `except`. If
-   * none is available, it selects one nevertheless, because the request may succeed.
+   * none is available, it selects one nevertheless, because the request may succeed. If
+   * `maxConnections` is set, a server that responds and has room for the request comes first.
    *
    * @param key of a sticky upstream: selects the server of this key instead of the next one
+   * @param client identifies the client, which has a share of the connections to each server
    */
   pick(
     now: number,
     except: UpstreamServer | undefined,
     key: string | undefined,
+    client: string,
+    isUpgrade: boolean,
   ): UpstreamServer | undefined {
     const heedsChecks = this.#heedsChecks();
     const chosen =
       key === undefined
-        ? this.#next(now, heedsChecks, except)
+        ? this.#next(now, heedsChecks, except, client, isUpgrade)
         : this.sticky?.pick(key, now, heedsChecks, except);
     chosen?.health.sent(now);
     return chosen;
@@ -80,7 +84,14 @@ export class Upstream {
     now: number,
     heedsChecks: boolean,
     except: UpstreamServer | undefined,
+    client: string,
+    isUpgrade: boolean,
   ): UpstreamServer | undefined {
+    if (this.options.maxConnections !== undefined) {
+      const free = this.#nextWithRoom(now, heedsChecks, except, client, isUpgrade);
+      if (free !== undefined) return free;
+    }
+
     const available =
       this.#find(
         except,
@@ -89,6 +100,23 @@ export class Upstream {
     if (available !== undefined) return available;
     if (except?.health.isAvailable(now, heedsChecks) === true) return except;
     return this.#find(except, () => true) ?? except;
+  }
+
+  /** Selects the next server that responds, and at which the request would not have to wait. */
+  #nextWithRoom(
+    now: number,
+    heedsChecks: boolean,
+    except: UpstreamServer | undefined,
+    client: string,
+    isUpgrade: boolean,
+  ): UpstreamServer | undefined {
+    return this.#find(
+      except,
+      (server) =>
+        server.health.isAvailable(now, heedsChecks) &&
+        !server.health.isSilent(now) &&
+        server.client.hasRoomFor(client, isUpgrade),
+    );
   }
 
   /** Prefers other entries to other addresses of the same one. */

@@ -458,11 +458,18 @@ test('a request waits for a free connection no longer than connectTimeout', asyn
   assert.deepEqual(ended, ['first', 'second']);
 });
 
-test('the addresses of a name share maxConnections', async (t) => {
-  const { origin } = await startRawUpstream(t, () => {});
-  const pool = poolOf(origin, systemClock, { maxConnections: 2, addresses: () => 2 });
-  assert.deepEqual([send(pool).call.isWaiting, send(pool).call.isWaiting], [false, true]);
-});
+for (const [rule, settings, started] of [
+  ['each get a maxConnections that is set', { maxConnections: 2 }, 2],
+  ['share the default of maxConnections', { maxConnections: undefined }, 1],
+  ['share maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 2_048 }, 2],
+] as const) {
+  test(`the addresses of a name ${rule}`, async (t) => {
+    const { origin } = await startRawUpstream(t, () => {});
+    const pool = poolOf(origin, systemClock, { ...settings, addresses: () => 1_024 });
+    const calls = Array.from({ length: 4 }, () => send(pool).call);
+    assert.equal(calls.filter(({ isWaiting }) => !isWaiting).length, started);
+  });
+}
 
 test('a TLS error right after a 101 is harmless if the handler drops the socket', async (t) => {
   const certificate = await createCertificates();

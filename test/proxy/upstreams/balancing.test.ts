@@ -1,14 +1,26 @@
-/** Tests how requests are distributed among servers, by weights and by sticky keys. */
+/** Tests how requests are distributed among servers, by weights, free connections and keys. */
 import assert from 'node:assert/strict';
+import type { ServerResponse } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
-import { exchange, SERVER, startGateway, startUpstream, UPSTREAM } from '../helpers.ts';
+import type { GatewayOptions } from '../helpers.ts';
+import {
+  exchange,
+  parseResponse,
+  RawClient,
+  SERVER,
+  startGateway,
+  startUpstream,
+  UPSTREAM,
+  until,
+} from '../helpers.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
@@ -41,6 +53,116 @@ describe('weights', { concurrency: true }, () => {
     let order = '';
     for (let i = 0; i < 5; i++) order += await send();
     assert.equal([...order].sort().join(''), 'abbbb');
+  });
+});
+
+describe('with maxConnections', { concurrency: true }, () => {
+  const CLIENT = '192.0.2.1';
+  const OTHER = '192.0.2.2';
+
+  /**
+   * Starts a gateway with two servers that respond with their names. The test answers the requests
+   * for `/held` itself.
+   */
+  async function startHolding(t: TestContext, options: GatewayOptions) {
+    const held: { name: string; response: ServerResponse }[] = [];
+    const servers = await Promise.all(
+      ['a', 'b'].map((name) =>
+        startUpstream(t, ({ url }, response) => {
+          if (url === '/held') held.push({ name, response });
+          else response.end(name);
+        }),
+      ),
+    );
+    const { gateway, port } = await startGateway(t, {
+      ...options,
+      servers: servers.map(({ origin }) => origin),
+      trustedProxies: ['127.0.0.1'],
+    });
+
+    const open = async (client: string, path: string, fields = ''): Promise<RawClient> => {
+      const raw = await RawClient.open(t, port);
+      raw.send(`GET ${path} HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: ${client}\r\n${fields}\r\n`);
+      return raw;
+    };
+    const answerer = async (raw: RawClient): Promise<string> =>
+      parseResponse(await raw.until((text) => /\r\n\r\n./.test(text))).body;
+    const send = async (client: string): Promise<string> => answerer(await open(client, '/'));
+    const hold = async (client: string, fields = '') => {
+      const raw = await open(client, '/held', fields);
+      await until(() => held.length > 0, 'the request');
+      const request = held.pop();
+      assert.ok(request);
+      return { ...request, raw };
+    };
+    /** Sends a request that has to wait, then ends `blocker`, and returns who answers. */
+    const sendBehind = async (blocker: ServerResponse, fields = ''): Promise<string> => {
+      const before = gateway.unanswered().length;
+      const raw = await open(OTHER, '/', fields);
+      await until(() => gateway.unanswered().length > before, 'the waiting request');
+      blocker.end();
+      return answerer(raw);
+    };
+    return { gateway, send, hold, sendBehind };
+  }
+
+  test('a full server is skipped until it has a free connection', async (t) => {
+    const { gateway, send, hold } = await startHolding(t, { upstream: { maxConnections: 1 } });
+    const full = await hold(CLIENT);
+    for (let i = 0; i < 4; i++) assert.equal(await send(OTHER), full.name === 'a' ? 'b' : 'a');
+
+    full.response.end();
+    await until(() => gateway.inFlight === 0, 'the end of the request');
+    assert.deepEqual([await send(OTHER), await send(OTHER)].sort(), ['a', 'b']);
+  });
+
+  for (const [share, upstream] of [
+    ['its fair share', { maxConnections: 3 }],
+    ['maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 2 }],
+  ] as const) {
+    test(`a server is skipped only for the client that has used ${share}`, async (t) => {
+      const { send, hold } = await startHolding(t, { upstream });
+      await hold(CLIENT);
+      const free = await send(CLIENT);
+      await hold(CLIENT);
+      for (let i = 0; i < 4; i++) assert.equal(await send(CLIENT), free);
+      assert.deepEqual([await send(OTHER), await send(OTHER)].sort(), ['a', 'b']);
+    });
+  }
+
+  test('a request waits for the next server in turn if all servers are full', async (t) => {
+    const { hold, sendBehind } = await startHolding(t, { upstream: { maxConnections: 1 } });
+    const first = await hold(CLIENT);
+    await hold(CLIENT);
+    assert.equal(await sendBehind(first.response), first.name);
+  });
+
+  test('a request with a sticky key waits for its full server', async (t) => {
+    const upstream = { maxConnections: 1, sticky: HEADER };
+    const { hold, sendBehind } = await startHolding(t, { upstream });
+    const full = await hold(CLIENT, 'X-User: 1\r\n');
+    assert.equal(await sendBehind(full.response, 'X-User: 1\r\n'), full.name);
+  });
+
+  test('a full server is preferred to a server that may hang', async (t) => {
+    const clock = new VirtualClock();
+    clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+    const upstream = { maxConnections: 1 };
+    const { hold, sendBehind } = await startHolding(t, { upstream, clock });
+    const giveUp = async (): Promise<void> => {
+      const { raw, response } = await hold(CLIENT);
+      raw.socket.destroy();
+      await until(() => response.destroyed, 'the end of the request');
+    };
+    await giveUp();
+    clock.advance(31_000);
+    const full = await hold(CLIENT);
+    await giveUp();
+
+    assert.equal(await sendBehind(full.response), full.name);
+    const again = await hold(CLIENT);
+    // Now it is the turn of the silent server.
+    assert.equal(await sendBehind(again.response), full.name);
   });
 });
 
@@ -86,7 +208,7 @@ describe('sticky', { concurrency: true }, () => {
     const upstream = new Upstream(options, 56, deps, undefined);
     const picked = Array.from(
       { length: 4_000 },
-      (_, i) => upstream.pick(0, undefined, `user-${i}`)?.entry.origin,
+      (_, i) => upstream.pick(0, undefined, `user-${i}`, '192.0.2.1', false)?.entry.origin,
     );
     const share = picked.filter((origin) => origin === servers[0]).length / picked.length;
     assert.ok(share > 0.72 && share < 0.78, String(share));

@@ -202,6 +202,20 @@ test('WebSockets share maxConnections with the HTTP/2 connections to a server', 
   await until(() => sockets.size === 2, 'the idle HTTP/2 connection to close');
 });
 
+test('a WebSocket skips an HTTP/2 server that has free streams, but no connection', async (t) => {
+  const [first, second] = [await startHttp2Upstream(t), await startHttp2Upstream(t)];
+  const { ask, gateway, snapshot, settings } = await startProxied(t, first.origin, {
+    upstream: { http2: true, maxConnections: 1 },
+  });
+  gateway.apply(snapshot({ ...settings, servers: [first.origin, second.origin] }));
+  assert.equal((await ask(EVENT_STREAM, 1)).status, 200);
+  assert.equal((await ask(PAGE, 2)).status, 200);
+  await until(() => gateway.inFlight === 1, 'the end of the page');
+
+  // It is the turn of the server with the event stream.
+  assert.equal((await ask(WEBSOCKET, 3)).status, 101);
+});
+
 describe('the default limits', () => {
   const settings = { ...SERVER, maxConnections: 10_000 };
 
