@@ -8,16 +8,31 @@ import { isReplyError } from '../redis-errors.ts';
 const SLOTS = 16_384;
 /** A node has this host if the cluster announces host names, and the node has none. */
 const UNKNOWN_HOST = '?';
+/** A node has this port if another node has replied at its address. */
+const LOST_PORT = 0;
 
-type AnnouncedNode = readonly [host: string | null, port: number];
-type AnnouncedRange = readonly [first: number, last: number, ...nodes: AnnouncedNode[]];
+type AnnouncedNode = readonly [host: string | null, port: number, id?: string];
+type AnnouncedRange = readonly [
+  first: number,
+  last: number,
+  primary: AnnouncedNode,
+  ...replicas: AnnouncedNode[],
+];
+
+/** A primary or a replica in a slot map. */
+export interface ClusterNode {
+  readonly id: string;
+  /** Its address as text. Without an address, this is its last known address, or else its ID. */
+  readonly name: string;
+  readonly address: Address | undefined;
+}
 
 /** Consecutive slots, including `last`, and their nodes. */
 export interface SlotRange {
   readonly first: number;
   readonly last: number;
-  readonly primary: Address;
-  readonly replicas: readonly Address[];
+  readonly primary: ClusterNode;
+  readonly replicas: readonly ClusterNode[];
 }
 
 /** A node has not executed a call, and names the node that should. */
@@ -44,6 +59,11 @@ export class SlotMap {
     return this.#names;
   }
 
+  /** Returns how many slots the primaries with these names have together. */
+  countSlotsOf(names: ReadonlySet<string>): number {
+    return this.#primaries.filter((name) => name !== undefined && names.has(name)).length;
+  }
+
   hasGap(): boolean {
     return this.#primaries.includes(undefined);
   }
@@ -55,7 +75,7 @@ export class SlotMap {
   update(ranges: readonly SlotRange[]): void {
     this.#names = undefined;
     for (const { first, last, primary } of ranges) {
-      this.#primaries.fill(nameOf(primary), first, last + 1);
+      this.#primaries.fill(primary.name, first, last + 1);
     }
   }
 
@@ -70,21 +90,45 @@ export function nameOf({ host, port }: Address): string {
   return `${host}:${port}`;
 }
 
+/** Returns all primaries and replicas. A node appears once for each of its ranges. */
+export function nodesOf(ranges: readonly SlotRange[]): ClusterNode[] {
+  return ranges.flatMap(({ primary, replicas }) => [primary, ...replicas]);
+}
+
 /**
  * Reads the reply of `sender` to CLUSTER SLOTS.
- * @throws if the reply has no slots, or a primary without an address
+ * @param known the nodes of the previous map by their IDs, which name the nodes without an address
+ * @throws if the reply has no slots
  */
-export function parseSlotRanges(reply: unknown, sender: Address): SlotRange[] {
+export function parseSlotRanges(
+  reply: unknown,
+  sender: Address,
+  known: ReadonlyMap<string, ClusterNode>,
+): SlotRange[] {
   if (!Array.isArray(reply)) throw new Error('unexpected reply to CLUSTER SLOTS');
   if (reply.length === 0) throw new Error('CLUSTERDOWN');
 
-  return reply.map(([first, last, ...nodes]: AnnouncedRange) => {
-    const [primary, ...replicas] = nodes.map((node) => addressOf(node, sender));
-    if (primary === undefined) {
-      throw new Error('cluster announces no host for a node: set cluster-announce-hostname');
-    }
-    return { first, last, primary, replicas: replicas.filter((node) => node !== undefined) };
-  });
+  const ranges: readonly AnnouncedRange[] = reply;
+  const addresses = ranges.flatMap(([, , primary]) => addressOf(primary, sender) ?? []);
+  const namesOfPrimaries = new Set(addresses.map(nameOf));
+
+  const nodeOf = (announced: AnnouncedNode): ClusterNode => {
+    const [, port, id = ''] = announced;
+    const address = addressOf(announced, sender);
+    if (address !== undefined) return { id, name: nameOf(address), address };
+
+    // If a primary has taken the last known address, that name would blame a healthy node.
+    const last = known.get(id);
+    if (last === undefined || namesOfPrimaries.has(last.name)) return { id, name: id, address };
+    // A node that only lacks a host name is still at its last address.
+    return { id, name: last.name, address: port === LOST_PORT ? undefined : last.address };
+  };
+  return ranges.map(([first, last, primary, ...replicas]) => ({
+    first,
+    last,
+    primary: nodeOf(primary),
+    replicas: replicas.map(nodeOf),
+  }));
 }
 
 /** Returns the redirection in an error from `sender`, if there is one that can be followed. */
@@ -102,5 +146,6 @@ export function redirectionOf(error: unknown, sender: Address): Redirection | un
  * balancer. Names stay unresolved, because TLS verifies them, and their addresses can change.
  */
 function addressOf([host, port]: AnnouncedNode, sender: Address): Address | undefined {
-  return host === UNKNOWN_HOST ? undefined : { host: host || sender.host, port };
+  if (host === UNKNOWN_HOST || port === LOST_PORT) return undefined;
+  return { host: host || sender.host, port };
 }

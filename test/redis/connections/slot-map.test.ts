@@ -3,18 +3,13 @@
  * advances it, so no timer refreshes the slot map or reconnects in the meantime.
  */
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Address } from '../../../src/config/config.ts';
-import { silentLogger } from '../../../src/core/logger.ts';
 import { isUnanswered, RedirectedError, wasNotExecuted } from '../../../src/core/store-errors.ts';
-import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { HAS_IPV6 } from '../../cluster/transport/networks.ts';
 import type { Certificates } from '../../support/certificates.ts';
@@ -22,52 +17,24 @@ import { createCertificates } from '../../support/certificates.ts';
 import { eventually } from '../../support/eventually.ts';
 import { PATIENCE_MS } from '../../support/patience.ts';
 import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS, REDIS_SERVER } from '../../support/redis.ts';
+import { REDIS_SERVER } from '../../support/redis.ts';
 import type { RedisClusterOptions } from '../../support/redis-cluster.ts';
 import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
 import { startRelay } from '../../support/relay.ts';
 import { requireServer } from '../../support/servers.ts';
 import { startTlsFront } from '../../support/tls-front.ts';
+import {
+  addressOf,
+  COUNT,
+  connectTo,
+  idOf,
+  KEY,
+  nameOf,
+  REFRESH_MS,
+  SLOT,
+} from './cluster-client.ts';
 
-const source = "return redis.call('INCR', KEYS[1])";
-const COUNT = { name: 'count', source, sha: createHash('sha1').update(source).digest('hex') };
-/** The first of up to three primaries has the slot of this key. */
-const KEY = 'b';
-const SLOT = hashSlot(KEY);
-const REFRESH_MS = 1_000;
 const withoutEndpoints = REDIS_SERVER === 'redis-6.2' && 'needs Redis 7';
-
-const nameOf = ({ port }: { port: number }, host = '127.0.0.1') => `${host}:${port}`;
-const addressOf = ({ port }: { port: number }, host = '127.0.0.1') => ({ host, port });
-const idOf = (node: Redis) => node.cli('CLUSTER', 'MYID');
-
-async function connectTo(seed: Address, tls?: { ca: string; servername?: string }) {
-  const clock = new VirtualClock();
-  const warnings: string[] = [];
-  const warn = (fields: object): void => void warnings.push(JSON.stringify(fields));
-  const connection = new RedisClusterConnection({
-    nodes: [seed],
-    access: { ...NO_CREDENTIALS, tls },
-    timeoutMs: PATIENCE_MS,
-    clientName: 'slot-map',
-    clock,
-    logger: { ...silentLogger, warn, error: warn },
-  });
-  await connection.start();
-
-  /** Increments the key, and returns its count and the nodes to which the call was sent. */
-  const count = async (key = KEY) => {
-    const route: string[] = [];
-    return { count: await connection.run(COUNT, [key], [], (node) => route.push(node)), route };
-  };
-  const refreshUntil = (what: string, condition: () => boolean) =>
-    eventually(what, () => {
-      clock.advance(REFRESH_MS / 4);
-      return condition();
-    });
-  const close = () => connection.close();
-  return { connection, clock, warnings, count, refreshUntil, [Symbol.dispose]: close };
-}
 
 /** Starts two primaries without replicas. The first has the slot of {@link KEY}. */
 async function startPair(options: RedisClusterOptions = {}) {
@@ -122,6 +89,20 @@ describe('a slot map with a gap', () => {
 });
 
 describe('a redirected call', () => {
+  it('adds the target of MOVED to the nodes at once', async () => {
+    await using cluster = await startPair({ primaries: 1, empty: 1 });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(first));
+    await cluster.reshard([SLOT], second);
+
+    // No slot map can be read, so only the redirection names the second node.
+    await Promise.all(
+      cluster.nodes.map((node) => node.cli('ACL', 'SETUSER', 'default', '-cluster')),
+    );
+    await client.count();
+    assert.deepEqual([...client.connection.nodes().keys()], [nameOf(first), nameOf(second)]);
+  });
+
   it('follows MOVED and then ASK, and runs once', async () => {
     await using cluster = await startPair({ primaries: 3 });
     const { first, second } = cluster;
@@ -226,7 +207,7 @@ describe('a node that redirects to itself', () => {
     assert.deepEqual(reconnects, [nameOf(proxy)]);
   });
 
-  it('fails its calls if a new socket does not help, and opens no more of them', async () => {
+  it('fails its calls if a new socket does not help, and keeps its socket', async () => {
     await using setup = await startBehindProxy();
     using client = await connectTo(addressOf(setup.first));
     let reconnects = 0;
@@ -236,7 +217,7 @@ describe('a node that redirects to itself', () => {
       await assert.rejects(client.count(), /redirects to itself/);
     }
     await assert.rejects(client.count(), wasNotExecuted);
-    assert.equal(reconnects, 1);
+    assert.equal(reconnects, 0);
   });
 });
 
@@ -309,16 +290,67 @@ describe('the hosts that a cluster announces', () => {
   it('can be empty, which means the host that was asked', { skip: withoutEndpoints }, () =>
     assertUses('localhost', 'localhost', [ENDPOINT, 'unknown-endpoint']),
   );
+});
 
-  it('can be unknown, which is logged', { skip: withoutEndpoints }, async () => {
-    await using node = await startClusterNode();
-    await node.cli('CONFIG', 'SET', 'cluster-preferred-endpoint-type', 'hostname');
-    using client = await connectTo(addressOf(node));
-    assert.match(client.warnings.join(), /set cluster-announce-hostname/);
+describe('a primary without an address', () => {
+  const HOSTNAME = 'cluster-announce-hostname';
+  const args = ['--cluster-preferred-endpoint-type', 'hostname', `--${HOSTNAME}`, 'localhost'];
+  /** The second of two primaries has the slot of this key. */
+  const OTHER_KEY = 'a';
 
-    await node.cli('CONFIG', 'SET', 'cluster-announce-hostname', 'localhost');
-    await client.refreshUntil('it has a node', () => client.connection.nodeOf(SLOT) !== undefined);
-    assert.equal((await client.count()).count, 1);
+  async function removeHostname(node: Redis, witness: Redis): Promise<void> {
+    await node.cli('CONFIG', 'SET', HOSTNAME, '');
+    await eventually('it has no host', async () =>
+      (await witness.cli('CLUSTER', 'SLOTS')).includes('?'),
+    );
+  }
+
+  it('is named by its ID, and costs only its own slots', { skip: withoutEndpoints }, async () => {
+    await using cluster = await startPair({ args });
+    const { first, second } = cluster;
+    await removeHostname(first, second);
+    using client = await connectTo(addressOf(second));
+
+    assert.equal((await client.count(OTHER_KEY)).count, 1);
+    await assert.rejects(client.count(), /set cluster-announce-hostname/);
+    const failure = client.connection.nodes().get(await idOf(first));
+    assert.match(failure?.text ?? '', /set cluster-announce-hostname/);
+
+    await first.cli('CONFIG', 'SET', HOSTNAME, 'localhost');
+    await client.refreshUntil('it has an address', () => client.serves(KEY));
+  });
+
+  it('goes on serving if it has only lost its host name', { skip: withoutEndpoints }, async () => {
+    await using cluster = await startPair({ args });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(second));
+    await cluster.reshard([SLOT + 1], second);
+    await removeHostname(first, second);
+
+    await client.refreshUntil('it has refreshed', async () => {
+      await Promise.all(Array.from({ length: 60 }, () => client.count()));
+      return client.connection.nodeOf(SLOT + 1) === nameOf(second, 'localhost');
+    });
+    assert.deepEqual((await client.count()).route, [nameOf(first, 'localhost')]);
+  });
+
+  it('keeps its name, but gets no calls, if a new node has taken its address', async () => {
+    await using cluster = await startPair({ nodeTimeoutMs: 2_000, primaries: 3 });
+    const { first, second } = cluster;
+    using client = await connectTo(addressOf(second));
+    const names = [...client.connection.nodes().keys()];
+
+    await first.kill9();
+    rmSync(`${first.dir}/nodes.conf`);
+    await first.restart();
+    await client.refreshUntil('it reports the cause', async () => {
+      await client.serves(KEY);
+      return /no address/.test(client.connection.nodes().get(nameOf(first))?.text ?? '');
+    });
+
+    assert.deepEqual([...client.connection.nodes().keys()], names);
+    await assert.rejects(client.count(), /no address/);
+    await client.refreshUntil('the others serve', () => client.serves(OTHER_KEY));
   });
 });
 

@@ -19,6 +19,8 @@ import type { Redis } from '../../support/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
 import { startRedisCluster } from '../../support/redis-cluster.ts';
 import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { startRelay } from '../../support/relay.ts';
+import { COUNT, KEY, slotMapsSentBy } from './cluster-client.ts';
 
 const STEP_MS = 25;
 
@@ -121,6 +123,41 @@ it('a dead cluster gets fewer than 10 attempts a second, and is found again', as
     () => reconnected.size === cluster.nodes.length,
   );
 });
+
+for (const [instances, maxPerSecond] of [
+  [1, 1.8],
+  [10_000, 0.8],
+] as const) {
+  it(`five dead shards of six cause few attempts, in a fleet of ${instances}`, async (t) => {
+    await using cluster = await startRedisCluster({ primaries: 6, replicas: 0 });
+    const [survivor, ...dead] = cluster.nodes;
+    assert.ok(survivor);
+    // Like a DNS name, the relay is a configured address that the slot map does not have.
+    await using relay = await startRelay(survivor.port);
+    const { options, traffic, pass, start } = observe(t);
+    const connection = new RedisClusterConnection({
+      ...options,
+      fleet: { ...options.fleet, liveInstances: () => instances },
+      nodes: [{ host: '127.0.0.1', port: relay.port }],
+    });
+    await start(connection);
+    await untilConnected(cluster.nodes);
+    await Promise.all(dead.map((node) => node.kill9()));
+
+    const seconds = 30;
+    const before = { ...traffic(), maps: await slotMapsSentBy(survivor) };
+    for (let step = 0; step < (seconds * 1_000) / STEP_MS; step++) {
+      await pass(STEP_MS / 1_000);
+      // The reply to this call follows the slot map, which thus takes no virtual time.
+      await connection.run(COUNT, [KEY], []).catch(() => {});
+    }
+    const maps = ((await slotMapsSentBy(survivor)) - before.maps) / seconds;
+    const attempts = (traffic().attempts - before.attempts) / seconds;
+    t.diagnostic(`${maps} slot maps and ${attempts} attempts a second`);
+    assert.ok(maps > 0 && maps < maxPerSecond, `${maps} slot maps a second`);
+    assert.ok(attempts < dead.length * maxPerSecond, `${attempts} attempts a second`);
+  });
+}
 
 /** Waits until each primary has replied to INFO, the last command of the handshake. */
 async function untilConnected(primaries: readonly Redis[]): Promise<void> {

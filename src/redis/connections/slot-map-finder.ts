@@ -1,0 +1,322 @@
+/**
+ * Asks the nodes of a Redis Cluster for the slot map, in one loop whose pause grows with the fleet.
+ *
+ * A refresh uses the map of the first node that sends one, which is usually a connected primary.
+ * That primary may be cut off from the rest, or be left over from a cluster that was replaced.
+ * While a primary keeps failing, the loop therefore also asks other nodes for a second opinion.
+ * Their map is used only if more slots work with it, so nothing alternates between the sides of a
+ * network partition.
+ */
+import type { Address } from '../../config/config.ts';
+import type { Timer } from '../../core/clock.ts';
+import { withDeadline } from '../../core/clock.ts';
+import type { RedisFailure } from '../redis-errors.ts';
+import { failureOf, NO_REPLY } from '../redis-errors.ts';
+import { reconnectDelay } from './connection-options.ts';
+import type { SocketOptions } from './redis-socket.ts';
+import { RedisSocket } from './redis-socket.ts';
+import type { ClusterNode, SlotMap, SlotRange } from './slot-map.ts';
+import { nameOf, nodesOf, parseSlotRanges, redirectionOf } from './slot-map.ts';
+
+/**
+ * While all nodes work, the slot map is refreshed after this many calls. The refreshes of an idle
+ * fleet are thus a small part of its heartbeats, at any size.
+ */
+const CALLS_PER_REFRESH = 60;
+/** A node that does not send its slot map in this time is skipped, and the next node is asked. */
+const REFRESH_TIMEOUT_MS = 500;
+const MAX_REFRESH_TIMEOUT_MS = 4_000;
+/** A retry tries this many unconnected nodes, so that a large dead cluster is not flooded. */
+const ATTEMPTS_PER_REFRESH = 5;
+/** A second opinion needs a new connection, so only one in this many rounds asks for one. */
+const ROUNDS_PER_OPINION = 4;
+
+/** What a connection knows about one of its primaries. */
+export interface PrimaryState {
+  readonly address: Address | undefined;
+  readonly socket: RedisSocket | undefined;
+  /** Whether the primary has a socket, and does not reject calls with CLUSTERDOWN. */
+  readonly works: boolean;
+}
+
+/** The connection for which the slot map is found. */
+interface MapUser {
+  /** Returns the primaries by their names. */
+  readonly primaries: () => ReadonlyMap<string, PrimaryState>;
+  /** The map that is in use. */
+  readonly slots: SlotMap;
+  readonly onMap: (ranges: readonly SlotRange[]) => void;
+  /** Is called when no node has sent a map, if the cause is known. */
+  readonly onFailure: (failure: RedisFailure) => void;
+}
+
+/** A node that can be asked for the slot map. Without a socket, a temporary one is opened. */
+interface MapSource {
+  readonly address: Address;
+  readonly socket?: RedisSocket;
+}
+
+/** Runs the loop that is described above, from {@link start} until {@link close}. */
+export class SlotMapFinder {
+  readonly #options: SocketOptions;
+  readonly #configured: readonly Address[];
+  readonly #user: MapUser;
+  /** All nodes of the last slot map, by their IDs. */
+  #discovered: ReadonlyMap<string, ClusterNode> = new Map();
+  #refreshing: Promise<void> | undefined;
+  #refreshTimeoutMs = REFRESH_TIMEOUT_MS;
+  #failedRefreshes = 0;
+  #callsSinceRefresh = 0;
+  /** Whether something since the last refresh suggests that the slot map is about to change. */
+  #isMapInDoubt = false;
+  /** The key of the last call. Only a call with a key shows whether a node's cluster is down. */
+  #lastKey: string | undefined;
+  /** The number of rounds in a row in which a primary has not worked. */
+  #failingRounds = 0;
+  #opinions = 0;
+  #isAskingForOpinion = false;
+  #timer: Timer | undefined;
+  #outage: PromiseWithResolvers<void> | undefined;
+  #isClosed = false;
+
+  constructor(configured: readonly Address[], options: SocketOptions, user: MapUser) {
+    this.#configured = configured;
+    this.#options = options;
+    this.#user = user;
+  }
+
+  /** It is set while no node is reachable. Only refreshes try to connect until it resolves. */
+  get outage(): Promise<void> | undefined {
+    return this.#outage?.promise;
+  }
+
+  /** Resolves when the first refresh has succeeded or failed. */
+  start(): Promise<void> {
+    return this.#refresh();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#outage?.resolve();
+  }
+
+  /** Counts a call toward the next refresh. */
+  onCall(key: string): void {
+    this.#callsSinceRefresh += 1;
+    this.#lastKey = key;
+  }
+
+  /** Lets the next round refresh the slot map. */
+  refreshSoon(): void {
+    this.#isMapInDoubt = true;
+  }
+
+  /** Refreshes the slot map at once, except in the pause after a failed refresh. */
+  refreshNow(): void {
+    if (this.#failedRefreshes === 0) void this.#refresh();
+  }
+
+  /** Replaces the timer of the next round. The first retries of a failed refresh come sooner. */
+  #scheduleRound(): void {
+    this.#timer?.cancel();
+    if (this.#isClosed) return;
+
+    const { clock, fleet } = this.#options;
+    const attempt = this.#failedRefreshes > 0 ? this.#failedRefreshes : Number.POSITIVE_INFINITY;
+    this.#timer = clock.after(reconnectDelay(attempt, fleet), () => void this.#runRound());
+  }
+
+  async #runRound(): Promise<void> {
+    const primaries = [...this.#user.primaries().values()];
+    const isFailing = primaries.some(({ works }) => !works);
+    this.#failingRounds = isFailing ? this.#failingRounds + 1 : 0;
+
+    // A refresh finds the successor of a primary that fails or hangs.
+    const mayHang = primaries.some(({ socket }) => socket?.pending !== 0);
+    const isDue = this.#callsSinceRefresh >= CALLS_PER_REFRESH || this.#failedRefreshes > 0;
+    if (isFailing || mayHang || isDue || this.#isMapInDoubt) await this.#refresh();
+    else this.#scheduleRound();
+
+    // A refresh that has failed has already asked the other nodes.
+    const isOpinionDue = isFailing && this.#failingRounds % ROUNDS_PER_OPINION === 0;
+    if (isOpinionDue && this.#failedRefreshes === 0) await this.#askForOpinion();
+  }
+
+  /** Refreshes the slot map, and schedules the next round. Concurrent calls share one refresh. */
+  #refresh(): Promise<void> {
+    this.#timer?.cancel();
+    this.#refreshing ??= this.#readSlotMap().finally(() => {
+      this.#refreshing = undefined;
+      this.#scheduleRound();
+    });
+    return this.#refreshing;
+  }
+
+  /** Uses the slot map of the first node that sends one. */
+  async #readSlotMap(): Promise<void> {
+    this.#callsSinceRefresh = 0;
+    this.#isMapInDoubt = false;
+    let failure: RedisFailure | undefined;
+    for (const source of [...this.#connectedSources(), ...this.#unconnectedSources()]) {
+      if (this.#isClosed) return;
+      try {
+        this.#use(await this.#askForRanges(source, this.#refreshTimeoutMs));
+        return;
+      } catch (error) {
+        failure = failureOf(error) ?? failure;
+        // A short timeout skips a frozen node soon, but a busy machine needs longer to connect.
+        if (error === NO_REPLY)
+          this.#refreshTimeoutMs = Math.min(2 * this.#refreshTimeoutMs, MAX_REFRESH_TIMEOUT_MS);
+      }
+    }
+    if (this.#isClosed) return;
+
+    if (failure !== undefined) this.#user.onFailure(failure);
+    const primaries = this.#user.primaries().values();
+    if (primaries.every(({ socket }) => socket === undefined)) {
+      this.#outage ??= Promise.withResolvers();
+    }
+    this.#failedRefreshes += 1;
+  }
+
+  /** Returns the connected primaries in the order in which a refresh asks them. */
+  #connectedSources(): MapSource[] {
+    const connected = [...this.#user.primaries().values()].flatMap(({ address, socket, works }) =>
+      address && socket ? { address, socket, works } : [],
+    );
+    // A random start spreads a fleet over the nodes. A node that replies CLUSTERDOWN comes last,
+    // because its map may be outdated. Idle nodes come before busy nodes, which may hang.
+    const start = this.#options.fleet?.random.below(connected.length) ?? 0;
+    return rotate(connected, start).sort(
+      (a, b) =>
+        Number(b.works) - Number(a.works) ||
+        Math.sign(a.socket.pending) - Math.sign(b.socket.pending),
+    );
+  }
+
+  /** Returns the configured nodes, and then discovered nodes, in case that the former are gone. */
+  #unconnectedSources(): MapSource[] {
+    // After a failed refresh, the nodes take turns, and one attempt is left for a discovered node.
+    const retry = this.#failedRefreshes;
+    const inTurn = (nodes: readonly Address[], count: number): Address[] =>
+      rotate(nodes, retry * count).slice(0, count);
+    const configured =
+      retry === 0 ? this.#configured : inTurn(this.#configured, ATTEMPTS_PER_REFRESH - 1);
+    const count = Math.max(1, ATTEMPTS_PER_REFRESH - configured.length);
+    return [...configured, ...inTurn(this.#onlyDiscovered(), count)].map((address) => ({
+      address,
+    }));
+  }
+
+  /** Returns the addresses of the last slot map that are not configured. */
+  #onlyDiscovered(): Address[] {
+    const configured = new Set(this.#configured.map(nameOf));
+    return [...this.#discovered.values()].flatMap(({ name, address }) =>
+      address === undefined || configured.has(name) ? [] : address,
+    );
+  }
+
+  /** Uses the map of a node that is not a known primary, if more slots work with that map. */
+  async #askForOpinion(): Promise<void> {
+    const key = this.#lastKey;
+    if (this.#isAskingForOpinion || this.#isClosed || key === undefined) return;
+    const address = this.#nextOutsider();
+    if (address === undefined) return;
+
+    this.#isAskingForOpinion = true;
+    try {
+      const ranges = await this.#askForRanges({ address }, MAX_REFRESH_TIMEOUT_MS);
+      // Another cluster may have taken a discovered address. Only the operator can name a new one.
+      const isSameCluster = nodesOf(ranges).some(({ id }) => this.#discovered.has(id));
+      if (!isSameCluster && !this.#configured.includes(address)) return;
+      if (await this.#servesMoreSlots(ranges, key)) this.#use(ranges);
+    } catch {
+      // The failure of the primary is already reported, and the next opinion asks another node.
+    } finally {
+      this.#isAskingForOpinion = false;
+    }
+  }
+
+  /** Returns configured and discovered nodes alternately, so that a long list delays no other. */
+  #nextOutsider(): Address | undefined {
+    const primaries = this.#user.primaries();
+    const lists = [this.#configured, this.#onlyDiscovered()]
+      .map((addresses) => addresses.filter((address) => !primaries.has(nameOf(address))))
+      .filter((addresses) => addresses.length > 0);
+    const turn = this.#opinions++;
+    const [list] = rotate(lists, turn);
+    return list && rotate(list, Math.floor(turn / lists.length))[0];
+  }
+
+  /** Compares a map with the map in use. Only primaries that are not known yet are tested. */
+  async #servesMoreSlots(ranges: readonly SlotRange[], key: string): Promise<boolean> {
+    const known = this.#user.primaries();
+    const unknown = new Map(ranges.map(({ primary }) => [primary.name, primary.address]));
+    for (const name of known.keys()) unknown.delete(name);
+
+    const working = new Set<string>();
+    await Promise.all(
+      unknown.entries().map(async ([name, address]) => {
+        if (address !== undefined && (await this.#isUp(address, key))) working.add(name);
+      }),
+    );
+
+    for (const [name, { works }] of this.#user.primaries()) {
+      if (works) working.add(name);
+    }
+    const offeredSlots = ranges
+      .filter(({ primary }) => working.has(primary.name))
+      .reduce((slots, { first, last }) => slots + last - first + 1, 0);
+    return offeredSlots > this.#user.slots.countSlotsOf(working);
+  }
+
+  /** Returns whether a node runs or redirects a script. Its cluster is not down in either case. */
+  async #isUp(address: Address, key: string): Promise<boolean> {
+    try {
+      await this.#call({ address }, MAX_REFRESH_TIMEOUT_MS, 'eval', ['return 1', 1, key]);
+      return true;
+    } catch (error) {
+      return redirectionOf(error, address) !== undefined;
+    }
+  }
+
+  async #askForRanges(source: MapSource, timeoutMs: number): Promise<SlotRange[]> {
+    const reply = await this.#call(source, timeoutMs, 'cluster', ['SLOTS']);
+    return parseSlotRanges(reply, source.address, this.#discovered);
+  }
+
+  async #call(
+    source: MapSource,
+    timeoutMs: number,
+    command: string,
+    args: (string | number)[],
+  ): Promise<unknown> {
+    const socket = source.socket ?? new RedisSocket(source.address, this.#options);
+    try {
+      const call = socket.opened.then(() => {
+        this.#outage?.resolve();
+        this.#outage = undefined;
+        return socket.call(command, args);
+      });
+      return await withDeadline(this.#options.clock, timeoutMs, call, () => NO_REPLY);
+    } finally {
+      if (source.socket === undefined) socket.close();
+    }
+  }
+
+  #use(ranges: readonly SlotRange[]): void {
+    if (this.#isClosed) return;
+
+    this.#discovered = new Map(nodesOf(ranges).map((node) => [node.id, node]));
+    this.#refreshTimeoutMs = REFRESH_TIMEOUT_MS;
+    this.#failedRefreshes = 0;
+    this.#user.onMap(ranges);
+  }
+}
+
+/** Returns the items from position `start` on, followed by those before it. */
+function rotate<T>(items: readonly T[], start: number): T[] {
+  const first = start % Math.max(1, items.length);
+  return [...items.slice(first), ...items.slice(0, first)];
+}

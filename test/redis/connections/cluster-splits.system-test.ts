@@ -1,0 +1,164 @@
+/** A connection finds the working side of a split cluster, and stays there. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { eventually } from '../../support/eventually.ts';
+import type { Redis } from '../../support/redis.ts';
+import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
+import { startRelay } from '../../support/relay.ts';
+import { addressOf, connectTo, idOf, KEY, nameOf, SLOT, slotMapsSentBy } from './cluster-client.ts';
+
+/** Each of three primaries has the slot of one of these keys, in this order. */
+const KEYS = [KEY, 'c', 'a'] as const;
+
+type Client = Awaited<ReturnType<typeof connectTo>>;
+
+/** Resolves once all primaries are connected, so that no refresh needs the configured node. */
+async function connectToAll(seed: { port: number }): Promise<Client> {
+  const client = await connectTo(addressOf(seed));
+  await client.serves(...KEYS);
+  return client;
+}
+
+/** Starts three primaries. The relay stands for a DNS name, which leads to the third one. */
+async function startBehindName(replicas = 0) {
+  const cluster = await startRedisCluster({ replicas, nodeTimeoutMs: 2_000 });
+  const [first, second, third] = cluster.nodes;
+  assert.ok(first && second && third);
+  const name = await startRelay(third.port);
+  const stop = async () => {
+    await name[Symbol.asyncDispose]();
+    await cluster.stop();
+  };
+  return { ...cluster, first, second, third, name, [Symbol.asyncDispose]: stop };
+}
+
+/** Kills two primaries, and promotes replicas that the third primary no longer hears. */
+async function takeOver(nodes: readonly Redis[], shards: number): Promise<void> {
+  const [first, second, third, ...replicas] = nodes;
+  assert.ok(first && second && third);
+  await Promise.all([first.kill9(), second.kill9()]);
+  for (const replica of replicas) await third.cli('CLUSTER', 'FORGET', await idOf(replica));
+  for (const replica of replicas.slice(0, shards)) {
+    await replica.cli('CLUSTER', 'FAILOVER', 'TAKEOVER');
+  }
+  await untilState('fail', third);
+  for (const replica of replicas.slice(0, shards)) await untilState('ok', replica);
+}
+
+function untilState(state: 'ok' | 'fail', node: Redis): Promise<unknown> {
+  return eventually(`the state is ${state}`, async () =>
+    (await node.cli('CLUSTER', 'INFO')).includes(`cluster_state:${state}`),
+  );
+}
+
+/** Asserts that the first shard keeps its node while `sources` send several more slot maps. */
+async function assertStays(client: Client, node: Redis, ...sources: Redis[]): Promise<void> {
+  const seen = new Set<string | undefined>();
+  const before = await slotMapsSentBy(...sources);
+  await client.refreshUntil('it has asked again', async () => {
+    await client.serves(...KEYS);
+    seen.add(client.connection.nodeOf(SLOT));
+    return (await slotMapsSentBy(...sources)) >= before + 4;
+  });
+  assert.deepEqual([...seen], [nameOf(node)]);
+}
+
+describe('a split cluster', { concurrency: 3 }, () => {
+  it('finds the replicas that have taken over, although an old primary survives', async () => {
+    await using cluster = await startBehindName(1);
+    // A slot map lists only replicas that have received data.
+    await Promise.all(KEYS.map((key) => cluster.first.cli('-c', 'SET', key, '0')));
+    await eventually('a replica is listed', async () => {
+      const lines = (await cluster.third.cli('CLUSTER', 'SLOTS')).split('\n');
+      return cluster.nodes.slice(3).every(({ port }) => lines.includes(`${port}`));
+    });
+    using client = await connectToAll(cluster.name);
+    const replica = cluster.nodes[3];
+    assert.ok(replica);
+
+    await takeOver(cluster.nodes, 3);
+    cluster.name.switchTo(replica.port);
+
+    await client.refreshUntil('all shards serve', () => client.serves(...KEYS));
+  });
+
+  it('ignores the old map of a surviving primary that keeps its slots', async () => {
+    await using cluster = await startBehindName(1);
+    using client = await connectToAll(cluster.name);
+    const replicas = cluster.nodes.slice(3);
+    const [replica] = replicas;
+    assert.ok(replica);
+
+    await takeOver(cluster.nodes, 2);
+    cluster.name.switchTo(replica.port);
+    await client.refreshUntil('two shards serve', async () => {
+      await client.serves(KEYS[2]);
+      return client.serves(KEYS[0], KEYS[1]);
+    });
+
+    cluster.name.switchTo(cluster.third.port);
+    await assertStays(client, replica, cluster.third);
+  });
+
+  for (const dead of [1, 2]) {
+    it(`finds a rebuilt cluster behind the name after ${dead} of 3 nodes died`, async () => {
+      await using old = await startBehindName();
+      await using rebuilt = await startClusterNode();
+      using client = await connectToAll(old.name);
+
+      await Promise.all(old.nodes.slice(0, dead).map((node) => node.kill9()));
+      old.name.switchTo(rebuilt.port);
+
+      await client.refreshUntil('all keys are served', () => client.serves(...KEYS));
+      assert.deepEqual([...client.connection.nodes().keys()], [nameOf(rebuilt)]);
+    });
+  }
+
+  it('stays if the name leads to a cluster in which no more slots work', async () => {
+    await using ours = await startRedisCluster({ replicas: 0, nodeTimeoutMs: 60_000 });
+    await using other = await startRedisCluster({ replicas: 0, nodeTimeoutMs: 60_000 });
+    const [first, second] = ours.nodes;
+    const [, otherSecond, otherThird] = other.nodes;
+    assert.ok(first && second && otherSecond && otherThird);
+    await using name = await startRelay(first.port);
+    using client = await connectToAll(name);
+
+    await Promise.all([second.kill9(), otherThird.kill9()]);
+    name.switchTo(otherSecond.port);
+
+    await assertStays(client, first, otherSecond);
+  });
+
+  it('does not join another cluster that has taken the address of a replica', async () => {
+    await using cluster = await startRedisCluster({ primaries: 2, nodeTimeoutMs: 60_000 });
+    await using stranger = await startClusterNode();
+    const [first, second, replica] = cluster.nodes;
+    assert.ok(first && second && replica);
+    await using address = await startRelay(stranger.port);
+    await replica.cli('CONFIG', 'SET', 'cluster-announce-port', `${address.port}`);
+    await first.cli('SET', KEY, '0');
+    await eventually('the replica is listed', async () =>
+      (await first.cli('CLUSTER', 'SLOTS')).split('\n').includes(`${address.port}`),
+    );
+    using client = await connectToAll(first);
+
+    await second.kill9();
+
+    await assertStays(client, first, stranger);
+  });
+
+  it('finds a rebuilt cluster that announces the same name as a surviving node', async () => {
+    await using old = await startBehindName();
+    await using rebuilt = await startClusterNode();
+    for (const node of [old.third, rebuilt]) {
+      await node.cli('CONFIG', 'SET', 'cluster-announce-port', `${old.name.port}`);
+    }
+    using client = await connectToAll(old.name);
+
+    await Promise.all([old.first.kill9(), old.second.kill9()]);
+    await untilState('fail', old.third);
+    old.name.switchTo(rebuilt.port);
+
+    await client.refreshUntil('all keys are served', () => client.serves(...KEYS));
+  });
+});
