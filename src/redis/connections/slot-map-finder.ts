@@ -240,33 +240,42 @@ export class SlotMapFinder {
 
   /** Returns configured and discovered nodes alternately, so that a long list delays no other. */
   #nextOutsider(): Address | undefined {
-    const primaries = this.#user.primaries();
+    const watched = this.#watchedNames();
     const lists = [this.#configured, this.#onlyDiscovered()]
-      .map((addresses) => addresses.filter((address) => !primaries.has(nameOf(address))))
+      .map((addresses) => addresses.filter((address) => !watched.has(nameOf(address))))
       .filter((addresses) => addresses.length > 0);
     const turn = this.#opinions++;
     const [list] = rotate(lists, turn);
     return list && rotate(list, Math.floor(turn / lists.length))[0];
   }
 
+  /**
+   * Returns the addresses to which the connection has or retries a socket. The last known address
+   * of a lost primary is not among them, and may now belong to a rebuilt cluster.
+   */
+  #watchedNames(): Set<string> {
+    const primaries = this.#user.primaries().values();
+    return new Set(primaries.flatMap(({ address }) => (address ? [nameOf(address)] : [])));
+  }
+
   /** Compares a map with the map in use. Only primaries that are not known yet are tested. */
   async #servesMoreSlots(ranges: readonly SlotRange[], key: string): Promise<boolean> {
-    const known = this.#user.primaries();
     const unknown = new Map(ranges.map(({ primary }) => [primary.name, primary.address]));
-    for (const name of known.keys()) unknown.delete(name);
+    for (const name of this.#watchedNames()) unknown.delete(name);
 
-    const working = new Set<string>();
+    const up = new Set<string>();
     await Promise.all(
       unknown.entries().map(async ([name, address]) => {
-        if (address !== undefined && (await this.#isUp(address, key))) working.add(name);
+        if (address !== undefined && (await this.#isUp(address, key))) up.add(name);
       }),
     );
 
+    const working = new Set<string>();
     for (const [name, { works }] of this.#user.primaries()) {
       if (works) working.add(name);
     }
     const offeredSlots = ranges
-      .filter(({ primary }) => working.has(primary.name))
+      .filter(({ primary }) => up.has(primary.name) || working.has(primary.name))
       .reduce((slots, { first, last }) => slots + last - first + 1, 0);
     return offeredSlots > this.#user.slots.countSlotsOf(working);
   }

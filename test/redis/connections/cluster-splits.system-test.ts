@@ -1,8 +1,10 @@
 /** A connection finds the working side of a split cluster, and stays there. */
 import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { eventually } from '../../support/eventually.ts';
 import type { Redis } from '../../support/redis.ts';
+import { addSlots } from '../../support/redis.ts';
 import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
 import { startRelay } from '../../support/relay.ts';
 import { addressOf, connectTo, idOf, KEY, nameOf, SLOT, slotMapsSentBy } from './cluster-client.ts';
@@ -113,6 +115,23 @@ describe('a split cluster', { concurrency: 3 }, () => {
       assert.deepEqual([...client.connection.nodes().keys()], [nameOf(rebuilt)]);
     });
   }
+
+  it('finds a cluster that was rebuilt at the configured address of a lost primary', async () => {
+    await using old = await startBehindName();
+    const { first } = old;
+    using client = await connectToAll(first);
+    await first.kill9();
+    rmSync(`${first.dir}/nodes.conf`);
+    await first.restart();
+    await client.refreshUntil('the old primary has no address', async () => {
+      await client.serves(...KEYS);
+      return /no address/.test(client.connection.nodes().get(nameOf(first))?.text ?? '');
+    });
+
+    await addSlots(first, 0, 16_383);
+
+    await client.refreshUntil('all keys are served', () => client.serves(...KEYS));
+  });
 
   it('stays if the name leads to a cluster in which no more slots work', async () => {
     await using ours = await startRedisCluster({ replicas: 0, nodeTimeoutMs: 60_000 });
