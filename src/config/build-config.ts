@@ -5,7 +5,7 @@
  */
 
 import assert from 'node:assert';
-import type { Priority, Rate } from '../core/types.ts';
+import type { Rate } from '../core/types.ts';
 import { isWildcard } from './addresses.ts';
 import { alternativesOf, withInheritedChanges } from './alternative-routes.ts';
 import { conditionMapsOf } from './conditions.ts';
@@ -24,6 +24,7 @@ import type {
   UpstreamConfig,
 } from './config.ts';
 import {
+  commonPlanOf,
   customersOf,
   datedRate,
   deepFreeze,
@@ -37,6 +38,7 @@ import { forAllIssuers } from './issuers.ts';
 import type { PemFiles } from './pem-files.ts';
 import { hostsOf, validityOf } from './pem-files.ts';
 import { highestOf, prioritiesByLimit, routePrioritiesOf } from './priorities.ts';
+import { RouteIndex } from './route-index.ts';
 import type {
   FileShape,
   LimitShape,
@@ -63,6 +65,8 @@ export function buildConfig(
   const { tls, server, redis, peers, etcd, rateLimitService: service } = file;
   const customers = customersOf(file);
   const priorities = prioritiesByLimit(file);
+  const commonPlan = commonPlanOf(file);
+  const routeIndex = new RouteIndex(file);
   return deepFreeze({
     ...file,
     rateLimitService: service && buildRateLimitService(service, pem),
@@ -85,7 +89,11 @@ export function buildConfig(
     upstreams: mapValues(file.upstreams, (upstream) => buildUpstream(upstream, pem)),
     routes: file.routes.map((route, index) => buildRoute(route, index, file)),
     limits: mapValues(file.limits, (limit) =>
-      buildLimit(limit, file, pem, highestOf(priorities.get(limit.name))),
+      buildLimit(limit, file, pem, {
+        highestPriority: highestOf(priorities.get(limit.name)),
+        routePriorities: routePrioritiesOf(routeIndex.applying(limit.name)),
+        plan: planOf(limit, commonPlan),
+      }),
     ),
   });
 }
@@ -158,15 +166,15 @@ function buildRoute(route: RouteShape, index: number, file: FileShape): RouteCon
   };
 }
 
+/** @param inferred what follows for the limit from the routes and the other limits */
 function buildLimit(
   limit: LimitShape,
   file: FileShape,
   pem: PemFiles,
-  highestPriority: Priority,
+  inferred: Pick<LimitConfig, 'highestPriority' | 'routePriorities' | 'plan'>,
 ): LimitConfig {
   const dated = (rates: readonly Rate[] | undefined): Rate[] | undefined =>
     rates?.map((rate) => datedRate(rate, limit));
-  const planSources = planOf(limit, file);
   // Only a limit with `deny` can lack a key.
   const key: LimitShape['key'] = limit.key.length > 0 ? limit.key : [[{ kind: 'global' }]];
 
@@ -179,11 +187,10 @@ function buildLimit(
       entries.map((entry) => ({ ...entry, part: forAllIssuers(entry.part, file.jwt) })),
     ),
     except: buildCondition(limit.except, pem),
-    highestPriority,
-    routePriorities: routePrioritiesOf(limit.name, file),
+    ...inferred,
     rates: dated(limit.rates) ?? [],
     max: limit.max ?? 1,
-    plan: planSources && forAllIssuers(planSources, file.jwt),
+    plan: inferred.plan && forAllIssuers(inferred.plan, file.jwt),
     plans: mapValues(limit.plans, (plan) => ({ ...plan, rates: dated(plan.rates) })),
     overrides: limit.overrides.map((override) => ({ ...override, rates: dated(override.rates) })),
     sharing: sharingOf(limit, file),

@@ -224,15 +224,21 @@ function startsWith([part]: LimitShape['key'], kind: KeySource['kind']): boolean
   return part?.[0]?.kind === kind;
 }
 
-/** Where the name of the plan is: by default, where all other limits have it. */
-export function planOf(
-  { plan, plans }: LimitShape,
-  { limits }: Limits,
-): readonly KeySource[] | undefined {
-  if (plan !== undefined || plans.size === 0) return plan;
-
+/** Returns the setting `plan` that all limits with this setting have, if they agree. */
+export function commonPlanOf({ limits }: Limits): LimitShape['plan'] {
   const written = Array.from(limits.values(), (limit) => limit.plan);
   return common(written.filter((source) => source !== undefined));
+}
+
+/**
+ * Returns where the name of the plan is: by default, where all other limits have it.
+ * @param commonPlan the result of {@link commonPlanOf}
+ */
+export function planOf(
+  { plan, plans }: LimitShape,
+  commonPlan: LimitShape['plan'],
+): LimitShape['plan'] {
+  return plan !== undefined || plans.size === 0 ? plan : commonPlan;
 }
 
 /** Returns the value that all entries have, or undefined if they differ. */

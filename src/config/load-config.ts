@@ -20,6 +20,7 @@ import type { Env } from './reading/env-references.ts';
 import { objectSource } from './reading/object-source.ts';
 import type { SettingsSource } from './reading/settings-source.ts';
 import { yamlSource } from './reading/yaml-source.ts';
+import { RouteIndex } from './route-index.ts';
 import { fileSettings } from './schema.ts';
 
 /**
@@ -167,7 +168,9 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
   for (const path of flagsByPath.keys()) places.setValue(path, 0);
 
   const pem = new PemFiles(dirname(fileName));
-  const context = { file: settings, places, errors, warnings, pem, isReload: options.isReload };
+  const routeIndex = new RouteIndex(settings);
+  const { isReload } = options;
+  const context = { file: settings, routeIndex, places, errors, warnings, pem, isReload };
   checkSemantics(context);
   const extensionData = loadExtensions(options.extensions ?? [], context);
 

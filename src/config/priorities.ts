@@ -18,11 +18,9 @@ export function prioritiesByLimit(file: Routing): ReadonlyMap<string, ReadonlySe
   return byLimit;
 }
 
-/** Returns the different settings of `priority` among the routes that use a limit. */
-export function routePrioritiesOf(limit: string, file: Routing): (Priority | undefined)[] {
-  const routes = effectiveRoutes(file);
-  const using = routes.filter(({ limits }) => limits.some(({ name }) => name === limit));
-  return [...new Set(using.map(({ priority }) => priority))];
+/** Returns the different settings of `priority` among routes. */
+export function routePrioritiesOf(routes: readonly RouteShape[]): (Priority | undefined)[] {
+  return [...new Set(routes.map(({ priority }) => priority))];
 }
 
 /** The priority of a route takes precedence over the priorities of enforced plans. */

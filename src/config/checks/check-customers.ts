@@ -4,12 +4,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../../core/credential-names.ts';
 import type { Rate } from '../../core/types.ts';
 import { formatRate } from '../../core/units.ts';
-import { effectiveRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
-import { customersOf, planOf } from '../config.ts';
+import { commonPlanOf, customersOf, planOf } from '../config.ts';
 import { isFileEntry, withoutFiles } from '../file-entries.ts';
-import type { FileShape, LimitShape, PlanShape } from '../schema.ts';
+import type { LimitShape, PlanShape } from '../schema.ts';
 import {
   isUserAgentPattern,
   MAX_BLOCK_PATTERNS,
@@ -138,7 +137,7 @@ export function checkLowerLimits(context: ValidationContext): void {
     const exceptions = exceptionsByPath(limit);
     if (exceptions.size === 0 || limit.mode === 'shadow') continue;
 
-    for (const other of limitsOnRoutesOf(limit, context.file)) {
+    for (const other of limitsOnRoutesOf(limit, context)) {
       if (appliesToAll(other, limit)) warnIfLower(other, exceptions, context);
     }
   }
@@ -156,11 +155,11 @@ function exceptionsByPath(limit: LimitShape): ReadonlyMap<string, Exception> {
 }
 
 /** Lists all limits of the routes that have the given limit. */
-function limitsOnRoutesOf(limit: LimitShape, file: FileShape): ReadonlySet<LimitShape> {
-  const routes = effectiveRoutes(file).filter(({ limits }) =>
-    limits.some(({ name }) => name === limit.name),
-  );
-  const uses = routes.flatMap(({ limits }) => limits);
+function limitsOnRoutesOf(
+  limit: LimitShape,
+  { file, routeIndex }: ValidationContext,
+): ReadonlySet<LimitShape> {
+  const uses = routeIndex.applying(limit.name).flatMap(({ limits }) => limits);
   return new Set(uses.flatMap(({ name }) => file.limits.get(name) ?? []));
 }
 
@@ -205,12 +204,13 @@ function appliesToAll(other: LimitShape, limit: LimitShape): boolean {
  */
 export function checkMissingPlans(context: ValidationContext): void {
   const { file } = context;
+  const commonPlan = commonPlanOf(file);
   for (const limit of file.limits.values()) {
     if (quotaPlansOf(limit).length === 0) continue;
 
-    const others = [...limitsOnRoutesOf(limit, file)];
+    const others = [...limitsOnRoutesOf(limit, context)];
     const expected = others
-      .filter((other) => seeSamePlans(limit, other, file))
+      .filter((other) => seeSamePlans(limit, other, commonPlan))
       .flatMap(quotaPlansOf);
     for (const plan of new Set(expected)) {
       if (limit.plans.has(plan)) continue;
@@ -237,9 +237,15 @@ function quotaPlansOf({ mode, plans }: LimitShape): string[] {
 }
 
 /** Whether two limits of a route certainly share requests, and read their plan from one source. */
-function seeSamePlans(limit: LimitShape, other: LimitShape, file: FileShape): boolean {
+function seeSamePlans(
+  limit: LimitShape,
+  other: LimitShape,
+  commonPlan: LimitShape['plan'],
+): boolean {
   const mayExcludeEachOther = [limit, other].every(
     ({ match, except }) => hasCondition(match) || hasCondition(except),
   );
-  return !mayExcludeEachOther && isDeepStrictEqual(planOf(limit, file), planOf(other, file));
+  return (
+    !mayExcludeEachOther && isDeepStrictEqual(planOf(limit, commonPlan), planOf(other, commonPlan))
+  );
 }

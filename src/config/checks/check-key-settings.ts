@@ -55,9 +55,9 @@ export function isSecretSource(source: KeySource, context: ValidationContext): b
 }
 
 /** Returns whether knowing the value of a source is enough to pass `requireCustomer`. */
-function admitsCustomers(source: KeySource, { file }: ValidationContext): boolean {
+function admitsCustomers(source: KeySource, { file, routeIndex }: ValidationContext): boolean {
   const ofCustomers = file.customers?.map(formatSource) ?? [];
-  const needsCustomer = file.routes.some(({ requireCustomer }) => requireCustomer);
+  const needsCustomer = routeIndex.requiresCustomer;
   return needsCustomer && isSentByClient(source) && ofCustomers.includes(formatSource(source));
 }
 

@@ -2,11 +2,13 @@
 import type { ConfigErrorList } from '../config-errors.ts';
 import type { PemFiles } from '../pem-files.ts';
 import type { Places } from '../reading/places.ts';
+import type { RouteIndex } from '../route-index.ts';
 import type { FileShape } from '../schema.ts';
 
 /** A configuration to check, whose settings are valid one by one. */
 export interface ValidationContext {
   readonly file: FileShape;
+  readonly routeIndex: RouteIndex;
   readonly places: Places;
   readonly errors: ConfigErrorList;
   /** Warnings do not prevent a start. */
