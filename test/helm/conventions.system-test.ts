@@ -1,4 +1,4 @@
-/** What users of other charts expect: subcharts, other autoscalers, and dual stack. */
+/** What users of other charts expect: names, subcharts, other autoscalers, and dual stack. */
 import assert from 'node:assert/strict';
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -37,6 +37,55 @@ describe('the chart', { concurrency: 2 }, () => {
       assert.ok(rendered.has('Service', `${alias}-admin`));
     }
   });
+
+  for (const [values, name] of [
+    [{}, 'sluice'],
+    [{ nameOverride: 'edge' }, 'edge'],
+  ] as const) {
+    it(`names and selects its pods as ${name} with ${JSON.stringify(values)}`, async () => {
+      const deployment = (await render({ values })).one('Deployment');
+      assert.equal(deployment.metadata.name, `rel-${name}`);
+      assert.deepEqual(at(deployment, 'spec', 'selector', 'matchLabels'), {
+        'app.kubernetes.io/name': name,
+        'app.kubernetes.io/instance': 'rel',
+        'app.kubernetes.io/component': 'gateway',
+      });
+    });
+  }
+
+  for (const { serviceAccount, used, created } of [
+    { serviceAccount: {}, used: 'rel-sluice', created: ['rel-sluice'] },
+    // Null removes a value, which is also how `--reuse-values` presents one that is new.
+    { serviceAccount: { create: null, name: null }, used: 'rel-sluice', created: ['rel-sluice'] },
+    { serviceAccount: { name: 'edge' }, used: 'edge', created: ['edge'] },
+    { serviceAccount: { create: false, name: 'theirs' }, used: 'theirs', created: [] },
+    { serviceAccount: { create: false }, used: 'default', created: [] },
+  ]) {
+    it(`uses the service account ${used} with ${JSON.stringify(serviceAccount)}`, async () => {
+      // The check needs the account only for an init container that writes files.
+      const volumeMounts = [{ name: 'files', mountPath: '/files' }];
+      const values = {
+        serviceAccount,
+        extraVolumes: [{ name: 'files', emptyDir: {} }],
+        extraVolumeMounts: volumeMounts,
+        extraInitContainers: [{ name: 'download', volumeMounts }],
+      };
+      const rendered = await render({ values });
+
+      const accounts = rendered.manifests.filter(({ kind }) => kind === 'ServiceAccount');
+      assert.deepEqual(
+        accounts.map(({ metadata }) => metadata.name),
+        created,
+      );
+      for (const pod of [
+        at(rendered.one('Deployment'), 'spec', 'template'),
+        rendered.one('Pod', '-check'),
+      ]) {
+        assert.equal(at(pod, 'spec', 'serviceAccountName'), used);
+        assert.equal(at(pod, 'spec', 'automountServiceAccountToken'), false);
+      }
+    });
+  }
 
   for (const replicaCount of [null, 0]) {
     it(`does not guess the number of instances with replicaCount: ${replicaCount}`, async () => {

@@ -21,7 +21,7 @@ describe('values of the pods', { concurrency: 2 }, () => {
         config: config({
           geoip: ['/files/asn.mmdb'],
           block: [{ file: '/list/a.txt' }, { file: '/claim/b.txt' }],
-          redis: { url: 'redis://cache', passwordFile: '/password/redis' },
+          redis: { url: 'redis://cache', keyPrefix: 'orders', passwordFile: '/password/redis' },
         }),
         extraVolumes: [
           ...['files', 'password', 'list'].map((name) => ({ name, emptyDir: {} })),

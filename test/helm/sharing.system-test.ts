@@ -1,6 +1,7 @@
 /** How the chart configures sharing between instances, and where secrets come from and go. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { parse } from 'yaml';
 import type { Rendered } from './chart.ts';
 import { at, config, configOf, container, list, render } from './chart.ts';
 
@@ -60,11 +61,11 @@ describe('sharing between instances', { concurrency: 2 }, () => {
   }
 
   it('is not configured for limits that do not need it', async () => {
-    const redis = { url: 'redis://r:6379' };
+    const redis = { url: 'redis://r:6379', keyPrefix: 'orders' };
     for (const values of [
       { config: config(limits('local')) },
       { config: config({ redis }) },
-      { config: config(), secrets: { redisUrl: redis.url } },
+      { config: config({ redis: { keyPrefix: 'orders' } }), secrets: { redisUrl: redis.url } },
       { config: config(), redis: { enabled: true } },
     ]) {
       const rendered = await render({ values });
@@ -78,7 +79,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
   });
 
   it('redis: sets the number of instances for the time without Redis', async () => {
-    const redis = { url: 'redis://r:6379' };
+    const redis = { url: 'redis://r:6379', keyPrefix: 'orders' };
     const instancesOf = async (values: object): Promise<string | undefined> =>
       /^ {2}instances: (\d+)$/m.exec(
         configOf(await render({ values: { config: config({ redis }), ...values } })),
@@ -92,9 +93,19 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     assert.equal(await instancesOf({ config: config() }), undefined);
   });
 
+  it('runs the demo with a Redis of the user, also under the default prefix', async () => {
+    const values = {
+      config: { redis: { keyPrefix: 'sluice' } },
+      secrets: { redisUrl: 'redis://r' },
+    };
+    const inPods = parse(configOf(await render({ values })));
+    assert.equal(at(inPods, 'redis', 'keyPrefix'), 'sluice');
+    assert.deepEqual(at(inPods, 'routes', 0, 'limits'), ['per-client']);
+  });
+
   it('scaling restarts no pod', async () => {
     const of = async (replicaCount: number): Promise<unknown> => {
-      const redis = { url: 'redis://r:6379' };
+      const redis = { url: 'redis://r:6379', keyPrefix: 'orders' };
       return annotations(await render({ values: { replicaCount, config: config({ redis }) } }));
     };
     assert.deepEqual(await of(3), await of(5));
@@ -137,7 +148,8 @@ describe('secrets', { concurrency: 2 }, () => {
       existingSecret: 'theirs',
       keys: { adminToken: 'a', redisUrl: 'u', peerSecret: 'p' },
     };
-    const rendered = await render({ values: { config: config(), secrets } });
+    const redis = { keyPrefix: 'orders' };
+    const rendered = await render({ values: { config: config({ redis }), secrets } });
     assert.equal(rendered.has('Secret'), false);
     const env = envOf(rendered);
     assert.deepEqual(env.get('SLUICE_ADMIN_TOKEN'), { name: 'theirs', key: 'a' });
@@ -148,7 +160,7 @@ describe('secrets', { concurrency: 2 }, () => {
 
   it('appear only in the Secret', async () => {
     const secret = 'do-not-show-me-anywhere';
-    const redis = { sentinel: { name: 'm', nodes: ['s:26379'] } };
+    const redis = { sentinel: { name: 'm', nodes: ['s:26379'] }, keyPrefix: 'orders' };
     const etcd = { endpoints: ['http://etcd:2379'] };
     const names = ['adminToken', 'peerSecret', 'redisPassword', 'sentinelPassword', 'etcdPassword'];
     const secrets = Object.fromEntries(names.map((name) => [name, `${secret}-${name}`]));

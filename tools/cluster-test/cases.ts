@@ -97,7 +97,8 @@ export const CASES: readonly Case[] = [
     async run(release) {
       await release.startUpstream();
       await release.startRedis();
-      release.saveValues({ config: { ...DEPLOY.values().config, redis: { url: REDIS_URL } } });
+      const { config } = DEPLOY.values();
+      release.saveValues({ config: { ...config, redis: { ...config.redis, url: REDIS_URL } } });
       await release.sandbox.run(DEPLOY.block('helm install'));
       await waitForAnswer(release);
       await waitForRedis(release);

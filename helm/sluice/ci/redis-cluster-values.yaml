@@ -11,6 +11,7 @@ config:
     per-client: { key: "header:x-api-key|ip", rate: 100/1m }
   redis:
     cluster: ["rediss://redis-0.redis.shop.svc:6379", "rediss://redis-1.redis.shop.svc:6379"]
+    keyPrefix: orders
     username: sluice
     tls: { ca: /etc/redis-tls/ca.crt }
 secrets:

@@ -13,6 +13,7 @@ config:
     sentinel:
       name: mymaster
       nodes: ["redis-0.redis.shop.svc:26379", "redis-1.redis.shop.svc:26379", "redis-2.redis.shop.svc:26379"]
+    keyPrefix: orders
 secrets:
   redisPassword: only-for-this-file
   sentinelPassword: only-for-this-file

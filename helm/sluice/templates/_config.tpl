@@ -1,10 +1,12 @@
-{{/* The configuration if there is none in the values. */}}
+{{/* The routes and limits of the demo if the values configure nothing besides Redis. Otherwise, it is empty. */}}
 {{- define "sluice.demo" -}}
+{{- if not (omit .Values.config "redis") -}}
 routes:
   - respond: { body: "This is the demo of the Sluice chart.\n" }
     limits: [per-client]
 limits:
   per-client: { key: ip, rate: 10/10s }
+{{- end -}}
 {{- end }}
 
 {{/* The sharing strategy of limits that have none. */}}
@@ -19,7 +21,7 @@ limits:
 {{- define "sluice.usesPeers" -}}
 {{- $default := include "sluice.defaultSharing" . -}}
 {{- $sharings := list -}}
-{{- range $name, $limit := (.Values.config | default (include "sluice.demo" . | fromYaml)).limits -}}
+{{- range $name, $limit := .Values.config.limits | default (include "sluice.demo" . | fromYaml).limits -}}
 {{- $sharings = $limit.sharing | default $default | append $sharings -}}
 {{- end -}}
 {{- if or (hasKey .Values.config "peers") (without $sharings "local" "redis") -}}
@@ -30,7 +32,7 @@ true
 {{/* The configuration file: the values, and the settings that the chart adds. Fails if it would have to overwrite a value. */}}
 {{- define "sluice.config" -}}
 {{- $root := . -}}
-{{- $config := deepCopy (.Values.config | default (include "sluice.demo" . | fromYaml)) -}}
+{{- $config := merge (deepCopy .Values.config) (include "sluice.demo" . | fromYaml) -}}
 {{- $credentials := list -}}
 {{- range include "sluice.credentials" . | fromJsonArray -}}{{- $credentials = append $credentials .name -}}{{- end -}}
 
@@ -176,6 +178,10 @@ true
 {{- if not $given.sentinel.password -}}{{- $_ := set $given.sentinel "password" "${SLUICE_SENTINEL_PASSWORD}" -}}{{- end -}}
 {{- end -}}
 {{- if $given -}}
+{{- /* The prefix does not follow from the release, because a new name would then reset all quotas. */ -}}
+{{- if not (or $given.keyPrefix .root.Values.redis.enabled) -}}
+{{- fail "config.redis.keyPrefix: is required; name it after your application, or set it to sluice to keep the data of a release that had no prefix. Releases with the same prefix share counters, blocks and customers." -}}
+{{- end -}}
 {{- $scaling := .root.Values.autoscaling -}}
 {{- $instances := int (ternary $scaling.maxReplicas .root.Values.replicaCount $scaling.enabled) -}}
 {{- if and $instances (not (hasKey $given "instances")) -}}{{- $_ := set $given "instances" $instances -}}{{- end -}}

@@ -1,6 +1,6 @@
 {{/* The alias of a subchart may contain capitals and underscores, which Kubernetes rejects in names. */}}
 {{- define "sluice.name" -}}
-{{- .Chart.Name | lower | replace "_" "-" | trunc 50 | trimSuffix "-" -}}
+{{- .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" | trunc 50 | trimSuffix "-" -}}
 {{- end }}
 
 {{/* Leaves room for suffixes: names of services have at most 63 characters. Older versions of Kubernetes also require a letter at their start. */}}
@@ -9,6 +9,16 @@
 {{- $default := ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) -}}
 {{- if regexMatch "^[0-9]" $default -}}{{- $default = printf "%s-%s" $name .Release.Name -}}{{- end -}}
 {{- .Values.fullnameOverride | default $default | trunc 50 | trimSuffix "-" -}}
+{{- end }}
+
+{{/* "true" if the chart creates the service account. After --reuse-values, the value may be missing. */}}
+{{- define "sluice.createsServiceAccount" -}}
+{{- if dig "create" true .Values.serviceAccount -}}true{{- end -}}
+{{- end }}
+
+{{- define "sluice.serviceAccountName" -}}
+{{- $default := ternary "default" (include "sluice.fullname" .) (include "sluice.createsServiceAccount" . | empty) -}}
+{{- .Values.serviceAccount.name | default $default -}}
 {{- end }}
 
 {{- define "sluice.selector" -}}
