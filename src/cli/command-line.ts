@@ -77,6 +77,10 @@ function addRun(program: Command, version: string, exit: Exit): void {
       'some nodes of a Redis Cluster, separated by commas, instead of --redis',
     )
     .option(
+      '--key-prefix <name>',
+      'prefix of all keys in Redis, one for each application (default: sluice)',
+    )
+    .option(
       '--peers <list>',
       'instances that share the limit without Redis, this instance first (host:port,…), or a ' +
         'DNS name that resolves to all instances',

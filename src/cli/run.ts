@@ -29,6 +29,7 @@ export interface RunFlags {
   readonly showKey?: string;
   readonly redis?: string;
   readonly redisCluster?: string;
+  readonly keyPrefix?: string;
   readonly peers?: string;
   readonly trustedProxies?: string;
   readonly listen?: string;

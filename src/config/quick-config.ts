@@ -24,6 +24,8 @@ export interface QuickFlags {
   readonly redis?: string | undefined;
   /** URLs of some nodes of a Redis Cluster. Instead of `redis`; overrides `SLUICE_REDIS_URL`. */
   readonly redisCluster?: string | readonly string[] | undefined;
+  /** The prefix of all keys in Redis. Requires Redis. */
+  readonly keyPrefix?: string | undefined;
   /**
    * Addresses of instances that share the limit, this one first, or a DNS name that resolves to all
    * of them. The secret is `SLUICE_PEER_SECRET`.
@@ -76,6 +78,9 @@ export function quickConfig(
 ): QuickResult {
   if (flags.redis !== undefined && flags.redisCluster !== undefined) {
     return { errors: ['--redis-cluster: cannot be combined with --redis (remove one of them)'] };
+  }
+  if (flags.keyPrefix !== undefined && redisSettings(flags) === undefined) {
+    return { errors: ['--key-prefix: requires Redis (add --redis or --redis-cluster)'] };
   }
 
   const proxy = proxyOf(flags);
@@ -147,11 +152,11 @@ function instanceSettings(flags: QuickFlags): object {
   };
 }
 
-function redisSettings({ redis, redisCluster, env }: QuickFlags): unknown {
-  if (redisCluster !== undefined) return { cluster: entries(redisCluster) };
+function redisSettings({ redis, redisCluster, keyPrefix, env }: QuickFlags): unknown {
+  if (redisCluster !== undefined) return { cluster: entries(redisCluster), keyPrefix };
 
   const url = redis ?? (env['SLUICE_REDIS_URL'] || undefined);
-  return url && { url };
+  return url && { url, keyPrefix };
 }
 
 function peersSettings({ peers, env }: QuickFlags): unknown {
@@ -192,6 +197,12 @@ function line(error: ConfigError, flags: QuickFlags): string {
   return `${sourceOf(error.path, flags)}: ${withHint(error.message, hint)}`;
 }
 
+function sourceOfRedis(path: string, flags: QuickFlags): string {
+  if (path === 'redis/keyPrefix') return '--key-prefix';
+  if (flags.redisCluster !== undefined) return '--redis-cluster';
+  return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
+}
+
 function sourceOfPeers(path: string): string {
   if (path === 'peers/secret/1') return 'SLUICE_SECOND_PEER_SECRET';
   return path.startsWith('peers/secret') ? 'SLUICE_PEER_SECRET' : '--peers';
@@ -206,8 +217,7 @@ function sourceOf(path: string, flags: QuickFlags): string {
     case 'rateLimitService':
       return path.endsWith('/listen') ? '--rls-listen' : '--envoy-config';
     case 'redis':
-      if (flags.redisCluster !== undefined) return '--redis-cluster';
-      return flags.redis === undefined ? 'SLUICE_REDIS_URL' : '--redis';
+      return sourceOfRedis(path, flags);
     case 'peers':
       return sourceOfPeers(path);
     case 'admin':

@@ -135,6 +135,22 @@ test('--redis-cluster lists nodes, overrides the environment, and excludes --red
   }
 });
 
+test('--key-prefix applies to each way of naming Redis, and is never ignored', () => {
+  const url = 'redis://10.0.0.1';
+  const flags = { ...DROP_IN, keyPrefix: 'shop' };
+  assert.equal(configOf({ ...flags, redis: url }).redis?.keyPrefix, 'shop');
+  assert.equal(configOf({ ...flags, redisCluster: url }).redis?.keyPrefix, 'shop');
+  assert.equal(configOf(flags, { SLUICE_REDIS_URL: url }).redis?.keyPrefix, 'shop');
+  assert.equal(configOf({ ...DROP_IN, redis: url }).redis?.keyPrefix, 'sluice');
+
+  assert.deepEqual(errorsOf(flags), [
+    '--key-prefix: requires Redis (add --redis or --redis-cluster)',
+  ]);
+  for (const keyPrefix of ['', 'a{b}']) {
+    assert.match(errorsOf({ ...flags, redis: url, keyPrefix }).join('\n'), /^--key-prefix: /);
+  }
+});
+
 test('the environment can set Redis and the admin token, and flags override it', () => {
   const env = { SLUICE_REDIS_URL: 'redis://10.0.0.1', SLUICE_ADMIN_TOKEN: 'a-token-long-enough' };
   const config = configOf({ ...DROP_IN, admin: '0.0.0.0:9088' }, env);

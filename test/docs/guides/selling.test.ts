@@ -231,7 +231,7 @@ it('the monthly quota resets on the day of its calendar, also when clocks change
   await using server = await startUpstream(respondWithStatus);
   const config = configOf(readFinalFile(GUIDE), {
     // Redis has a clock of its own.
-    'redis: { url: "redis://127.0.0.1:6379" }': '',
+    'redis: { url: "redis://127.0.0.1:6379", keyPrefix: my-api }': '',
     'http://127.0.0.1:3000': server.url,
     'rate: 1000/1mo': 'rate: 2/1mo',
     'timeZone: UTC, firstDay: 1': 'timeZone: Europe/Berlin, firstDay: 15',

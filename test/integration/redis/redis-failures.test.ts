@@ -30,9 +30,10 @@ interface LogLine {
 }
 
 /** The log messages about Redis so far. */
+/** Returns the lines about failures and recoveries of Redis. */
 function redisLogs(gateway: RunningApp): readonly LogLine[] {
-  return (logLines(gateway) as unknown as readonly LogLine[]).filter(({ msg }) =>
-    msg.startsWith('redis'),
+  return (logLines(gateway) as unknown as readonly LogLine[]).filter(
+    ({ msg }) => msg.startsWith('redis') && msg !== 'redis: first connection',
   );
 }
 

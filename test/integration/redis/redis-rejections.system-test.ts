@@ -378,6 +378,7 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
           .stdout()
           .split('\n')
           .filter((line) => line.startsWith('{') && line.includes('redis'))
+          .filter((line) => !line.includes('redis: first connection'))
           .map((line) => JSON.parse(line) as { msg: string; reason?: string });
       await eventually('the message is logged', async () => {
         await request({ port: gateway.port });
