@@ -244,6 +244,11 @@ export interface DeniedKey {
    * only denials that get a line in the log pay for the explanation.
    */
   readonly explain?: () => DenialReason;
+  /**
+   * Returns the name that the dashboard shows for the key, if it has one. Only limits with
+   * `showKey` have this function. Like `explain`, it runs only for denials that get a line.
+   */
+  readonly name?: () => string | undefined;
 }
 
 /** Why a limit has denied a request. */

@@ -1,9 +1,12 @@
 /** Step 7 of a request, "decide", turns the evaluation into HTTP: a status, headers and a body. */
+
 import assert from 'node:assert/strict';
 import type { HeaderStyle } from '../../config/config.ts';
 import type { DeniedKey } from '../../core/telemetry.ts';
 import type { CallerRefusal } from '../../customers/callers.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
+import type { KeyReader } from '../../request/keys/key.ts';
+import { readableName } from '../../request/keys/key-names.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
 import { denies, exceedsCapacity, isCounted, throttles } from '../applied-limit.ts';
 import type { Refusal } from '../demands/demands.ts';
@@ -99,8 +102,9 @@ export function responseToRefusal(refusal: Refusal): RequestDecision {
   }
 
   const { key } = refusal;
-  const keys =
+  const unnamed =
     key === undefined ? [] : [{ limit: limit.name, plain: key, hashed: limit.key.idOf(key) }];
+  const keys = limit.key.hasShowKey ? unnamed.map((each) => withName(each, limit.key)) : unnamed;
   if (refusal.kind === 'deny') return { ...requestRefused(limit.name), denied, keys };
   if (refusal.kind === 'blocked-key') {
     const end = limit.plans.endOfBlock(refusal.key);
@@ -203,8 +207,18 @@ function deniedKeysOf({ limits }: Evaluation): DeniedKey[] {
       const { limit, plan, key, keyId } = applied.demand;
       const { rates, isBanned = false, isPaused = false } = applied;
       const explain = () => reasonOfDenial({ plans: limit.plans, plan, rates, isBanned, isPaused });
-      keys.push({ limit: limit.name, plain: key, hashed: keyId, explain });
+      const denied = { limit: limit.name, plain: key, hashed: keyId, explain };
+      keys.push(limit.key.hasShowKey ? withName(denied, limit.key) : denied);
     }
   }
   return keys;
+}
+
+/** Lets the access log show the name of a key. */
+function withName(key: DeniedKey, reader: KeyReader): DeniedKey {
+  const name = (): string | undefined => {
+    const escaped = reader.nameOf(key.plain);
+    return escaped === undefined ? undefined : readableName(escaped);
+  };
+  return { ...key, name };
 }

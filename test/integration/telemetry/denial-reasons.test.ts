@@ -24,6 +24,7 @@ const API = { key: 'header:x-api-key', rate: '1/1h', plans: { paid: { rate: '2/1
 const ACME = { label: 'acme', team: 'acme-team', plan: 'paid' };
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-denial-reasons-'));
+const LOG = join(folder, 'sluice.log');
 after(() => rmSync(folder, { recursive: true, force: true }));
 
 function start(limits: object, settings: object = {}): Promise<RunningApp> {
@@ -60,6 +61,21 @@ async function send(app: RunningApp, count: number, headers: object = {}): Promi
 function reasonIn(line: Line): Line {
   const names = ['customer', 'plan', 'rate', 'decidedBy'];
   return Object.fromEntries(Object.entries(line).filter(([name]) => names.includes(name)));
+}
+
+/** Saves the log, and runs the runbook's search for acme in the minute of `time`. */
+function searchLog(app: RunningApp, time: unknown): string {
+  // A log that also has standard error contains lines that are not JSON.
+  writeFileSync(LOG, `sluice 0.1.0 listening\n${app.stdout()}`);
+
+  const command = readRecipe(
+    'Customers report 429s',
+    'docs/guides/respond-to-an-incident.md',
+    'sh',
+  );
+  const minute = String(time).slice(0, 'YYYY-MM-DDThh:mm'.length);
+  const script = command.replace(/\d{4}-\d\d-\d\dT10:03/, minute);
+  return execFileSync('sh', ['-c', script], { cwd: folder, encoding: 'utf8' });
 }
 
 describe('the line of a denial', () => {
@@ -199,30 +215,73 @@ describe('the line of a denial', () => {
     await register(app, { ...ACME, label: 'Acme production' });
     await register(app, { label: 'initech' }, 'other-key');
     await send(app, 2, { 'x-api-key': 'other-key' });
-    const time = String((await send(app, 3))['time']);
-    const log = join(folder, 'sluice.log');
-    // A log that also has standard error contains lines that are not JSON.
-    writeFileSync(log, `sluice 0.1.0 listening\n${app.stdout()}`);
+    const { time, keys } = await send(app, 3);
 
-    const runbook = 'docs/guides/respond-to-an-incident.md';
-    const command = readRecipe('Customers report 429s', runbook, 'sh');
-    const runFor = (minute: string): string => {
-      const script = command.replace(/\d{4}-\d\d-\d\dT10:03/, minute);
-      return execFileSync('sh', ['-c', script], { cwd: folder, encoding: 'utf8' });
-    };
-    assert.deepEqual(JSON.parse(runFor(time.slice(0, 'YYYY-MM-DDThh:mm'.length))), {
+    assert.deepEqual(JSON.parse(searchLog(app, time)), {
       time,
       customer: 'Acme production',
+      names: null,
+      keys,
       status: 429,
       limits: ['api'],
       plan: 'paid',
       rate: '2/1h',
       decidedBy: null,
     });
-    assert.equal(runFor('2001-01-01T10:03'), '');
+    assert.equal(searchLog(app, '2001-01-01T10:03'), '');
 
-    const { code, stdout } = await runSluice(['replay', '--limit', '1/1h', log]);
+    const { code, stdout } = await runSluice(['replay', '--limit', '1/1h', LOG]);
     assert.equal(code, 0);
     assert.match(stdout, /\b5 requests/);
+  });
+});
+
+describe('the name of a denied client', () => {
+  const TENANT = { key: 'header:x-tenant', showKey: 'header:x-tenant', rate: '1/1h' };
+  const WITHOUT_CUSTOMERS = { customers: undefined };
+  const BOB = { 'x-tenant': 'bob', 'user-agent': 'curl' };
+
+  it('is logged beside the key, only for the limits with showKey that deny', async () => {
+    await using app = await start({
+      tenant: { ...TENANT, key: ['header:x-tenant', 'header:x-api-key'] },
+      generous: { ...TENANT, rate: '9/1h' },
+      agent: { key: 'header:user-agent', rate: '1/1h' },
+    });
+    assert.doesNotMatch(JSON.stringify(await send(app, 1, BOB)), /bob/);
+
+    const line = await send(app, 1, BOB);
+    assert.deepEqual(line['limits'], ['tenant', 'agent']);
+    assert.match(JSON.stringify(line['names']), /^{"tenant":"bob,sha256=[\w-]+"}$/);
+    assert.match(JSON.stringify(line['keys']), /^{"tenant":"sha256=[\w-]+,sha256=/);
+    assert.match(readableLine(JSON.stringify(line)), /bob/);
+  });
+
+  it('is logged if an override blocks the key', async () => {
+    await using app = await start({
+      tenant: { ...TENANT, overrides: [{ key: 'bob', deny: true }] },
+    });
+    assert.deepEqual((await send(app, 1, BOB))['names'], { tenant: 'bob' });
+  });
+
+  it('is not logged with log.keys: none', async () => {
+    await using app = await start({ tenant: TENANT }, { log: { keys: 'none' } });
+    const line = await send(app, 2, BOB);
+    assert.equal(line['status'], 429);
+    assert.doesNotMatch(JSON.stringify(line), /bob/);
+  });
+
+  it('is cut if it is long', async () => {
+    await using app = await start({ tenant: TENANT });
+    const line = await send(app, 2, { 'x-tenant': 'a'.repeat(2_000) });
+    assert.deepEqual(line['names'], { tenant: `${'a'.repeat(117)}...` });
+  });
+
+  it('is found by the command in the runbook, without customers', async () => {
+    requireServer('jq');
+    await using app = await start({ tenant: TENANT }, WITHOUT_CUSTOMERS);
+    const name = 'The "ACME" Corp, Inc.';
+    await send(app, 2, BOB);
+    const { time } = await send(app, 2, { 'x-tenant': name });
+    assert.deepEqual(JSON.parse(searchLog(app, time)).names, { tenant: name });
   });
 });
