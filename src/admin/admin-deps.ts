@@ -113,6 +113,10 @@ export interface TimedReload extends ReloadReport {
 /** The deployment of Redis that an instance uses. */
 export interface StoreReport {
   readonly kind: 'single' | 'cluster' | 'sentinel';
+  /** The prefix that is in use. A reload does not change it. */
+  readonly keyPrefix: string;
+  /** The node that stores records and usage, if it is known. */
+  readonly recordsNode?: string;
   /** Number of live instances that use it, including this one. */
   readonly instances: number;
 }

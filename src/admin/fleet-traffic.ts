@@ -112,12 +112,16 @@ export class FleetTraffic {
 
   #byInstance(): Report['byInstance'] {
     const requestsOf = ({ perSecond }: InstanceTraffic) => sum(Object.values(perSecond));
-    const busiestFirst = this.#included.toSorted((a, b) => requestsOf(b) - requestsOf(a));
-    const listed = busiestFirst.slice(0, MAX_LISTED_INSTANCES).sort(byName);
-    return listed.map(({ id, name, perSecond, bySharing }) => {
+    // An overloaded instance may serve the fewest requests, but the dashboard must name it.
+    const overloadOf = ({ eventLoop }: InstanceTraffic) => Number(eventLoop?.overloaded === true);
+    const ranked = this.#included.toSorted(
+      (a, b) => overloadOf(b) - overloadOf(a) || requestsOf(b) - requestsOf(a),
+    );
+    const listed = ranked.slice(0, MAX_LISTED_INSTANCES).sort(byName);
+    return listed.map(({ id, name, perSecond, bySharing, eventLoop }) => {
       const redis = bySharing.find(({ sharing }) => sharing === 'redis');
       const redisLatency = redis && quantiles(undefined, redis);
-      return { id, name, perSecond, ...definedFields({ redisLatency }) };
+      return { id, name, perSecond, ...definedFields({ redisLatency, eventLoop }) };
     });
   }
 

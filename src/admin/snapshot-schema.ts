@@ -212,6 +212,12 @@ export const Snapshot = Type.Object(
           Type.Literal('cluster'),
           Type.Literal('sentinel'),
         ]),
+        keyPrefix: Type.String({ description: 'The `redis.keyPrefix` that is in use.' }),
+        recordsNode: Type.Optional(
+          Type.String({
+            description: 'The one of `nodes` that stores customers, blocks and usage, if known.',
+          }),
+        ),
         circuit: Type.Union([
           Type.Literal('closed'),
           Type.Literal('open'),

@@ -14,6 +14,15 @@ const Identity = {
 };
 const InstanceDecisions = Type.Object({ ...Identity, ...Decisions });
 const Requests = Type.Object({ successful: PerSecond, throttled: PerSecond, failed: PerSecond });
+const EventLoop = Type.Object(
+  {
+    lag: Type.Object(Quantiles.properties, { description: 'Seconds by which timers were late.' }),
+    overloaded: Type.Boolean({
+      description: 'Whether lags above 20 ms add up to 15 seconds. One pause is not enough.',
+    }),
+  },
+  { description: 'Of the worst process, if the entry covers several. Left out if unknown.' },
+);
 const InstanceRequests = Type.Object({
   ...Identity,
   perSecond: Requests,
@@ -22,6 +31,7 @@ const InstanceRequests = Type.Object({
       description: 'Seconds that decisions of the strategy redis took, which may be several calls.',
     }),
   ),
+  eventLoop: Type.Optional(EventLoop),
 });
 
 /** The schema of the decisions of one sharing strategy. */
@@ -45,7 +55,7 @@ export const FleetTrafficSchema = Type.Object(
     ),
     perSecond: Requests,
     byInstance: Type.Array(InstanceRequests, {
-      description: 'The busiest instances, sorted by name.',
+      description: 'The overloaded and the busiest instances, sorted by name.',
     }),
     bySharing: Type.Array(SharingDecisions),
   },

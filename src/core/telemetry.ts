@@ -39,6 +39,14 @@ export type WaitOutcome = (typeof WAIT_OUTCOMES)[number];
  */
 export type CircuitState = 'closed' | 'open' | 'half_open';
 
+/** The event loop of a process in the last minute. */
+export interface EventLoopState {
+  /** The delay of timers, in seconds. */
+  readonly lag: { readonly p50: number; readonly p99: number };
+  /** Whether the process has lacked CPU time for a large part of that minute. */
+  readonly overloaded: boolean;
+}
+
 /** How a process sees a node of Redis: a single server, or the primary of a shard. */
 export interface StoreNodeState {
   /** The address of the node. With Sentinel, it is the name of the primary. */

@@ -241,9 +241,14 @@ export class App {
   #store(): StoreReport | undefined {
     const { redis } = this.#options.config;
     if (redis === undefined) return undefined;
+
+    const sharing = this.#dataPlane.limiter.sharing.redis;
+    const recordsNode = sharing?.recordsNode();
     return {
       kind: topologyOf(redis),
-      instances: this.#dataPlane.limiter.sharing.redis?.heartbeat.live ?? 1,
+      keyPrefix: redis.keyPrefix,
+      ...(recordsNode !== undefined && { recordsNode }),
+      instances: sharing?.heartbeat.live ?? 1,
     };
   }
 

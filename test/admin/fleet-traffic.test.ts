@@ -97,6 +97,18 @@ describe('the traffic of a fleet', () => {
     assert.equal(listed.name, ofLimit?.name);
   });
 
+  it('lists an overloaded instance although it is the least busy', async () => {
+    const eventLoop = { lag: { p50: 0.1, p99: 0.4 }, overloaded: true };
+    const starved = summary({ perSecond: { successful: 1, throttled: 0, failed: 0 }, eventLoop });
+    const { traffic } = await snapshotOf([...Array.from({ length: 39 }, () => summary()), starved]);
+
+    const known = traffic.byInstance.filter((each) => each.eventLoop !== undefined);
+    assert.deepEqual(
+      known.map((each) => [each.id, each.eventLoop]),
+      [['instance-39', eventLoop]],
+    );
+  });
+
   it('lists the instances of the busiest limit, although only other limits deny', async () => {
     const limits = manyLimits(300);
     const traffic = summary({

@@ -78,7 +78,7 @@ describe('a snapshot', () => {
   it('has the rates of the last minute, however often it is requested', async () => {
     await using instance = await watched({
       limits: () => [LIMIT],
-      store: () => ({ kind: 'single', instances: 3 }),
+      store: () => ({ kind: 'single', keyPrefix: 'shop', instances: 3 }),
       lastReload: () => ({ at: 0, result: 'success', changes: ['limit a: rate 1/1m → 2/1m'] }),
     });
     instance.clock.advance(120_000);

@@ -16,6 +16,8 @@ export interface BrowserPage extends AsyncDisposable {
 export interface PageOptions extends BrowserContextOptions {
   /** Whether the dashboard leaves out "Redis is slow", which a loaded machine can cause. */
   readonly ignoresSlowRedis?: boolean;
+  /** Whether the dashboard names overloaded instances, which a loaded machine can cause. */
+  readonly showsOverload?: boolean;
 }
 
 /**
@@ -33,6 +35,18 @@ const IGNORE_SLOW_REDIS = `{
   };
 }`;
 
+/** A script for the browser, which clears `overloaded` in each snapshot if there is real lag. */
+const IGNORE_OVERLOAD = `{
+  const { json } = Response.prototype;
+  Response.prototype.json = async function () {
+    const body = await json.call(this);
+    for (const { eventLoop } of body?.traffic?.byInstance ?? []) {
+      if (eventLoop?.lag.p99 >= 0.02) eventLoop.overloaded = false;
+    }
+    return body;
+  };
+}`;
+
 export async function startBrowser(): Promise<Browser> {
   // Chromium's sandbox does not support root.
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
@@ -45,7 +59,7 @@ export async function startBrowser(): Promise<Browser> {
 export async function openPage(
   browser: Browser,
   url: string,
-  { ignoresSlowRedis = false, ...options }: PageOptions = {},
+  { ignoresSlowRedis = false, showsOverload = false, ...options }: PageOptions = {},
 ): Promise<BrowserPage> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
@@ -71,6 +85,7 @@ export async function openPage(
       "(e) => reportViolation(e.violatedDirective + ' ' + e.blockedURI));",
   );
   if (ignoresSlowRedis) await page.addInitScript(IGNORE_SLOW_REDIS);
+  if (!showsOverload) await page.addInitScript(IGNORE_OVERLOAD);
   await page.goto(url);
   return { page, errors, [Symbol.asyncDispose]: () => context.close() };
 }

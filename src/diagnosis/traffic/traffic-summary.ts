@@ -12,6 +12,7 @@ import {
   text,
   where,
 } from '../../core/json-readers.ts';
+import type { EventLoopState } from '../../core/telemetry.ts';
 
 /** A summary lists at most this many limits, so that it stays at a few kilobytes. */
 export const MAX_LIMITS_IN_SUMMARY = 50;
@@ -57,6 +58,8 @@ export interface TrafficSummary {
   /** Whether `limits` has every limit with traffic. */
   readonly hasAllLimits: boolean;
   readonly bySharing: readonly SharingTraffic[];
+  /** If an instance does not report its event loop, the state is unknown. */
+  readonly eventLoop?: EventLoopState | undefined;
 }
 
 /** The traffic of an instance, with its identity. */
@@ -71,6 +74,10 @@ const readLimit = object<LimitTraffic>({
   name: text,
   allowedPerSecond: amount,
   deniedPerSecond: amount,
+});
+const readEventLoop = object<EventLoopState>({
+  lag: object({ p50: amount, p99: amount }),
+  overloaded: boolean,
 });
 const readSharing = where(
   object<SharingTraffic>({
@@ -92,6 +99,7 @@ export const readTraffic = lenient(
     limits: array(readLimit, MAX_LIMITS_IN_SUMMARY),
     hasAllLimits: boolean,
     bySharing: array(readSharing, MAX_STRATEGIES),
+    eventLoop: optional(readEventLoop),
   }),
 );
 

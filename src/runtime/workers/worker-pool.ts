@@ -135,6 +135,7 @@ export class WorkerPool {
       workerQueues: () => this.#reports.map((report) => report.metrics.queueLengths),
       workerWaits: () => this.#reports.flatMap((report) => report.metrics.openWaits),
       storeNodes: () => this.#reports.flatMap((report) => report.metrics.storeNodes),
+      workerEventLoops: () => this.#reports.map((report) => report.metrics.eventLoop),
       logLinesDropped: () =>
         options.logs.dropped() + this.#sum(({ logLinesDropped }) => logLinesDropped),
       untrustedProxies: () => this.untrustedProxies.length,

@@ -1,6 +1,7 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
 import type {
   CircuitState,
+  EventLoopState,
   LeaderStats,
   ReloadOrigin,
   StoreNodeState,
@@ -23,6 +24,8 @@ export interface Readings {
   countersHeld?(): number;
   /** The nodes of Redis. With workers, each node is listed once for each worker. */
   storeNodes?(): readonly StoreNodeState[];
+  /** The event loop of each worker, from its latest report. */
+  workerEventLoops?(): readonly EventLoopState[];
   /** Saves of files in the `data` directory that have failed. */
   failedSaves?(): number;
   /** Log lines lost because their reader was too slow. */

@@ -42,6 +42,7 @@ const TRAFFIC = {
   limits: [{ name: LIMIT.name, allowedPerSecond: 10.66, deniedPerSecond: 56.14 }],
   hasAllLimits: true,
   bySharing: [{ sharing: 'redis', perSecond: 1, bounds: [0.001, 0.002], counts: [0, 1, 0] }],
+  eventLoop: { lag: { p50: 0.001, p99: 0.003 }, overloaded: false },
 };
 
 interface RedisFleet {
@@ -60,7 +61,7 @@ function startRedisFleet({ registered, missing = () => [], sampledFrom }: RedisF
     return { ...addUpTops(found, missing(limit)), sampledFrom };
   };
   return startAdmin({
-    store: () => ({ kind: 'single', instances: registered }),
+    store: () => ({ kind: 'single', keyPrefix: 'shop', instances: registered }),
     fleetTop: { collect },
   });
 }
@@ -97,8 +98,11 @@ describe('the table of instances', () => {
     const { page, errors } = watched;
     await page.waitForSelector('#instance-sum tr');
 
-    assert.match(await textOf(page, '#instance-rows'), /^<b>c 67 84% 2\.0 ms a 67 .* b 66 /);
-    assert.equal(await textOf(page, '#instance-sum'), 'Together 200 84% 2.0 ms');
+    assert.match(
+      await textOf(page, '#instance-rows'),
+      /^<b>c 67 84% 2\.0 ms 3\.0 ms a 67 .* b 66 /,
+    );
+    assert.equal(await textOf(page, '#instance-sum'), 'Together 200 84% 2.0 ms –');
     assert.deepEqual(await accessibilityErrors(page), []);
 
     await openView(page, 'Overview');
@@ -168,10 +172,11 @@ describe('the table of instances', () => {
     });
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
-    const inState = (state: string): Promise<number> =>
+    const inState = (state: string | RegExp): Promise<number> =>
       page.locator('#peers td', { hasText: state }).count();
     assert.match(await textOf(page, '#status'), /No problems .*, 4 instances/);
     assert.equal(await inState('alive'), 3);
+    await eventually('each has a lag', async () => (await inState(/\d\s[µm]s/)) === 4);
     await eventually('there is a leader', async () => (await inState('partitions')) > 0);
     await last.gateway.kill9();
     // Its port refuses connections, which proves that the instance has stopped.

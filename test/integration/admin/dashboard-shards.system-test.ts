@@ -17,7 +17,7 @@ import { startRedisCluster } from '../../support/redis-cluster.ts';
 
 function configFor({ nodes }: RedisCluster) {
   return {
-    redis: { cluster: nodes.map(({ url }) => url), timeout: PATIENCE },
+    redis: { cluster: nodes.map(({ url }) => url), keyPrefix: 'shop', timeout: PATIENCE },
     routes: [{ respond: { body: 'ok' }, limits: ['per-key'] }],
     limits: { 'per-key': { key: 'header:x-key', rate: '1000/1m' } },
   };
@@ -103,12 +103,57 @@ describe('the shards on the dashboard', () => {
     });
   });
 
+  it('shows the key prefix, and says when the shard of customers and blocks is down', async () => {
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    const replies = await Promise.all(
+      cluster.nodes.map((node) => node.cli('EXISTS', 'shop:{fleet}:records').catch(String)),
+    );
+    const owner = cluster.nodes.find((_, i) => !String(replies[i]).includes('MOVED'));
+    const other = cluster.nodes.find((node) => node !== owner);
+    assert(owner && other);
+    await using app = await startApp(configFor(cluster));
+    await using opened = await openPage(browser, `${app.adminUrl}/#/fleet`);
+    const { page } = opened;
+    await shows(page, '#store', /Key prefix shop/);
+
+    await other.kill9();
+    await shows(page, '#problems', /1 of 3 Redis shards is unreachable/);
+    assert.doesNotMatch(await textOf(page, '#problems'), /customers/);
+
+    await owner.kill9();
+    await shows(page, '#problems', new RegExp(`${addressOf(owner)} stores customers, blocks`));
+  });
+
+  it('names an overload after an unreachable shard, and before a slow one', async (t) => {
+    const metrics = new Metrics({ version: '0.0.0' });
+    t.after(() => metrics.close());
+    await using admin = await startAdmin({
+      metrics,
+      store: () => ({ kind: 'cluster', keyPrefix: 'shop', instances: 3 }),
+    });
+    metrics.watch({
+      storeNodes: () => [
+        { node: 'a:1', state: 'up' },
+        { node: 'b:1', state: 'unreachable', cause: 'timeout' },
+      ],
+      workerEventLoops: () => [{ lag: { p50: 0.1, p99: 0.4 }, overloaded: true }],
+    });
+    for (let i = 0; i < 10; i++) metrics.storeRoundtrip(0.15, 1, 'a:1');
+
+    const url = `http://127.0.0.1:${admin.port}/#/fleet`;
+    await using opened = await openPage(browser, url, { showsOverload: true });
+    const { page } = opened;
+    await shows(page, '#problems', /is unreachable .* This instance is overloaded .* is slow/);
+    await shows(page, '#instance-rows', /400 ms, overloaded/);
+    assert.doesNotMatch(await textOf(page, '#healthy'), /instances/);
+  });
+
   it('warns of one slow shard, but not of a few slow calls', async (t) => {
     const metrics = new Metrics({ version: '0.0.0' });
     t.after(() => metrics.close());
     await using admin = await startAdmin({
       metrics,
-      store: () => ({ kind: 'cluster', instances: 1 }),
+      store: () => ({ kind: 'cluster', keyPrefix: 'shop', instances: 1 }),
     });
     const nodes = ['a:1', 'b:1', 'c:1'];
     metrics.watch({ storeNodes: () => nodes.map((node) => ({ node, state: 'up' })) });

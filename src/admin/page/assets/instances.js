@@ -1,5 +1,6 @@
 /** The instances that share Redis, with the traffic that each of them has reported. */
 import { byId, el, rebuild, setText, th } from './dom.js';
+import { lagText } from './event-loops.js';
 import { fleetNoun, trafficScope } from './fleet.js';
 import { amountsWithTotal, percent, plural, secondsText, sumOf } from './format.js';
 
@@ -10,6 +11,7 @@ import { amountsWithTotal, percent, plural, secondsText, sumOf } from './format.
  * @property {string} name
  * @property {Requests} perSecond
  * @property {{ readonly p99: number } | undefined} [redisLatency]
+ * @property {import('./event-loops.js').EventLoop} [eventLoop]
  */
 
 /** The table of instances for Redis alone. With peers, the table of `peers.js` lists them. */
@@ -19,6 +21,9 @@ export class Instances {
   /** @param {Snapshot} snapshot */
   show(snapshot) {
     const { store, peers, traffic } = snapshot;
+    // An instance that counts alone has no table, so a sentence shows its lag.
+    setText(byId('own-lag'), `Event loop lag p99: ${lagText(traffic.byInstance[0]?.eventLoop)}.`);
+
     this.#panel.hidden = store === undefined || peers.self !== undefined;
     if (this.#panel.hidden) return;
 
@@ -71,11 +76,11 @@ function totalOf({ successful, throttled, failed }) {
  * @param {boolean} isRedisUp if it is false, the latency is that of fallbacks, and is not shown
  * @param {string} [requests] its requests per second, as they are shown
  */
-function textsOf({ name, perSecond, redisLatency }, isRedisUp, requests = '') {
+function textsOf({ name, perSecond, redisLatency, eventLoop }, isRedisUp, requests = '') {
   const total = totalOf(perSecond);
   const throttled = total === 0 ? '–' : percent(perSecond.throttled / total);
   const p99 = isRedisUp && redisLatency ? secondsText(redisLatency.p99) : '–';
-  return [name, requests, throttled, p99];
+  return [name, requests, throttled, p99, lagText(eventLoop)];
 }
 
 /** @param {readonly string[]} texts */

@@ -1,5 +1,6 @@
 /** Peers and leaders. */
 import { byId, el, rebuild, setAddressText, setText, th } from './dom.js';
+import { lagText } from './event-loops.js';
 import { ago, count, plural } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -27,11 +28,18 @@ export class Peers {
     const discovery = peers.discovery === undefined ? '' : `discovery: ${peers.discovery}`;
     setText(this.#note, more + discovery);
     const rows = [
-      [self.address, 'this instance', ago(self.incarnation, at), leadsOf(snapshot, self.address)],
+      [
+        self.address,
+        'this instance',
+        ago(self.incarnation, at),
+        lagOf(snapshot, self.address),
+        leadsOf(snapshot, self.address),
+      ],
       ...shown.map((peer) => [
         peer.address,
         stateOf(peer),
         ago(peer.since, at),
+        lagOf(snapshot, peer.address),
         leadsOf(snapshot, peer.address),
       ]),
     ];
@@ -47,7 +55,15 @@ export class Peers {
           el(
             'thead',
             {},
-            el('tr', {}, th('Instance'), th('State'), th('Since'), th('Role', 'wide-only')),
+            el(
+              'tr',
+              {},
+              th('Instance'),
+              th('State'),
+              th('Since'),
+              th('Event loop lag p99'),
+              th('Role', 'wide-only'),
+            ),
           ),
           el('tbody', {}, ...lines),
         ),
@@ -70,6 +86,14 @@ function stateOf({ state, clockAheadMs = 0 }) {
 
   const direction = clockAheadMs > 0 ? 'ahead' : 'behind';
   return `${state}, clock ${direction} by ${(offsetMs / 1_000).toFixed(1)} s`;
+}
+
+/**
+ * @param {Snapshot} snapshot
+ * @param {string} address
+ */
+function lagOf({ traffic }, address) {
+  return lagText(traffic.byInstance.find(({ name }) => name === address)?.eventLoop);
 }
 
 /**

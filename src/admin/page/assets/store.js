@@ -56,6 +56,7 @@ export class Store {
         : []),
       ['Failed calls', `since the start: ${errorTexts.join(', ') || 'none'}`],
       ...(evictions > 0 ? [['Evicted', `${plural(evictions, 'counter')} since the start`]] : []),
+      ['Key prefix', store.keyPrefix],
       ['Shared by', `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, noun)}`],
     ];
     this.#shards.show(store);
