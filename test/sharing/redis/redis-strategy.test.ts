@@ -166,7 +166,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     assert.deepEqual(await eventually('it is connected', run), [4_200, 4_200, 1]);
   });
 
-  it('still names a read-only replica as the cause while it reconnects', async () => {
+  it('keeps naming a read-only replica as the cause of each failed call', async () => {
     await using replica = await startRedis({ args: ['--replicaof', '127.0.0.1 1'] });
     await using instance = await instanceOn(replica);
     const write = { name: 'write', source: "redis.call('SET', 'k', 1)", sha: '' };
@@ -178,8 +178,8 @@ describe('the redis strategy', { concurrency: false }, () => {
       ),
     );
 
-    // The rejection has closed the connection, so this call cannot reach the server.
-    await assert.rejects(run(), { code: 'SLUICE_STORE_CONNECTION', message: /read-only replica/ });
+    // The connection stays until a search has found a server that accepts writes.
+    await assert.rejects(run(), { code: 'SLUICE_STORE_REPLY', message: /read-only replica/ });
   });
 
   it('limits the number of checks that wait for Redis', async () => {
