@@ -28,16 +28,14 @@ test('an HTTP/1.1 connection is closed after the request in which it gets too ol
 });
 
 test('an HTTP/2 connection with a long stream is replaced, but not without limit', async (t) => {
-  let replacements = 0;
+  /** For each current connection, the function that handles its maximum age. */
+  const ages = new Set<() => void>();
   const clock = {
     ...stoppedClock().clock,
     every: (ms: number, fn: () => void) => {
       if (ms < 48_000) return systemClock.every(ms, fn);
-      const count = (): void => {
-        replacements++;
-        fn();
-      };
-      return systemClock.every(ms / 1_000, count);
+      ages.add(fn);
+      return { cancel: () => void ages.delete(fn) };
     },
   };
   const peers = new Map<string, string>();
@@ -64,8 +62,9 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
     streams.push(stream);
     stream.write(`stream ${i}`);
     await until(() => peers.has(`stream ${i}`), 'the message');
-    const before = replacements;
-    await until(() => replacements > before + 1, 'replacements');
+    const [reachAge = assert.fail()] = ages;
+    reachAge();
+    if (i === 0) await until(() => !ages.has(reachAge), 'the replacement');
   }
   assert.equal(new Set(peers.values()).size, 2);
   for (const [i, stream] of streams.entries()) stream.write(`again ${i}`);
