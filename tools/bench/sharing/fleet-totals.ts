@@ -15,16 +15,16 @@ export interface FleetTotals {
   readonly decisionsWithin: ReadonlyMap<number, number>;
 }
 
-/** Scrapes each instance once. */
+/** Scrapes each instance and each node of Redis once. */
 export async function readTotals(
   sharing: SharingName,
   instances: readonly PeerInstance[],
-  redis: Redis | undefined,
+  redisNodes: readonly Redis[],
 ): Promise<FleetTotals> {
   const scrapes = instances.map(async (each) => (await callAdmin(each, 'GET', '/metrics')).text());
-  const [info, ...pages] = await Promise.all([
-    redis?.cli('INFO', 'stats', 'commandstats'),
-    ...scrapes,
+  const [infos, pages] = await Promise.all([
+    Promise.all(redisNodes.map((node) => node.cli('INFO', 'stats', 'commandstats'))),
+    Promise.all(scrapes),
   ]);
   const metrics = pages.join('\n');
 
@@ -36,7 +36,8 @@ export async function readTotals(
   assert(decisionsWithin.size > 0, `the metrics have no latency of ${sharing}`);
   const fallbacks = sumOf(metrics, '^sluice_fallback_decisions_total{.*} ');
 
-  if (info !== undefined) {
+  if (infos.length > 0) {
+    const info = infos.join('\n');
     const messages = 2 * sumOf(info, '^cmdstat_eval(?:sha)?:calls=');
     const bytes = sumOf(info, '^total_net_(?:in|out)put_bytes:');
     return { messages, bytes, fallbacks, decisionsWithin };

@@ -11,7 +11,7 @@ import { quantile } from '../../../src/core/quantiles.ts';
 import { usesPeers } from '../../../src/core/sharings.ts';
 import { startPeerFleet } from '../../../test/integration/peers/peers-fleet.ts';
 import { startEtcd } from '../../../test/support/etcd.ts';
-import { startRedis } from '../../../test/support/redis.ts';
+import { startRedisCluster } from '../../../test/support/redis-cluster.ts';
 import { buildBundles } from '../../build.ts';
 import type { JudgedRequest } from '../../lab/accuracy.ts';
 import { accuracyOf, isAllowed } from '../../lab/accuracy.ts';
@@ -33,6 +33,8 @@ const WARM_UP = { rate: '5/1s', clients: 200, connections: 2 };
 /** After the warm-up, V8 finishes compiling and the counters expire. */
 const REST_MS = 3_000;
 const IDLE_MS = 4_000;
+/** Replicas delay no reply, and would only compete for the CPU. The timeout is Redis' default. */
+const CLUSTER = { primaries: 3, replicas: 0, nodeTimeoutMs: 15_000 };
 
 interface Fleet {
   readonly pools: readonly Pool[];
@@ -64,7 +66,8 @@ async function measureFleet(sharing: Sharing, seed: number): Promise<SharingSamp
     { name: 'warm-up', settings: { rate: WARM_UP.rate } },
     ...SCENARIO_NAMES.map((name) => ({ name, settings: workloadOf(name).settings })),
   ];
-  await using redis = sharing === 'redis' ? await startRedis() : undefined;
+  await using cluster = sharing === 'redis' ? await startRedisCluster(CLUSTER) : undefined;
+  const redisNodes = cluster?.nodes ?? [];
   await using etcd = sharing === 'leader' ? await startEtcd() : undefined;
   await using started = await startPeerFleet({
     // `more` replaces the limits, the routes and the upstream of the tests.
@@ -86,17 +89,17 @@ async function measureFleet(sharing: Sharing, seed: number): Promise<SharingSamp
           { ...settings, key: 'header:x-api-key', sharing },
         ]),
       ),
-      ...(redis && { redis: { url: redis.url }, peers: undefined }),
+      ...(cluster && { redis: { cluster: redisNodes.map(({ url }) => url) }, peers: undefined }),
       ...(etcd && { etcd: { endpoints: [etcd.endpoint] } }),
     },
   });
   if (usesPeers(sharing)) await started.together();
 
   const gateways = started.instances.map(({ gateway }) => gateway);
-  const processes = [...gateways, redis, etcd].filter((each) => each !== undefined);
+  const processes = [...gateways, ...redisNodes, etcd].filter((each) => each !== undefined);
   const fleet: Fleet = {
     pools: gateways.map(({ url }) => new Pool(url)),
-    totals: () => readTotals(sharing, started.instances, redis),
+    totals: () => readTotals(sharing, started.instances, redisNodes),
     cpu: () => processes.reduce((sum, { pid }) => sum + cpuMicroseconds(pid), 0),
   };
   await warmUp(fleet);
