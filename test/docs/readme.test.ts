@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { filesWithSharings } from '../../tools/bench/sharing/published-sharings.ts';
+import { SHARINGS } from '../../tools/bench/sharing/sharing-results.ts';
 import { readPage } from './markdown.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
@@ -21,14 +22,33 @@ it('each number in a claim of the README is on the page that the claim links to'
   }
 });
 
-it('the table of the README shows the excess of the simulated flood that it links to', () => {
-  const excessIn = (path: string, row: RegExp) =>
-    new Map(Array.from(readPage(path).text.matchAll(row), ([, name, excess]) => [name, excess]));
-  const shown = excessIn('README.md', /^\| `([a-z-]+)` \|[^|]+\| (\d+)% \|/gm);
-  const simulated = excessIn('docs/concepts/sharing.md', /^([a-z-]+) .* % +(\d+) % /gm);
+/** Returns the cells of each row of a page's tables, by the first cell of the row. */
+function rowsOf(path: string): Map<string, string[]> {
+  const lines = readPage(path).text.match(/^\|.*\|$/gm) ?? [];
+  const rows = lines.map((line) => line.split('|').map((cell) => cell.trim()));
+  return new Map(rows.map(([, first = '', ...rest]) => [first, rest.slice(0, -1)]));
+}
 
-  assert.equal(shown.size, 5);
-  assert.deepEqual(shown, simulated);
+it('the table of the README shows the measurements, and the rounded simulation', () => {
+  const shown = rowsOf('README.md');
+  const measured = rowsOf('tools/bench/README.md');
+  const lab = readPage('docs/concepts/sharing.md').text.matchAll(/^([a-z-]+) .* % +(\d+) % /gm);
+  const simulated = new Map(Array.from(lab, ([, name, excess]) => [name, Number(excess)]));
+
+  for (const [column, sharing] of SHARINGS.entries()) {
+    const medianOf = (row: string) => measured.get(row)?.[column]?.replace(/ \(.*/, '');
+    const excess = measured.get('`flood`: excess, %')?.[column] ?? '';
+    const rangeOfExcess = /\((.*)\)/.exec(excess)?.[1] ?? excess;
+    const rounded = Number(simulated.get(sharing)?.toPrecision(1));
+
+    assert.deepEqual(shown.get(`\`${sharing}\``)?.slice(1), [
+      medianOf('`many`: median latency, ms'),
+      medianOf('`many`: p99 latency, ms'),
+      medianOf('`many`: messages/s'),
+      `${rangeOfExcess}%`,
+      rounded === 0 ? '0%' : `about ${rounded}%`,
+    ]);
+  }
 });
 
 it('the tables of sharing strategies show the stored measurements', () => {
