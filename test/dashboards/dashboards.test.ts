@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { SHARING_NAMES } from '../../src/core/sharings.ts';
+import { build } from '../../tools/dashboards/board.ts';
 import { BOARDS, dashboardFiles } from '../../tools/dashboards/files.ts';
+import { tradeOffs } from '../../tools/dashboards/trade-offs.ts';
 
 interface Target {
   readonly expr: string;
@@ -35,6 +37,9 @@ interface Panel {
   };
   readonly options?: { readonly graphMode?: string };
   readonly targets?: readonly Target[];
+  readonly collapsed?: boolean;
+  /** The panels of a collapsed row. */
+  readonly panels?: readonly Panel[];
 }
 interface Variable {
   readonly name: string;
@@ -62,7 +67,8 @@ describe('the Grafana dashboards', () => {
 
   for (const { text } of files) {
     const board = JSON.parse(text) as Dashboard;
-    const panels = board.panels.filter(({ type }) => type !== 'row');
+    const rowsAndPanels = board.panels.flatMap((panel) => [panel, ...(panel.panels ?? [])]);
+    const panels = rowsAndPanels.filter(({ type }) => type !== 'row');
 
     it(`${board.uid}: has variables for data source, cluster, namespace, job and instance`, () => {
       assert.deepEqual(
@@ -131,7 +137,7 @@ describe('the Grafana dashboards', () => {
 
     it(`${board.uid}: panels do not overlap`, () => {
       const occupied = new Set<string>();
-      for (const { title, gridPos } of board.panels) {
+      for (const { title, gridPos } of rowsAndPanels) {
         assert.ok(gridPos.x + gridPos.w <= 24, title);
         for (let x = gridPos.x; x < gridPos.x + gridPos.w; x++) {
           for (let y = gridPos.y; y < gridPos.y + gridPos.h; y++) {
@@ -142,6 +148,20 @@ describe('the Grafana dashboards', () => {
       }
     });
   }
+
+  it('collapse the trade-offs that are empty with Redis alone, and no others', () => {
+    const { panels } = JSON.parse(JSON.stringify(build(tradeOffs))) as Dashboard;
+    const needsPeers = ({ targets = [] }: Panel): boolean =>
+      targets.some(({ expr }) => /sluice_peer_/.test(expr) && !/sluice_store_/.test(expr));
+    const hidden = panels.filter(({ collapsed }) => collapsed).flatMap((row) => row.panels ?? []);
+
+    assert.deepEqual(
+      panels.filter(needsPeers).map(({ title }) => title),
+      [],
+    );
+    assert.ok(hidden.length > 0);
+    for (const panel of hidden) assert.ok(needsPeers(panel), panel.title);
+  });
 
   const expressions = BOARDS.flatMap(({ rows }) => rows)
     .flatMap(({ panels }) => panels)

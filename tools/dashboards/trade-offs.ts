@@ -60,7 +60,7 @@ export const tradeOffs: Board = {
           title: 'Decided without the shared count',
           description:
             'Fraction of decisions by onFailure, because Redis or a leader was unreachable. ' +
-            'local never has a shared count. mesh and gossip have a late one: see the next row.',
+            'local never has a shared count. mesh and gossip have a late one: see the row Peers.',
           unit: 'percentunit',
           min: 0,
           queries: [
@@ -70,7 +70,8 @@ export const tradeOffs: Board = {
       ],
     },
     {
-      title: 'Speed or accuracy: mesh and gossip are fast because they decide with late counts',
+      title: 'Slowest decisions and total traffic',
+      comparisonsPerLine: 2,
       panels: [
         {
           kind: 'comparison',
@@ -82,8 +83,25 @@ export const tradeOffs: Board = {
         },
         {
           kind: 'comparison',
+          title: 'Messages per second',
+          description: 'Messages of all instances together, between peers or to and from Redis.',
+          unit: 'short',
+          min: 0,
+          queries: [{ expr: inUse(MESSAGES), legend: BY_STRATEGY }],
+        },
+      ],
+    },
+    {
+      title: 'Peers: late counts and traffic (empty with Redis alone)',
+      comparisonsPerLine: 2,
+      isCollapsed: true,
+      panels: [
+        {
+          kind: 'comparison',
           title: 'Age of counts from peers, 99th percentile',
-          description: 'Measured on arrival. Until then, an instance decides without them.',
+          description:
+            'mesh and gossip are fast because an instance decides without the counts that are ' +
+            'still on their way. Measured on arrival.',
           unit: 's',
           min: 0,
           queries: [{ expr: inUse(quantile(0.99, STALENESS, 'sharing')), legend: BY_STRATEGY }],
@@ -97,19 +115,6 @@ export const tradeOffs: Board = {
           unit: 'short',
           min: 0,
           queries: [{ expr: `${DECISIONS} * (${MEAN_STALENESS} > 0)`, legend: BY_STRATEGY }],
-        },
-      ],
-    },
-    {
-      title: 'Traffic',
-      panels: [
-        {
-          kind: 'comparison',
-          title: 'Messages per second',
-          description: 'Messages of all instances together, between peers or to and from Redis.',
-          unit: 'short',
-          min: 0,
-          queries: [{ expr: inUse(MESSAGES), legend: BY_STRATEGY }],
         },
         {
           kind: 'comparison',

@@ -15,7 +15,7 @@ import { BOARDS } from '../dashboards/files.ts';
 import { startGrafanaImage } from './grafana.ts';
 import { readOptions } from './options.ts';
 import { checkPanels } from './panels.ts';
-import { brokenPanels } from './rendered-panels.ts';
+import { brokenPanels, expandRows } from './rendered-panels.ts';
 import { SERVERS, startStack } from './stack.ts';
 import { Traffic } from './traffic.ts';
 
@@ -61,6 +61,7 @@ async function checkBoards(prometheus: Prometheus): Promise<boolean> {
 async function openBoard(browser: Browser, grafanaUrl: string, board: Board): Promise<string[]> {
   await using page = await browser.newPage({ viewport: VIEWPORT, locale: 'en-US' });
   await page.goto(`${grafanaUrl}/d/${board.uid}?from=now-5m&to=now`);
+  await expandRows(page, board);
 
   const broken = await brokenPanels(page, board, DRAWN_WITHIN_MS);
   await page.screenshot({ path: `${SCREENSHOTS}/${board.uid}.png` });

@@ -7,11 +7,19 @@ import type { Page } from 'playwright-core';
 import type { Board, Panel } from '../dashboards/board.ts';
 
 const PANEL = '[data-viz-panel-key]';
+const ROW_ID = 'data-testid dashboard-row-title';
 const HEADER_ID = 'data-testid Panel header';
 const ERROR_ID = 'data-testid Panel status error';
 /** Replaces the graph of a panel, for example with "No data". */
 const MESSAGE_ID = 'data-testid Panel data error message';
 const POLL_EVERY_MS = 500;
+
+/** Opens the collapsed rows of the board, because their panels are not on the page before. */
+export async function expandRows(page: Page, board: Board): Promise<void> {
+  for (const { title, isCollapsed } of board.rows) {
+    if (isCollapsed === true) await page.getByTestId(`${ROW_ID}-${title}`).click();
+  }
+}
 
 /**
  * Waits until all panels of the board are drawn without an error. Returns one line for each panel

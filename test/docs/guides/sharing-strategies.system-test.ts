@@ -26,12 +26,15 @@ const STRATEGIES = [...COPIES, 'redis'];
 interface Panel {
   readonly title: string;
   readonly targets?: readonly { readonly expr: string }[];
+  /** The panels of a collapsed row. */
+  readonly panels?: readonly Panel[];
 }
 
 /** Returns the queries of the dashboard, with the values that Grafana gives its variables. */
 function readPanelQueries(): { title: string; query: string }[] {
   const { panels }: { panels: Panel[] } = JSON.parse(readFileSync(join(ROOT, DASHBOARD), 'utf8'));
-  return panels.flatMap(({ title, targets = [] }) =>
+  const allPanels = panels.flatMap((panel) => [panel, ...(panel.panels ?? [])]);
+  return allPanels.flatMap(({ title, targets = [] }) =>
     targets.map(({ expr }) => ({
       title,
       query: expr.replaceAll('$__rate_interval', '5s').replaceAll(/\$\w+/g, '.*'),
