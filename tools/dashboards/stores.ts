@@ -39,16 +39,6 @@ export const stores: Board = {
         },
         {
           kind: 'graph',
-          title: 'Unreachable nodes',
-          description: 'Instances that cannot use a shard or a single server, by its address.',
-          unit: 'short',
-          min: 0,
-          queries: [
-            { expr: `sum by (node) (1 - sluice_store_node_up{${CHOSEN}})`, legend: '{{node}}' },
-          ],
-        },
-        {
-          kind: 'graph',
           title: 'Call duration by node',
           description: 'Average round trip to each shard.',
           unit: 's',
@@ -70,8 +60,20 @@ export const stores: Board = {
         },
         {
           kind: 'graph',
+          title: 'Instances that cannot reach a node',
+          description:
+            'By the address of the shard or single server. ' +
+            'The line of a primary ends when a replica has taken over.',
+          unit: 'short',
+          min: 0,
+          queries: [
+            { expr: `sum by (node) (1 - sluice_store_node_up{${CHOSEN}})`, legend: '{{node}}' },
+          ],
+        },
+        {
+          kind: 'graph',
           title: 'Open circuit breakers',
-          description: 'Instances that have stopped calling Redis, or are probing it.',
+          description: 'Instances that have stopped calling at least one node, or are probing it.',
           unit: 'short',
           min: 0,
           queries: [
