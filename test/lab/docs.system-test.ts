@@ -1,4 +1,4 @@
-/** The tables and the images in docs/ are the output of the lab. */
+/** The table and the images in docs/ are the output of the lab. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -28,7 +28,7 @@ async function answerTo(args: readonly string[]) {
 describe('the overview of the lab', () => {
   for (const [args, verdict] of [
     [['--instances', '1'], /^Choose local/],
-    [['--instances', '1000'], /^Choose redis/],
+    [['--instances', '1000'], /^Choose redis.* 10,000 instances \(extrapolated from .* 1,000\)/],
     [['--instances', '1000', '--scenario', 'flood'], /^Choose redis/],
     [['--instances', '20000'], /^Above 10,000 instances, .*forward auth/],
   ] as const) {

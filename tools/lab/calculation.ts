@@ -8,6 +8,8 @@ import { showWhole } from '../../src/replay/numbers.ts';
 export const MAX_SIMULATED_INSTANCES = 500;
 /** The default of `peers.fanout`. */
 const GOSSIP_FANOUT = 3;
+/** The largest fleet that has run against a real Redis, in `npm run bench:fleet`. */
+const MAX_TESTED_WITH_REDIS = 1_000;
 const PAGE = 'docs/concepts/fleet-sizes.md';
 
 /** Whether the lab can simulate a fleet of this size. One instance has nothing to share. */
@@ -24,6 +26,13 @@ export function isOutgrown(fleet: { sharing: SharingName; instances: number }): 
 export function showMaxInstances(sharing: SharingName): string {
   const size = FLEET_SIZES[sharing];
   return size === undefined ? 'any' : showWhole(size.maxInstances);
+}
+
+/** Says how far a strategy grows, and whether that size is extrapolated. */
+export function describeGrowth(sharing: SharingName): string {
+  const growth = `grows to ${showMaxInstances(sharing)} instances`;
+  if (sharing !== 'redis') return growth;
+  return `${growth} (extrapolated from a test with ${showWhole(MAX_TESTED_WITH_REDIS)})`;
 }
 
 /**
@@ -49,8 +58,10 @@ export function verdictBySize(instances: number): string {
 
   const { redis } = FLEET_SIZES;
   assert(redis !== undefined);
+  if (instances <= redis.maxInstances) {
+    return `Choose redis: exact, and ${describeGrowth('redis')}. See ${PAGE}.`;
+  }
+
   const size = `${showWhole(redis.maxInstances)} instances`;
-  if (instances <= redis.maxInstances)
-    return `Choose redis: exact, and grows to ${size} (${PAGE}).`;
   return `Above ${size}, ${redis.nextStep}, and choose redis for those (${PAGE}).`;
 }
