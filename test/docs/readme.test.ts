@@ -13,6 +13,7 @@ it('each number in a claim of the README is on the page that the claim links to'
   assert.ok(claims.length > 0);
 
   for (const claim of claims) {
+    assert.equal(claim.links.length, 1, claim.text);
     const pages = claim.links.map(({ target }) => readPage(target.replace(/#.*/, '')));
     const published = new Set(pages.flatMap(({ text }) => text.match(NUMBER) ?? []));
     const claimed = claim.text.match(NUMBER) ?? [];
