@@ -7,6 +7,8 @@ export interface EventuallyOptions {
   readonly within?: number;
   /** Milliseconds between two attempts. Default 20. */
   readonly every?: number;
+  /** Ends the wait early, with the reason of the signal. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -22,6 +24,7 @@ export async function eventually<T>(
   const within = options.within ?? PATIENCE_MS;
   const deadline = performance.now() + within;
   for (;;) {
+    options.signal?.throwIfAborted();
     let last: unknown;
     try {
       const value = await check();

@@ -21,6 +21,8 @@ export interface RedisClusterOptions {
   readonly nodeTimeoutMs?: number;
   /** More arguments for every node. */
   readonly args?: readonly string[];
+  /** Ends the wait for the cluster to form. The start then stops all nodes, and rejects. */
+  readonly signal?: AbortSignal;
 }
 
 export interface RedisCluster extends AsyncDisposable {
@@ -56,6 +58,7 @@ interface StartedNode {
  * longer.
  */
 export async function startRedisCluster(options: RedisClusterOptions = {}): Promise<RedisCluster> {
+  const { signal } = options;
   const primaries = options.primaries ?? 3;
   const replicas = options.replicas ?? 1;
   const count = primaries * (1 + replicas) + (options.empty ?? 0);
@@ -69,11 +72,10 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
   };
   try {
     for (const result of results) if (result.status === 'rejected') throw result.reason;
-    await joinNodes(started, primaries);
-    const cluster = clusterOf(nodes, stop);
-    if (replicas > 0) await replicate(nodes, primaries, primaries * (1 + replicas));
-    await cluster.ready();
-    return cluster;
+    await joinNodes(started, primaries, signal);
+    if (replicas > 0) await replicate(nodes, primaries, primaries * (1 + replicas), signal);
+    await untilHealthy(nodes, signal);
+    return clusterOf(nodes, stop);
   } catch (error) {
     await stop();
     throw error;
@@ -109,7 +111,11 @@ async function startNode(options: RedisClusterOptions): Promise<StartedNode> {
 }
 
 /** Assigns the slots to the primaries and joins all nodes to one cluster. */
-async function joinNodes(started: readonly StartedNode[], primaries: number): Promise<void> {
+async function joinNodes(
+  started: readonly StartedNode[],
+  primaries: number,
+  signal?: AbortSignal,
+): Promise<void> {
   await Promise.all(
     started.map(async ({ redis }, i) => {
       await redis.cli('CLUSTER', 'SET-CONFIG-EPOCH', String(i + 1));
@@ -138,13 +144,18 @@ async function joinNodes(started: readonly StartedNode[], primaries: number): Pr
             lines.every((line) => !line.flags.includes('handshake'))
           );
         },
-        { every: 50 },
+        { every: 50, signal },
       ),
     ),
   );
 }
 
-async function replicate(nodes: readonly Redis[], primaries: number, end: number): Promise<void> {
+async function replicate(
+  nodes: readonly Redis[],
+  primaries: number,
+  end: number,
+  signal?: AbortSignal,
+): Promise<void> {
   await Promise.all(
     nodes.slice(primaries, end).map(async (replica, i) => {
       const primary = nodes[i % primaries];
@@ -153,9 +164,25 @@ async function replicate(nodes: readonly Redis[], primaries: number, end: number
       await eventually(
         'the replica is in sync',
         async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected',
-        { every: 50 },
+        { every: 50, signal },
       );
     }),
+  );
+}
+
+async function untilHealthy(nodes: readonly Redis[], signal?: AbortSignal): Promise<void> {
+  await Promise.all(
+    nodes.map((node) =>
+      eventually(
+        'the cluster is healthy',
+        async () => {
+          // A new node reports a healthy cluster before it has received the slots of the others.
+          const info = await node.cli('CLUSTER', 'INFO');
+          return info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`);
+        },
+        { every: 50, signal },
+      ),
+    ),
   );
 }
 
@@ -189,24 +216,7 @@ function clusterOf(nodes: readonly Redis[], stop: () => Promise<void>): RedisClu
         nodes.filter(({ port }) => ports.has(port)).map((node) => node.cli(...command)),
       );
     },
-    ready: async () => {
-      await Promise.all(
-        nodes.map((node) =>
-          eventually(
-            'the cluster is healthy',
-            async () => {
-              // A new node reports a healthy cluster before it has received the slots of the
-              // others.
-              const info = await node.cli('CLUSTER', 'INFO');
-              return (
-                info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`)
-              );
-            },
-            { every: 50 },
-          ),
-        ),
-      );
-    },
+    ready: () => untilHealthy(nodes),
     stop,
     [Symbol.asyncDispose]: stop,
   };

@@ -34,10 +34,11 @@ async function main(): Promise<boolean> {
 
   const defaults = readOptions([]);
   assert.ok(defaults !== 'help');
-  await using stack = await startStack(defaults.ports);
+  const neverStop = new AbortController().signal;
+  await using stack = await startStack(defaults.ports, neverStop);
   assert.ok(stack.prometheus !== undefined);
 
-  await using traffic = new Traffic(stack, defaults.perSecond, new AbortController().signal);
+  await using traffic = new Traffic(stack, defaults.perSecond, neverStop);
   return await Promise.race([checkBoards(stack.prometheus), traffic.attackForever()]);
 }
 

@@ -15,12 +15,19 @@ export const API_KEY_HEADER = 'x-api-key';
 
 export const CUSTOMERS = ['alice', 'bob', 'carol'] as const;
 export const GREEDY_CLIENT = 'price-bot';
+/** The hash of this API key is on another shard of Redis than the hash of `GREEDY_CLIENT`. */
+export const SECOND_CLIENT = 'stock-bot';
 
 /** The bots have a network to themselves, so that blocking it hits no shopper. */
 export const PRICE_BOT: Client = {
   address: '203.0.113.7',
   userAgent: 'python-requests/2.32.3',
   apiKey: GREEDY_CLIENT,
+};
+export const STOCK_BOT: Client = {
+  address: '203.0.113.21',
+  userAgent: 'Scrapy/2.13.3',
+  apiKey: SECOND_CLIENT,
 };
 export const LOGIN_BOT: Client = { address: '203.0.113.66', userAgent: 'Go-http-client/1.1' };
 

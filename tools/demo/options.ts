@@ -21,12 +21,11 @@ const MAX_PORT = 65_535;
 export const USAGE = `usage: npm run demo -- [OPTIONS]
 
 Starts three instances in front of a shop, on 127.0.0.1, and shows how they
-enforce one limit together, also while Redis is down.
+enforce one limit together, also while a shard of Redis is down.
 
   --rate N           requests per second of ${GREEDY_CLIENT} (default ${DEFAULT_RATE})
   --gateways PORTS   ports of the instances (default 8080,8081,8082 if free)
   --admins PORTS     ports of their dashboards (default 9088,9087,9086 if free)
-  --redis PORT       port for the demo's own Redis (default: any free port)
   --prometheus PORT  port for Prometheus (default 9099 if free)
   --grafana PORT     port for Grafana (default 3000 if free)
   --check            check that every Grafana panel has data, and exit`;
@@ -45,7 +44,6 @@ export function readOptions(args: readonly string[]): DemoOptions | 'help' {
       rate: { type: 'string', default: String(DEFAULT_RATE) },
       gateways: { type: 'string' },
       admins: { type: 'string' },
-      redis: { type: 'string' },
       prometheus: { type: 'string' },
       grafana: { type: 'string' },
     },
@@ -55,7 +53,6 @@ export function readOptions(args: readonly string[]): DemoOptions | 'help' {
   const ports: Ports = {
     gateways: parseInstancePorts('--gateways', values.gateways),
     admins: parseInstancePorts('--admins', values.admins),
-    redis: parsePort('--redis', values.redis),
     prometheus: parsePort('--prometheus', values.prometheus),
     grafana: parsePort('--grafana', values.grafana),
   };

@@ -9,7 +9,7 @@
 import { QUOTA, WINDOW_SECONDS } from './shop.ts';
 
 /** The length of a round, unless the machine is slow. */
-const ROUND_SECONDS = 5;
+export const ROUND_SECONDS = 5;
 /** How long a wave is sent. It ends early, so that its last responses arrive within the window. */
 export const WAVE_MS = 0.8 * WINDOW_SECONDS * 1_000;
 

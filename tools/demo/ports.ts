@@ -15,14 +15,13 @@ export const GRAFANA_PORT = 3000;
 export interface Ports {
   readonly gateways: readonly number[];
   readonly admins: readonly number[];
-  readonly redis: number | undefined;
   readonly prometheus: number | undefined;
   readonly grafana: number | undefined;
 }
 
 /** Returns the ports of all programs of the demo as one list. */
-export function listPorts({ gateways, admins, redis, prometheus, grafana }: Ports): number[] {
-  return [...gateways, ...admins, redis, prometheus, grafana].filter((port) => port !== undefined);
+export function listPorts({ gateways, admins, prometheus, grafana }: Ports): number[] {
+  return [...gateways, ...admins, prometheus, grafana].filter((port) => port !== undefined);
 }
 
 /** Returns `usual` unless a flag or another program has taken it, and otherwise a free port. */

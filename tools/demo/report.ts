@@ -1,8 +1,8 @@
 /** Formats what the demo prints, apart from the story. Tables fit into 80 columns. */
 
-import { installHint } from '../../test/support/servers.ts';
-import { GREEDY_CLIENT, LOGIN_BOT } from './clients.ts';
+import { GREEDY_CLIENT, LOGIN_BOT, SECOND_CLIENT } from './clients.ts';
 import type { Grafana } from './grafana.ts';
+import type { DemoRedis } from './redis.ts';
 import { QUOTA } from './shop.ts';
 import type { Stack } from './stack.ts';
 import type { LimitResult, Reply, Round } from './traffic.ts';
@@ -11,8 +11,8 @@ const NAME_WIDTH = 12;
 const COLUMN_WIDTHS = [10, 16, 29];
 
 /**
- * Returns one line for each server: its address, or why it is left out. If Redis is missing, the
- * command that installs it follows.
+ * Returns one line for each server: its address, or why it is left out. If Redis is left out, the
+ * details follow, such as the command that installs it.
  */
 export function addressLines(stack: Stack, grafana: Grafana | undefined): string[] {
   const { instances, applicationUrl, redis, etcdUrl, prometheus } = stack;
@@ -25,19 +25,25 @@ export function addressLines(stack: Stack, grafana: Grafana | undefined): string
       return line(`instance ${i + 1}`, `${url}   dashboard ${adminUrl}`);
     }),
     line('shop', applicationUrl),
-    line('Redis', redis?.url ?? 'not installed (redis-server): search shares by random-leaders'),
+    line('Redis', redisText(redis)),
     line('etcd', etcdUrl ?? 'not installed (etcd, etcdctl): checkout shares by random-leaders'),
     line('Prometheus', prometheus?.url ?? 'not installed (prometheus): left out, and Grafana too'),
     ...(prometheus === undefined ? [] : [line('Grafana', grafanaText)]),
-    ...(redis === undefined ? ['', installHint(['redis-server'])] : []),
+    ...(redis.kind === 'none' ? ['', redis.detail] : []),
   ];
+}
+
+function redisText(redis: DemoRedis): string {
+  if (redis.kind === 'none') return `${redis.summary}: search shares by random-leaders`;
+  return `${redis.cluster.nodes[0]?.url}  a Cluster: 3 primaries, each with a replica`;
 }
 
 /** Returns what the instances have allowed in a round, and how the clients have fared. */
 export function roundLines(round: Round): string[] {
-  const { limits, greedyReplies, loginReplies, shopperReplies } = round;
+  const { limits, otherShard, greedyReplies, loginReplies, shopperReplies } = round;
   const served = `Shoppers: ${share(shopperReplies, 'allowed')} requests served.`;
-  const failures = failureLines([...shopperReplies, ...greedyReplies, ...loginReplies]);
+  const botReplies = [...greedyReplies, ...(otherShard?.replies ?? []), ...loginReplies];
+  const failures = failureLines([...shopperReplies, ...botReplies]);
   if (greedyReplies.length === 0) return [served, ...failures];
 
   const isBlocked = greedyReplies.some(({ outcome }) => outcome === 'blocked');
@@ -45,6 +51,7 @@ export function roundLines(round: Round): string[] {
   const headings = ['limit', 'sharing', `allowed for ${GREEDY_CLIENT}`, 'decision: median (p99)'];
   return [
     ...(limits.length === 0 ? [] : [tableRow(headings), ...limits.map(limitRow)]),
+    ...(otherShard === undefined ? [] : [otherShardLine(otherShard.result)]),
     `${served} ${GREEDY_CLIENT}: ${share(greedyReplies, fate)} ${fate}.`,
     loginLine(loginReplies),
     ...failures,
@@ -55,12 +62,18 @@ function limitRow({ limit, allowed, latency }: LimitResult): string {
   return tableRow([
     limit.name,
     limit.sharing,
-    allowed === undefined ? 'machine too busy to measure' : sumOf(allowed),
+    sumOf(allowed),
     latency === undefined ? '-' : `${duration(latency.median)} (${duration(latency.p99)})`,
   ]);
 }
 
-function sumOf(allowed: readonly number[]): string {
+function otherShardLine({ limit, allowed }: LimitResult): string {
+  return `${SECOND_CLIENT} on ${limit.name}, in another shard: ${sumOf(allowed)}.`;
+}
+
+function sumOf(allowed: LimitResult['allowed']): string {
+  if (allowed === undefined) return 'machine too busy to measure';
+
   const total = allowed.reduce((sum, count) => sum + count, 0);
   return `${allowed.join(' + ')} = ${total} of ${QUOTA}`;
 }

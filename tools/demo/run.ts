@@ -83,7 +83,7 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
   const screen = new Screen(stdout);
   screen.print('Starting a shop behind three instances of Sluice. Ctrl-C stops everything.', '');
 
-  await using stack = await startStack(options.ports);
+  await using stack = await startStack(options.ports, stop);
   stop.throwIfAborted();
   await using grafana = await startGrafanaIfPossible(stack, options.ports);
   stop.throwIfAborted();
@@ -96,7 +96,7 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
     return hasPassed ? EXIT.success : EXIT.failure;
   }
 
-  return await new Story(stack, traffic, screen).tell();
+  return await new Story(stack, traffic, screen, stop).tell();
 }
 
 /** Without Grafana, the rest of the demo is still useful. */

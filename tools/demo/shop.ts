@@ -17,9 +17,10 @@ export interface ShopLimit {
   readonly sharing: SharingName;
 }
 
-/** The addresses of the stores. A store that is not installed has none. */
+/** The addresses of the stores. A store that does not run has none. */
 export interface Stores {
-  readonly redisUrl: string | undefined;
+  /** The URLs of the nodes of the Redis Cluster. */
+  readonly redisUrls: readonly string[] | undefined;
   readonly etcdUrl: string | undefined;
 }
 
@@ -37,9 +38,9 @@ export const DECISION_TIMEOUT_MS = 500;
 const DECISION_TIMEOUT = `${DECISION_TIMEOUT_MS}ms`;
 
 /** Returns one limit for each way to share counts. `random-leaders` replaces a missing store. */
-export function shopLimits({ redisUrl, etcdUrl }: Stores): readonly ShopLimit[] {
+export function shopLimits({ redisUrls, etcdUrl }: Stores): readonly ShopLimit[] {
   return [
-    { name: 'search', sharing: redisUrl === undefined ? 'random-leaders' : 'redis' },
+    { name: 'search', sharing: redisUrls === undefined ? 'random-leaders' : 'redis' },
     { name: 'cart', sharing: 'random-leaders' },
     { name: 'checkout', sharing: etcdUrl === undefined ? 'random-leaders' : 'leader' },
     { name: 'products', sharing: 'mesh' },
@@ -49,7 +50,7 @@ export function shopLimits({ redisUrl, etcdUrl }: Stores): readonly ShopLimit[] 
 
 /** Returns the configuration file of one instance. */
 export function instanceConfig(addresses: InstanceAddresses, stores: Stores): object {
-  const { redisUrl, etcdUrl } = stores;
+  const { redisUrls, etcdUrl } = stores;
   const limits = shopLimits(stores);
   const perClient = { key: `header:${API_KEY_HEADER}|ip`, rate: `${QUOTA}/${WINDOW_SECONDS}s` };
 
@@ -58,7 +59,11 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
     admin: { listen: addresses.admin },
     // The demo is the load balancer, and names the addresses of its clients.
     trustedProxies: ['127.0.0.1/32'],
-    redis: redisUrl && { url: redisUrl, timeout: DECISION_TIMEOUT, instances: INSTANCE_COUNT },
+    redis: redisUrls && {
+      cluster: redisUrls,
+      timeout: DECISION_TIMEOUT,
+      instances: INSTANCE_COUNT,
+    },
     etcd: etcdUrl && { endpoints: [etcdUrl] },
     peers: {
       listen: addresses.peer,

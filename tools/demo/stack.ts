@@ -1,5 +1,6 @@
 /** Starts the servers of the demo on 127.0.0.1, and leaves out those that are not installed. */
 import { fileURLToPath } from 'node:url';
+import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
 import { startEtcd } from '../../test/support/etcd.ts';
 import { eventually } from '../../test/support/eventually.ts';
 import { freePort } from '../../test/support/free-port.ts';
@@ -9,24 +10,30 @@ import { startUpstream } from '../../test/support/http.ts';
 import { metric } from '../../test/support/metrics.ts';
 import type { Prometheus } from '../../test/support/prometheus.ts';
 import { startPrometheus } from '../../test/support/prometheus.ts';
-import type { Redis } from '../../test/support/redis.ts';
-import { startRedis } from '../../test/support/redis.ts';
 import type { ServerName } from '../../test/support/servers.ts';
 import { missingServers } from '../../test/support/servers.ts';
-import { CUSTOMERS, GREEDY_CLIENT } from './clients.ts';
+import { CUSTOMERS, GREEDY_CLIENT, SECOND_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';
 import { startFailure } from './failures.ts';
 import type { Ports } from './ports.ts';
 import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
+import type { DemoRedis } from './redis.ts';
+import { startDemoRedis } from './redis.ts';
 import type { ShopLimit, Stores } from './shop.ts';
 import { INSTANCE_COUNT, instanceConfig, shopLimits, WRONG_PASSWORD } from './shop.ts';
 
 /** The programs that the demo uses if they are installed. */
-export const SERVERS: readonly ServerName[] = ['redis-server', 'etcd', 'etcdctl', 'prometheus'];
+export const SERVERS: readonly ServerName[] = [
+  'redis-server',
+  'redis-cli',
+  'etcd',
+  'etcdctl',
+  'prometheus',
+];
 
 const RULES = fileURLToPath(new URL('../../helm/sluice/rules/sluice.rules.yaml', import.meta.url));
 const SCRAPE_EVERY_MS = 1_000;
-const PATIENTLY = { every: 200 };
+const POLL_EVERY_MS = 200;
 const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
 const MAX_START_ATTEMPTS = 3;
 
@@ -36,17 +43,20 @@ export interface Stack extends AsyncDisposable {
   readonly limits: readonly ShopLimit[];
   readonly decisionTimes: DecisionTimes;
   readonly applicationUrl: string;
-  readonly redis: Redis | undefined;
+  readonly redis: DemoRedis;
   readonly etcdUrl: string | undefined;
   readonly prometheus: Prometheus | undefined;
 }
 
-/** Resolves when everything runs. If a server cannot start, stops the others and rejects. */
-export async function startStack(ports: Ports): Promise<Stack> {
+/**
+ * Resolves when everything runs. If a server other than Redis cannot start, or `stop` is aborted,
+ * stops all servers and rejects.
+ */
+export async function startStack(ports: Ports, stop: AbortSignal): Promise<Stack> {
   for (let attempt = 1; ; attempt++) {
     const startedAt = performance.now();
     try {
-      return await startServers(ports);
+      return await startServers(ports, stop);
     } catch (error) {
       // Another program can take a port after it was found free.
       const hasLostPort = /in use|EADDRINUSE/.test(String(error));
@@ -56,16 +66,21 @@ export async function startStack(ports: Ports): Promise<Stack> {
   }
 }
 
-async function startServers(ports: Ports): Promise<Stack> {
+async function startServers(ports: Ports, stop: AbortSignal): Promise<Stack> {
   await using started = new AsyncDisposableStack();
   const application = started.use(await startApplication());
-  const redis = started.use(await startOwnRedis(ports));
+  const redis = await startDemoRedis(stop);
+  const cluster = redis.kind === 'cluster' ? started.use(redis.cluster) : undefined;
   const etcd = isInstalled('etcd', 'etcdctl') ? started.use(await startEtcd()) : undefined;
-  const stores: Stores = { redisUrl: redis?.url, etcdUrl: etcd?.endpoint };
+  const stores: Stores = {
+    redisUrls: cluster?.nodes.map(({ url }) => url),
+    etcdUrl: etcd?.endpoint,
+  };
 
   const decisionTimes = new DecisionTimes();
   const onLogLine = (line: string): void => decisionTimes.addLogLine(line);
   const configs = await instanceConfigs(ports, application.url, stores);
+  stop.throwIfAborted();
   const starts = configs.map(async (config) => {
     return started.use(await startGateway({ config, onLogLine }));
   });
@@ -75,8 +90,11 @@ async function startServers(ports: Ports): Promise<Stack> {
 
   const prometheus = started.use(await startScraping(instances, ports));
   const haveMet = () => doAllReport(instances, ALIVE_PEERS, INSTANCE_COUNT - 1);
-  await eventually('the instances find each other', haveMet, PATIENTLY);
-  await labelClients(`${instances[0]?.adminUrl}`);
+  await eventually('the instances find each other', haveMet, {
+    every: POLL_EVERY_MS,
+    signal: stop,
+  });
+  await labelClients(`${instances[0]?.adminUrl}`, stop);
 
   const servers = started.move();
   return {
@@ -91,9 +109,18 @@ async function startServers(ports: Ports): Promise<Stack> {
   };
 }
 
-/** Returns whether the circuit breakers of all running instances let checks pass to Redis. */
-export function isRedisUsed(instances: readonly Gateway[]): Promise<boolean> {
-  return doAllReport(instances, /^sluice_store_circuit_state\{state="closed"\}/, 1);
+/** Returns whether all running instances let Redis decide again, on every shard. */
+export async function areAllShardsUsed(instances: readonly Gateway[]): Promise<boolean> {
+  for (const { adminUrl } of instances.filter(isRunning)) {
+    const response = await fetch(`${adminUrl}/v1/snapshot`);
+    const { store } = (await response.json()) as Snapshot;
+    if (!store?.nodes.every(({ state }) => state === 'up')) return false;
+  }
+  return true;
+}
+
+function isRunning(instance: Gateway): boolean {
+  return instance.exit() === undefined;
 }
 
 function isInstalled(...programs: readonly ServerName[]): boolean {
@@ -106,12 +133,6 @@ function startApplication(): ReturnType<typeof startUpstream> {
     response.writeHead(status, { 'content-type': 'text/plain' });
     response.end(`Welcome to the shop. This is ${request.url}\n`);
   });
-}
-
-/** Avoids port 6379, where other programs would store data in a Redis that the demo kills. */
-async function startOwnRedis(ports: Ports): Promise<Redis | undefined> {
-  if (!isInstalled('redis-server')) return undefined;
-  return startRedis(ports.redis === undefined ? {} : { port: ports.redis });
 }
 
 async function instanceConfigs(ports: Ports, application: string, stores: Stores) {
@@ -140,7 +161,7 @@ async function startScraping(instances: readonly Gateway[], ports: Ports) {
 
 /** Returns whether a metric has this value on all instances that are still running. */
 async function doAllReport(instances: readonly Gateway[], series: RegExp, value: number) {
-  const running = instances.filter((instance) => instance.exit() === undefined);
+  const running = instances.filter(isRunning);
   const values = await Promise.all(running.map(({ adminUrl }) => metric(adminUrl, series)));
   return values.every((reported) => reported === value);
 }
@@ -149,8 +170,9 @@ async function doAllReport(instances: readonly Gateway[], series: RegExp, value:
  * Labels the API keys, which the dashboard otherwise shows as hashes. Instances share the labels.
  * Retries after a 503, because Redis misses its timeout on a busy machine.
  */
-export async function labelClients(adminUrl: string): Promise<void> {
-  for (const client of [...CUSTOMERS, GREEDY_CLIENT]) {
+export async function labelClients(adminUrl: string, stop?: AbortSignal): Promise<void> {
+  const patiently = { every: POLL_EVERY_MS, signal: stop };
+  for (const client of [...CUSTOMERS, GREEDY_CLIENT, SECOND_CLIENT]) {
     const putLabel = async () => {
       const response = await fetch(`${adminUrl}/v1/customers/${client}`, {
         method: 'PUT',
@@ -162,7 +184,7 @@ export async function labelClients(adminUrl: string): Promise<void> {
       return { isStored: response.ok, detail };
     };
 
-    const { isStored, detail } = await eventually(`${client} has a label`, putLabel, PATIENTLY);
+    const { isStored, detail } = await eventually(`${client} has a label`, putLabel, patiently);
     if (!isStored) throw new Error(`cannot label ${client}: ${detail}`);
   }
 }

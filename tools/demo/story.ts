@@ -1,26 +1,31 @@
 /** The chapters of the demo. Each one says what happens and what to watch, and then shows it. */
+import { eventually } from '../../test/support/eventually.ts';
 import type { Redis } from '../../test/support/redis.ts';
-import { GREEDY_CLIENT, LOGIN_BOT, SHOPPERS } from './clients.ts';
+import type { RedisCluster } from '../../test/support/redis-cluster.ts';
+import { GREEDY_CLIENT, LOGIN_BOT, SECOND_CLIENT, SHOPPERS } from './clients.ts';
+import { NODE_TIMEOUT_SECONDS, primaryOfClient } from './redis.ts';
 import { roundLines } from './report.ts';
 import type { Screen } from './screen.ts';
 import { QUOTA, WINDOW_SECONDS } from './shop.ts';
 import type { Stack } from './stack.ts';
-import { isRedisUsed } from './stack.ts';
+import { areAllShardsUsed } from './stack.ts';
 import type { Round, Traffic } from './traffic.ts';
 
 const ATTACK_ROUNDS = 3;
-const OUTAGE_ROUNDS = 2;
+const POLL_EVERY_MS = 250;
 
 /** Leads through the demo, and shows on the screen what the traffic experiences. */
 export class Story {
   readonly #stack: Stack;
   readonly #traffic: Traffic;
   readonly #screen: Screen;
+  readonly #stop: AbortSignal;
 
-  constructor(stack: Stack, traffic: Traffic, screen: Screen) {
+  constructor(stack: Stack, traffic: Traffic, screen: Screen, stop: AbortSignal) {
     this.#stack = stack;
     this.#traffic = traffic;
     this.#screen = screen;
+    this.#stop = stop;
   }
 
   /** Tells all chapters and ends in the steady attack. Rejects when the traffic is stopped. */
@@ -29,10 +34,7 @@ export class Story {
     await this.#attack();
 
     const { redis } = this.#stack;
-    if (redis !== undefined) {
-      await this.#outage(redis);
-      await this.#recovery(redis);
-    }
+    if (redis.kind === 'cluster') await this.#crashOfShard(redis.cluster);
 
     return this.#yourTurn();
   }
@@ -57,29 +59,64 @@ export class Story {
     await this.#play(ATTACK_ROUNDS);
   }
 
-  async #outage(redis: Redis): Promise<void> {
-    await redis.kill9();
-    this.#screen.printChapter(
-      'Redis is stopped',
-      'Watch search: each instance now allows a third on its own, rounded up or down.',
-      `The sum stays near ${QUOTA}, and no request fails. The dashboard and the alerts of`,
-      'Prometheus may turn red: they report this planned outage.',
-    );
-    await this.#play(OUTAGE_ROUNDS);
+  /** An outage has only one round, so it is repeated if that round has lowered the traffic. */
+  async #crashOfShard(cluster: RedisCluster): Promise<void> {
+    for (;;) {
+      const primary = await primaryOfClient(cluster, GREEDY_CLIENT, this.#stop);
+      await primary.kill9();
+      const crashedAt = performance.now();
+
+      const { loweredTo } = await this.#outage(primary);
+      await this.#takeover(cluster, crashedAt);
+      await this.#restart(primary);
+      await this.#play(1);
+      if (loweredTo === undefined) return;
+    }
   }
 
-  async #recovery(redis: Redis): Promise<void> {
-    await redis.restart();
+  #outage(primary: Redis): Promise<Round> {
     this.#screen.printChapter(
-      'Redis is started again',
-      'Watch search: the instances reconnect by themselves, and the sum is exact',
-      'again. The warning on the dashboard ends within a minute.',
+      'A shard of Redis crashes',
+      `The primary that counts ${GREEDY_CLIENT}, ${primary.url}, is killed.`,
+      `Its replica waits for the node timeout of ${NODE_TIMEOUT_SECONDS} seconds.`,
+      'Watch search: each instance now allows a third on its own, rounded up or down.',
+      `The sum stays near ${QUOTA}, but a client on only one instance would get a third.`,
+      `${SECOND_CLIENT} is counted in another shard, and stays exact. No request fails.`,
+      'The dashboard and the alerts of Prometheus may turn red.',
     );
-    // The attack goes on while the instances reconnect. Only a later round has an exact sum.
-    do {
-      this.#reportSlowdown(await this.#traffic.playAttack());
-    } while (!(await isRedisUsed(this.#stack.instances)));
-    await this.#play(1);
+    return this.#playRound();
+  }
+
+  async #takeover(cluster: RedisCluster, crashedAt: number): Promise<void> {
+    this.#screen.printChapter('A replica takes over');
+    const untilUsed = async (): Promise<number> => {
+      const isUsed = () => areAllShardsUsed(this.#stack.instances);
+      await this.#until('the instances use all shards', isUsed);
+      return Math.round((performance.now() - crashedAt) / 1_000);
+    };
+
+    // The attack goes on during the failover. Only a later round has an exact sum.
+    const [seconds, round] = await Promise.all([untilUsed(), this.#traffic.playAttack()]);
+    const successor = await primaryOfClient(cluster, GREEDY_CLIENT, this.#stop);
+    this.#screen.print(
+      `${seconds} seconds after the crash, all instances count in ${successor.url}.`,
+      'It lacks the requests of the outage, so a client can get one extra quota.',
+    );
+    this.#reportSlowdown(round);
+  }
+
+  async #restart(node: Redis): Promise<void> {
+    await node.restart();
+    const isReplica = async () => (await node.cli('ROLE')).startsWith('slave');
+    await this.#until('the crashed node is a replica', isReplica);
+    this.#screen.print(
+      'The crashed node is started again, and is now the replica.',
+      'Watch search: the sum is exact again. The warnings end within a minute.',
+    );
+  }
+
+  async #until(condition: string, check: () => Promise<boolean>): Promise<void> {
+    await eventually(condition, check, { every: POLL_EVERY_MS, signal: this.#stop });
   }
 
   async #yourTurn(): Promise<never> {
@@ -97,12 +134,16 @@ export class Story {
   /** Shows this many rounds of the attack, and more as long as they lower the traffic. */
   async #play(rounds: number): Promise<void> {
     for (let played = 1; ; played++) {
-      const round = await this.#traffic.playAttack();
-      this.#screen.showTable(roundLines(round));
-      this.#reportSlowdown(round);
-
-      if (round.loweredTo === undefined && played >= rounds) return;
+      const { loweredTo } = await this.#playRound();
+      if (loweredTo === undefined && played >= rounds) return;
     }
+  }
+
+  async #playRound(): Promise<Round> {
+    const round = await this.#traffic.playAttack();
+    this.#screen.showTable(roundLines(round));
+    this.#reportSlowdown(round);
+    return round;
   }
 
   #reportSlowdown({ loweredTo }: Round): void {

@@ -1,7 +1,8 @@
 /**
  * Sends the requests of the shop's clients in rounds, to each instance in turn, and counts the
  * responses. Shoppers browse all the time. In an attack, the greedy client sends one wave per round
- * against each limit, and another bot guesses passwords.
+ * against each limit, a second client sends one against the limit in Redis, and another bot guesses
+ * passwords.
  *
  * A wave starts with an unused quota and lasts for one window. Its allowed requests therefore add
  * up to the limit, if the instances share their counts correctly. The steady attack has no waves,
@@ -14,7 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { reasonOf } from '../../src/core/errors.ts';
 import type { Client } from './clients.ts';
-import { headersOf, LOGIN_BOT, PRICE_BOT, SHOPPERS } from './clients.ts';
+import { headersOf, LOGIN_BOT, PRICE_BOT, SHOPPERS, STOCK_BOT } from './clients.ts';
 import type { Latency } from './decision-times.ts';
 import type { Pace } from './pace.ts';
 import { fullPace, slowerPace, WAVE_MS, waveSpacingMs } from './pace.ts';
@@ -45,20 +46,27 @@ export interface Reply {
   readonly receivedAt: number;
 }
 
-/** What one limit has allowed the greedy client in one round. */
+/** What one limit has allowed one client in one round. */
 export interface LimitResult {
   readonly limit: ShopLimit;
   /**
-   * For each instance, the requests of the greedy client that it allowed within one window.
+   * For each instance, the requests of the client that it allowed within one window.
    * Undefined if the machine was too slow to measure them.
    */
   readonly allowed: readonly number[] | undefined;
   readonly latency: Latency | undefined;
 }
 
+interface Wave {
+  readonly result: LimitResult;
+  readonly replies: readonly Reply[];
+}
+
 /** The results of one round of traffic. */
 export interface Round {
   readonly limits: readonly LimitResult[];
+  /** The wave of the second client, whose counter is on another shard of Redis. */
+  readonly otherShard?: Wave | undefined;
   readonly greedyReplies: readonly Reply[];
   readonly loginReplies: readonly Reply[];
   readonly shopperReplies: readonly Reply[];
@@ -109,19 +117,23 @@ export class Traffic implements AsyncDisposable {
     const spacingMs = waveSpacingMs(this.#pace, this.#stack.limits.length);
     const sending = this.#stack.limits.map(async (limit, index) => {
       await this.#sleep(index * spacingMs);
-      return this.#sendWave(limit);
+      return this.#sendWave(PRICE_BOT, limit);
     });
-    const [waves, shopperReplies, loginReplies] = await Promise.all([
+    const limitInRedis = this.#stack.limits.find(({ sharing }) => sharing === 'redis');
+    const [waves, otherShard, shopperReplies, loginReplies] = await Promise.all([
       Promise.all(sending),
+      limitInRedis && this.#sendWave(STOCK_BOT, limitInRedis),
       this.#browse(this.#pace),
       this.#guessPasswords(this.#pace),
     ]);
     this.#stop.throwIfAborted();
 
     const limits = waves.map(({ result }) => result);
-    const isMeasured = limits.every(({ allowed }) => allowed !== undefined);
+    const results = otherShard === undefined ? limits : [...limits, otherShard.result];
+    const isMeasured = results.every(({ allowed }) => allowed !== undefined);
     return {
       limits,
+      otherShard,
       greedyReplies: waves.flatMap(({ replies }) => replies),
       loginReplies,
       shopperReplies,
@@ -176,10 +188,10 @@ export class Traffic implements AsyncDisposable {
     return this.#sendEvenly(() => visit, PASSWORD_GUESSES, roundMs);
   }
 
-  /** Sends a wave against one limit, and waits until the greedy client has its quota again. */
-  async #sendWave(limit: ShopLimit): Promise<{ result: LimitResult; replies: Reply[] }> {
+  /** Sends a wave against one limit, and waits until the client has its quota again. */
+  async #sendWave(client: Client, limit: ShopLimit): Promise<Wave> {
     const windowEnd = performance.now() + WINDOW_MS;
-    const visit = { client: PRICE_BOT, path: `/${limit.name}` };
+    const visit = { client, path: `/${limit.name}` };
     const replies = await this.#sendEvenly(() => visit, this.#pace.requestsPerWave, WAVE_MS);
 
     const allowedReplies = replies.filter(({ outcome }) => outcome === 'allowed');

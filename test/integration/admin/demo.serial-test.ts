@@ -3,15 +3,27 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
+import type { Snapshot } from '../../../src/admin/snapshot-schema.ts';
 import { formatConfigError } from '../../../src/config/config-errors.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
+import { hashSlot, SLOTS } from '../../../src/redis/connections/hash-slot.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { GREEDY_CLIENT, SECOND_CLIENT } from '../../../tools/demo/clients.ts';
 import { messageOf, startFailure } from '../../../tools/demo/failures.ts';
 import { readOptions } from '../../../tools/demo/options.ts';
 import { fullPace, slowerPace } from '../../../tools/demo/pace.ts';
@@ -22,6 +34,7 @@ import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import { startUpstream } from '../../support/http.ts';
 import { PATIENCE_MS } from '../../support/patience.ts';
+import { requireServer } from '../../support/servers.ts';
 
 const DEMO = fileURLToPath(new URL('../../../tools/demo/run.ts', import.meta.url));
 const STAND_IN = fileURLToPath(new URL('./grafana-stand-in.ts', import.meta.url));
@@ -59,6 +72,14 @@ function sumsOf(text: string, limit: string, sharing: string): number[] {
   });
   assert.notEqual(sums.length, 0, `no row for ${limit} with ${sharing} in:\n${text}`);
   return sums;
+}
+
+/** Returns the text of all chapters with this title. A busy machine repeats the crash. */
+function chapters(demo: Demo, title: string): string {
+  const starts =
+    /^(?=(?:A shard of Redis crashes|A replica takes over|price-bot attacks|Your turn)$)/m;
+  const all = demo.output().split(starts);
+  return all.filter((chapter) => chapter.startsWith(title)).join('');
 }
 
 async function isListening(port: string): Promise<boolean> {
@@ -116,6 +137,13 @@ describe('npm run demo', () => {
     return { child, folder, output: () => output.stdout, errors: () => output.stderr, ended };
   }
 
+  /** Returns a search path whose `redis-server` is this shell script. */
+  function pathWithRedis(script: string): string {
+    const bin = mkdtempSync(join(root, 'bin-'));
+    writeFileSync(join(bin, 'redis-server'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    return `${bin}${delimiter}${PATH}`;
+  }
+
   it('--check: all dashboard queries return data; exits with 0 and leaves nothing', async () => {
     const demo = start(['--check', ...(await freePortFlags())]);
     assert.equal(await demo.ended, 0, `${demo.output()}${demo.errors()}`);
@@ -141,18 +169,30 @@ describe('npm run demo', () => {
     const flags = ['--prometheus', `${prometheus}`, '--grafana', `${grafana}`];
     const demo = start([...flags, ...(await freePortFlags())], `${bin}${delimiter}${PATH}`);
 
-    const [, redisPort = ''] = await untilPrinted(demo, /^Redis +redis:\/\/127\.0\.0\.1:(\d+)/m);
-    await untilPrinted(demo, /^Redis is stopped$/m);
-    assert.equal(await isListening(redisPort), false);
+    const [, killedPort = ''] = await untilPrinted(demo, /127\.0\.0\.1:(\d+), is killed\.$/m);
+    assert.equal(await isListening(killedPort), false);
+    // If the crash stopped the whole Cluster, the other shards would be `waiting`.
+    const [, admin] = await untilPrinted(demo, /^instance 1 .* dashboard (\S+)$/m);
+    await eventually('only one shard fails', async () => {
+      const { store } = (await (await fetch(`${admin}/v1/snapshot`)).json()) as Snapshot;
+      assert.deepEqual(store?.nodes.map(({ state }) => state).sort(), ['unreachable', 'up', 'up']);
+      return true;
+    });
+    const [, newPort] = await untilPrinted(demo, /all instances count in \S+:(\d+)\.$/m);
+    assert.notEqual(newPort, killedPort);
     const [, dashboard] = await untilPrinted(demo, /^Open (\S+), click /m);
-    assert.equal(await isListening(redisPort), true);
+    assert.equal(await isListening(killedPort), true);
 
     // The steady attack has no table of sums.
     await untilPrinted(demo, /^Your turn$[\s\S]*\n\n +Shoppers: .* [1-9]\d* of 1000 throttled/m);
 
-    const chapters = /^(?:price-bot attacks|Redis is stopped|Redis is started again|Your turn)$/m;
-    const [, attack = '', outage = '', recovery = ''] = demo.output().split(chapters);
-    assert.equal(Math.max(...sumsOf(attack + recovery, 'search', 'redis')), 100, demo.output());
+    const attack = chapters(demo, 'price-bot attacks');
+    const outage = chapters(demo, 'A shard of Redis crashes');
+    const recovery = chapters(demo, 'A replica takes over');
+    assert.equal(Math.max(...sumsOf(attack, 'search', 'redis')), 100, demo.output());
+    assert.equal(Math.max(...sumsOf(recovery, 'search', 'redis')), 100, demo.output());
+    assert.match(outage, /node timeout of 5 seconds/);
+    assert.match(outage, /stock-bot on search, in another shard: .* = 100 of 100\./);
     assert.equal(
       Math.max(...sumsOf(attack + outage, 'cart', 'random-leaders')),
       100,
@@ -200,13 +240,47 @@ describe('npm run demo', () => {
     assert.match(demo.output(), /\binstall .*redis/);
     assert.match(demo.output(), /^etcd +not installed .*random-leaders$/m);
     assert.match(demo.output(), /^Prometheus +not installed /m);
-    assert.doesNotMatch(demo.output(), /Redis is stopped/);
+    assert.doesNotMatch(demo.output(), /Redis crashes/);
     assert.equal(Math.max(...sumsOf(demo.output(), 'search', 'random-leaders')), 100);
 
     demo.child.kill('SIGTERM');
     assert.equal(await demo.ended, 0, demo.errors());
     assert.deepEqual(readdirSync(demo.folder), []);
     await untilAllStopped(demo);
+  });
+
+  it('runs without Redis if it is too old or forms no Cluster, and says so', async () => {
+    const withoutCluster = `exec '${requireServer('redis-server')}' "$@" --cluster-enabled no`;
+    for (const [script, reason] of [
+      ['echo Redis server v=6.0.16 sha=00000000:0', /^Redis +too old \(6\.0\.16\): search /m],
+      [withoutCluster, /^Redis +no Cluster has formed: search [\s\S]*cluster support disabled/m],
+    ] as const) {
+      const demo = start(await freePortFlags(), pathWithRedis(script));
+      await untilPrinted(demo, /^A normal day$/m);
+      assert.match(demo.output(), reason);
+      assert.deepEqual(globSync('sluice-redis-*', { cwd: demo.folder }), []);
+
+      demo.child.kill('SIGTERM');
+      assert.equal(await demo.ended, 0, demo.errors());
+    }
+  });
+
+  it('leaves nothing behind after Ctrl-C while the Cluster forms', async () => {
+    const demo = start(await freePortFlags());
+    const nodeFiles = () => globSync('*/nodes.conf', { cwd: demo.folder });
+    await eventually('all nodes run', () => nodeFiles().length === 6);
+
+    const group = demo.child.pid;
+    assert.ok(group !== undefined);
+    process.kill(-group, 'SIGINT');
+    assert.equal(await demo.ended, 0, demo.errors());
+    assert.deepEqual([demo.errors(), readdirSync(demo.folder)], ['', []]);
+    assert.doesNotMatch(demo.output(), /no Cluster/);
+  });
+
+  it('counts its two greedy clients in different shards', () => {
+    const shardOf = (apiKey: string) => Math.floor((3 * hashSlot(hashText(apiKey))) / SLOTS);
+    assert.notEqual(shardOf(GREEDY_CLIENT), shardOf(SECOND_CLIENT));
   });
 
   it('has a configuration without warnings, with and without stores', () => {
@@ -217,9 +291,9 @@ describe('npm run demo', () => {
       allPeers: ['127.0.0.1:7000', '127.0.0.1:7001', '127.0.0.1:7002'],
       application: 'http://127.0.0.1:3000',
     };
-    for (const redisUrl of ['redis://127.0.0.1:6380', undefined]) {
+    for (const redisUrls of [['redis://127.0.0.1:6380'], undefined]) {
       for (const etcdUrl of ['http://127.0.0.1:2379', undefined]) {
-        const file = JSON.stringify(instanceConfig(addresses, { redisUrl, etcdUrl }));
+        const file = JSON.stringify(instanceConfig(addresses, { redisUrls, etcdUrl }));
         const result = loadConfig(file, 'sluice.yaml', {});
         const findings = 'errors' in result ? result.errors : result.warnings;
         assert.deepEqual(findings.map(formatConfigError), []);
@@ -277,7 +351,7 @@ describe('npm run demo', () => {
     await using taken = await startUpstream();
     const free = await freePort();
     const chosen = await freePort();
-    const options = readOptions(['--redis', `${chosen}`]);
+    const options = readOptions(['--grafana', `${chosen}`]);
     assert.ok(options !== 'help');
 
     assert.equal(await usualOrFreePort(free, options.ports), free);
@@ -307,8 +381,8 @@ describe('npm run demo', () => {
     }
     for (const [args, message] of [
       [['--gateways', '1,2,3,4'], /^--gateways takes at most 3 ports, not "1,2,3,4"$/],
-      [['--redis', '70000'], /^--redis takes a whole number from 1 to 65535, not "70000"$/],
-      [['--redis', '8080', '--gateways', '8080,8081'], /^port 8080 is given twice$/],
+      [['--grafana', '70000'], /^--grafana takes a whole number from 1 to 65535, not "70000"$/],
+      [['--grafana', '8080', '--gateways', '8080,8081'], /^port 8080 is given twice$/],
       [['--chekc'], /^Unknown option '--chekc'/],
     ] as const) {
       assert.throws(() => readOptions(args), { message });
