@@ -102,6 +102,7 @@ describe('alerts and recording rules', () => {
       'Customers report 429s',
       'The limit is exceeded',
       'Traffic has jumped',
+      'A pod is not ready',
     ]);
   });
 
