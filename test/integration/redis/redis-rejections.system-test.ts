@@ -270,7 +270,7 @@ describe('a Redis in protected mode', { skip: withoutSecondLoopback }, () => {
   });
 });
 
-it('a slot that moves is no missing permission', async () => {
+it('a slot that moves is not a missing permission', async () => {
   await using cluster = await startRedisCluster({ primaries: 2, replicas: 0 });
   const key = redisKeys('team').probe(0);
   const from = await cluster.primaryOf(key);
