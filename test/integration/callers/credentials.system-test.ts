@@ -102,20 +102,20 @@ for (const form of ['url', 'cluster'] as const) {
   describe(`redis.${form}`, { concurrency: true }, () => {
     it('keeps the last password that worked, until Redis accepts the new one', async () => {
       await using redis = await startServer(form);
-      await setUser(redis, 'sluice', 'first');
-      await using app = await start({ redis: at(redis.url.replace('//', '//sluice:first@')) });
+      await setUser(redis, 'sluice', '0ld-pw');
+      await using app = await start({ redis: at(redis.url.replace('//', '//sluice:0ld-pw@')) });
       await isServing(app);
       const connections = await connectionsOf(redis);
 
-      assert.deepEqual(await reload(app, ':first@', ':second@'), ['redis.password changed']);
+      assert.deepEqual(await reload(app, ':0ld-pw@', ':n3w-pw@'), ['redis.password changed']);
       await logged(app, /new credentials do not work.*WRONGPASS/);
       assert.deepEqual(await connectionsOf(redis), connections);
       await survivesReconnect(app, redis);
 
-      await setUser(redis, 'sluice', 'second');
+      await setUser(redis, 'sluice', 'n3w-pw');
       await survivesReconnect(app, redis);
       await logged(app, IN_USE);
-      assert.doesNotMatch(app.stdout(), /first|second/);
+      assert.doesNotMatch(app.stdout(), /0ld-pw|n3w-pw/);
     });
 
     it('moves an open connection to a new user, once that user has the permissions', async () => {
