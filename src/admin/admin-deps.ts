@@ -4,7 +4,7 @@ import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
-import type { UpstreamState } from '../core/telemetry.ts';
+import type { UpstreamState } from '../core/vocabulary/telemetry.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { RedisUsage } from '../customers/usage/redis-usage.ts';

@@ -1,6 +1,6 @@
 /** Adds up the traffic of instances for the dashboard. */
 import { isDeepStrictEqual } from 'node:util';
-import { SHARING_NAMES } from '../core/sharings.ts';
+import { SHARING_NAMES } from '../core/vocabulary/sharings.ts';
 import type { InstanceTraffic, LimitTraffic } from '../diagnosis/traffic/traffic-summary.ts';
 import { mostDecisionsFirst } from '../diagnosis/traffic/traffic-summary.ts';
 import { RESULTS } from '../telemetry/metrics/metrics.ts';

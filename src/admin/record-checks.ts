@@ -11,7 +11,7 @@ import {
 import { countedAddress } from '../core/network/counted-address.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { untranslated } from '../core/network/translated-address.ts';
-import { formatRate } from '../core/units.ts';
+import { formatRate } from '../core/vocabulary/rates.ts';
 import {
   blockId,
   clientId,

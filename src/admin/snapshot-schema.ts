@@ -7,7 +7,7 @@
  */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { ADMIN_SCOPES } from '../core/admin-scopes.ts';
+import { ADMIN_SCOPES } from '../core/vocabulary/admin-scopes.ts';
 import { CrowdGroup, CrowdSchema } from './routes/crowd-routes.ts';
 import { PeersReport } from './routes/peer-routes.ts';
 import { LeadingClientSchema, TopWithBansSchema } from './routes/top-routes.ts';

@@ -1,8 +1,8 @@
 /** The state of an instance in one response, `GET /v1/snapshot`, which the dashboard polls. */
 import { withAlternatives } from '../config/config.ts';
-import { SHARING_NAMES } from '../core/sharings.ts';
-import type { ServerState, UpstreamState } from '../core/telemetry.ts';
-import type { SharingName } from '../core/types.ts';
+import type { SharingName } from '../core/vocabulary/sharings.ts';
+import { SHARING_NAMES } from '../core/vocabulary/sharings.ts';
+import type { ServerState, UpstreamState } from '../core/vocabulary/telemetry.ts';
 import { parseClient } from '../customers/client-id.ts';
 import { ALL_LIMITS } from '../diagnosis/top-keys/top-keys.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';

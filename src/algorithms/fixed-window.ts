@@ -1,4 +1,5 @@
-import { formatDuration, formatRate } from '../core/units.ts';
+import { formatDuration } from '../core/units.ts';
+import { formatRate } from '../core/vocabulary/rates.ts';
 import type { CounterAlgorithm } from './algorithm.ts';
 import type { CounterDecision } from './roles/counting.ts';
 

@@ -9,7 +9,7 @@ import { formatConfigError } from '../config/config-errors.ts';
 import { systemClock } from '../core/clock.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import { systemRandom } from '../core/random.ts';
-import { formatRate } from '../core/units.ts';
+import { formatRate } from '../core/vocabulary/rates.ts';
 import { App } from '../runtime/app.ts';
 import type { ConfigSource, FlagSource } from '../runtime/config-source.ts';
 import { createLogger, formatOfStandardOutput } from '../telemetry/log.ts';

@@ -6,8 +6,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/roles/configuring.ts';
 import type { AddressFilePaths } from '../core/network/address-files.ts';
-import type { Priority, Rate, SharingName } from '../core/types.ts';
-import { withCalendar } from '../core/units.ts';
+import type { Priority } from '../core/vocabulary/limit-types.ts';
+import type { Rate } from '../core/vocabulary/rates.ts';
+import { withCalendar } from '../core/vocabulary/rates.ts';
+import type { SharingName } from '../core/vocabulary/sharings.ts';
 import type { ConditionMap } from './conditions.ts';
 import type { ClientPattern, KeySource } from './key-sources.ts';
 import type { Validity } from './pem-files.ts';

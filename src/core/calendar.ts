@@ -1,6 +1,8 @@
 /** Calculates the days, weeks and months of quotas in a time zone. */
-import type { CalendarUnit } from './types.ts';
 import { DAY_MS } from './units.ts';
+
+/** Periods of a calendar: a day, a week, a month. */
+export type CalendarUnit = 'd' | 'w' | 'mo';
 
 /** Determines when days, weeks and months begin. */
 export interface Calendar {

@@ -1,9 +1,9 @@
 /** Validates what an application passes with a single call. */
 import { MAX_WAIT_MS } from '../config/schema.ts';
 import { didYouMean } from '../core/text/suggest.ts';
-import type { Priority } from '../core/types.ts';
-import { PRIORITIES } from '../core/types.ts';
 import { formatDuration, parseDuration } from '../core/units.ts';
+import type { Priority } from '../core/vocabulary/limit-types.ts';
+import { PRIORITIES } from '../core/vocabulary/limit-types.ts';
 import type { KeyCost } from '../limiter/demands/demands.ts';
 import { MAX_COST } from '../limiter/demands/request-cost.ts';
 import type { CallWaiting } from '../limiter/key-limits.ts';

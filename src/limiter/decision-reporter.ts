@@ -1,5 +1,5 @@
 /** Tells operators how limits have decided: in metrics, traces, logs and lists of busiest keys. */
-import type { DecisionTrace, LimitDecision, Telemetry } from '../core/telemetry.ts';
+import type { DecisionTrace, LimitDecision, Telemetry } from '../core/vocabulary/telemetry.ts';
 import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';

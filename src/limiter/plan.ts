@@ -14,7 +14,7 @@ import type { Period } from '../core/calendar.ts';
 import { periodAt } from '../core/calendar.ts';
 import type { Clock } from '../core/clock.ts';
 import { withMoneyRate } from '../core/money.ts';
-import type { Priority } from '../core/types.ts';
+import type { Priority } from '../core/vocabulary/limit-types.ts';
 import { hashLong } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from './demands/preflight.ts';

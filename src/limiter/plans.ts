@@ -4,7 +4,7 @@ import { countsMoney, datedRate } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
-import { parseRate } from '../core/units.ts';
+import { parseRate } from '../core/vocabulary/rates.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS, customerWith } from '../customers/callers.ts';
 import type { OwnerLookup } from '../customers/key-owners.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
-import type { ConnectionCloseReason } from '../core/telemetry.ts';
+import type { ConnectionCloseReason } from '../core/vocabulary/telemetry.ts';
 
 /** The settings and dependencies of {@link ConnectionLimits}. */
 export interface ConnectionLimitsOptions {

@@ -1,5 +1,5 @@
 /** Protects a process from clients that hold too much memory, by estimates of what they hold. */
-import type { Telemetry } from '../core/telemetry.ts';
+import type { Telemetry } from '../core/vocabulary/telemetry.ts';
 
 /** A client connection, as seen by `ConnectionMemory`. */
 interface Connection {

@@ -2,7 +2,7 @@
 import type { Clock } from '../core/clock.ts';
 import { LogThrottle } from '../core/log-throttle.ts';
 import type { Logger } from '../core/logger.ts';
-import type { ShedAction, Telemetry } from '../core/telemetry.ts';
+import type { ShedAction, Telemetry } from '../core/vocabulary/telemetry.ts';
 import type { MemoryGauge } from './memory-gauge.ts';
 import { PLENTIFUL_SHARE } from './memory-gauge.ts';
 

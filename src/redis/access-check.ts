@@ -6,7 +6,7 @@ import type { RedisConfig } from '../config/config.ts';
 import { withDeadline } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
 import { silentLogger } from '../core/logger.ts';
-import { PROBE_NUMBERS } from '../core/probe-numbers.ts';
+import { PROBE_NUMBERS } from '../core/vocabulary/probe-numbers.ts';
 import type { RedisClientOptions } from './connections/connect.ts';
 import { connect } from './connections/connect.ts';
 import { hashSlot, SLOTS } from './connections/hash-slot.ts';

@@ -3,8 +3,8 @@ import type { Clock } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
 import { OutageLog } from '../core/logger.ts';
-import { RedirectedError, wasNotExecuted } from '../core/store-errors.ts';
-import type { Telemetry } from '../core/telemetry.ts';
+import { RedirectedError, wasNotExecuted } from '../core/vocabulary/store-errors.ts';
+import type { Telemetry } from '../core/vocabulary/telemetry.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 import { isReplyError } from './redis-errors.ts';
 

@@ -2,7 +2,7 @@
 import type { Clock } from '../core/clock.ts';
 import { Deadlines } from '../core/clock.ts';
 import { StoreError } from '../core/errors.ts';
-import { NotExecutedError } from '../core/store-errors.ts';
+import { NotExecutedError } from '../core/vocabulary/store-errors.ts';
 import type { LuaScript, ScriptRunner } from './lua-script.ts';
 
 /** No request waits for these calls, so they may take several times `redis.timeout`. */

@@ -1,6 +1,6 @@
 /** Recognizes the headers, cookies and query parameters that carry API keys and tokens. */
 import type { KeySource } from '../config/config.ts';
-import { CREDENTIAL_NAMES } from '../core/credential-names.ts';
+import { CREDENTIAL_NAMES } from '../core/vocabulary/credential-names.ts';
 import { hasExtraWords } from './authorization.ts';
 import { AmbiguousField } from './limited-request.ts';
 

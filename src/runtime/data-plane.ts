@@ -16,7 +16,7 @@ import type { AddressFileText } from '../core/network/address-files.ts';
 import { AddressFiles } from '../core/network/address-files.ts';
 import { GeoIp } from '../core/network/geoip.ts';
 import type { Random } from '../core/random.ts';
-import type { SharingName } from '../core/types.ts';
+import type { SharingName } from '../core/vocabulary/sharings.ts';
 import { CrowdCounter } from '../diagnosis/crowds/crowd-counter.ts';
 import type { TrafficSummary } from '../diagnosis/traffic/traffic-summary.ts';
 import { EnvoyService } from '../envoy/envoy-service.ts';

@@ -8,7 +8,7 @@ import { reasonOf } from '../core/errors.ts';
 import { FileWatcher } from '../core/file-watcher.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
-import type { ReloadOrigin, Telemetry } from '../core/telemetry.ts';
+import type { ReloadOrigin, Telemetry } from '../core/vocabulary/telemetry.ts';
 import type { ConfigSource } from './config-source.ts';
 import { planInThread } from './reload-thread.ts';
 

@@ -3,7 +3,7 @@ import type { Config } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import type { Random } from '../core/random.ts';
-import type { LeaderStats, Telemetry } from '../core/telemetry.ts';
+import type { LeaderStats, Telemetry } from '../core/vocabulary/telemetry.ts';
 import type { CounterMemory } from './counter-map.ts';
 import type { DataStatus } from './data-status.ts';
 import type { PeerSharing } from './peers/peer-sharing.ts';

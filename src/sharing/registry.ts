@@ -1,11 +1,10 @@
 /**
- * The one place where sharing strategies are registered. Each name in `core/sharings.ts` needs an
+ * The one place where sharing strategies are registered. Each name in `core/vocabulary/sharings.ts` needs an
  * entry here, or the types do not compile. src/README.md shows how to add a strategy.
  */
 import assert from 'node:assert/strict';
-import type { Sharing } from '../core/sharings.ts';
-import { SHARING_NAMES, SHARINGS } from '../core/sharings.ts';
-import type { SharingName } from '../core/types.ts';
+import type { Sharing, SharingName } from '../core/vocabulary/sharings.ts';
+import { SHARING_NAMES, SHARINGS } from '../core/vocabulary/sharings.ts';
 import type { HostedStrategy, StrategyDeps } from './hosting.ts';
 
 /** How an instance gets a sharing strategy. */

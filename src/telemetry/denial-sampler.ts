@@ -2,7 +2,7 @@
 
 import { BoundedCache } from '../core/bounded-cache.ts';
 import type { Clock, Timer } from '../core/clock.ts';
-import type { RequestEvent } from '../core/telemetry.ts';
+import type { RequestEvent } from '../core/vocabulary/telemetry.ts';
 
 /** The denials of one second that have no line in the access log. */
 export interface LeftOutDenials {

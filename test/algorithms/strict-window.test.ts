@@ -7,7 +7,7 @@ import type { SlidingWindowPolicy } from '../../src/algorithms/sliding-window.ts
 import { systemClock } from '../../src/core/clock.ts';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { formatRate, parseRate } from '../../src/core/units.ts';
+import { formatRate, parseRate } from '../../src/core/vocabulary/rates.ts';
 
 function errorsOf(limit: string, use = 'budget'): string {
   const text = `

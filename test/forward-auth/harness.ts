@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import type { RequestDecider } from '../../src/forward-auth/forward-auth.ts';
 import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
 import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { REPLICATED_SHARINGS } from '../../src/core/sharings.ts';
+import { REPLICATED_SHARINGS } from '../../src/core/vocabulary/sharings.ts';
 import type { Disturbance, History, HistoryEvent } from '../../tools/lab/simulation/history.ts';
 import type { PlayedHistory, PlayedRequest } from '../../tools/lab/simulation/play-history.ts';
 import { playHistory } from '../../tools/lab/simulation/play-history.ts';

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import type { Scheduler } from 'fast-check';
 import fc from 'fast-check';
 import type { LimitConfig } from '../../src/config/config.ts';
-import type { SharingName } from '../../src/core/types.ts';
+import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import type { RequestDecision } from '../../src/limiter/request-decision.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { decideWithoutCounters } from '../../src/sharing/strategy.ts';

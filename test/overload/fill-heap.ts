@@ -6,7 +6,7 @@
 import { getHeapStatistics } from 'node:v8';
 import { systemClock as clock } from '../../src/core/clock.ts';
 import { silentLogger as logger } from '../../src/core/logger.ts';
-import { silentTelemetry as telemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry as telemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { LoadShedder } from '../../src/overload/load-shedder.ts';
 import { MemoryGauge, processMemory } from '../../src/overload/memory-gauge.ts';
 import { memoryLimits } from '../../src/overload/memory-limits.ts';

@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { ERROR } from '../../src/http/http2/frames.ts';
 import { LoadShedder } from '../../src/overload/load-shedder.ts';
 import type { ProcessMemory } from '../../src/overload/memory-gauge.ts';

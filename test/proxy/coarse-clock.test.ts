@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { parseResponse, RawClient, SERVER, snapshotOf, startUpstream, until } from './helpers.ts';
 

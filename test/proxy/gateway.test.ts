@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import {
   exchange,

@@ -1,7 +1,7 @@
 /** A Redis in virtual time, with the shipped scripts, whose server can be replaced. */
 import { silentLogger } from '../../src/core/logger.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import type { HeartbeatOptions } from '../../src/redis/heartbeat.ts';
 import type { MarksOptions } from '../../src/redis/loss-detection/marks.ts';
 import { Marks } from '../../src/redis/loss-detection/marks.ts';

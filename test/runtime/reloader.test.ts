@@ -7,7 +7,7 @@ import type { Config } from '../../src/config/config.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { Reloader } from '../../src/runtime/reloader.ts';
 
 test('reloads run one at a time, and the last one reads the latest file', async () => {

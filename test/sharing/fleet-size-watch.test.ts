@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/core/logger.ts';
-import type { SharingName } from '../../src/core/types.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import { FleetSizeWatch } from '../../src/sharing/fleet-size-watch.ts';
 import { eventually } from '../support/eventually.ts';
 import { freePort } from '../support/free-port.ts';

@@ -61,6 +61,13 @@ describe('the layers of src/', () => {
     });
   });
 
+  it('keep the vocabulary of Sluice out of the rest of core/', () => {
+    const isVocabulary = (path: string): boolean => path.startsWith('core/vocabulary/');
+    assertNoImport(
+      ({ file, target }) => layerOf(file) === 'core' && !isVocabulary(file) && isVocabulary(target),
+    );
+  });
+
   it('keep the stores apart, and their shared client independent of them', () => {
     const folderOf = (path: string): string | undefined => /^sharing\/(\w+)\//.exec(path)?.[1];
     const stores = ['redis', 'leaders'];

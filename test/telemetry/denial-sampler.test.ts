@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { seededRandom } from '../../src/core/random.ts';
-import type { RequestEvent } from '../../src/core/telemetry.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import type { RequestEvent } from '../../src/core/vocabulary/telemetry.ts';
 import { createAccessLog } from '../../src/telemetry/access-log.ts';
 import { requestEvent } from './events.ts';
 

@@ -4,7 +4,7 @@ import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { systemRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { RedisConnection } from '../../src/redis/connections/redis-connection.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';

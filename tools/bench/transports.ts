@@ -18,7 +18,7 @@ import { Messenger } from '../../src/cluster/wire/messenger.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { systemRandom } from '../../src/core/random.ts';
-import { silentTelemetry } from '../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 
 const COUNT = 1_000;
 const EVERY_MS = 10;

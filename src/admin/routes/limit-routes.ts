@@ -11,7 +11,7 @@ import { customersOf, withAlternatives } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
 import { reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
 import { suggest } from '../../core/text/suggest.ts';
-import { formatRate } from '../../core/units.ts';
+import { formatRate } from '../../core/vocabulary/rates.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { LimitExplanation as ExplainedLimit } from '../../limiter/request-decision.ts';

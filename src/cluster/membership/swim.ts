@@ -4,7 +4,7 @@ import { PeerError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { Channel, Member, MemberState, Membership, Peer } from '../cluster.ts';
 import { Dissemination } from './dissemination.ts';
 import { FailureDetector, PERIOD_TICKS } from './failure-detector.ts';

@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
-import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
+import type { PeerRejection, Telemetry } from '../../core/vocabulary/telemetry.ts';
 import {
   ACKNOWLEDGED,
   DECLINED,

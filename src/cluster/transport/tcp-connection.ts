@@ -8,7 +8,7 @@ import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { codeOf, reasonOf } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
-import type { PeerRejection, Telemetry } from '../../core/telemetry.ts';
+import type { PeerRejection, Telemetry } from '../../core/vocabulary/telemetry.ts';
 import { MAX_CLOCK_GAP_MS } from '../wire/replay-guard.ts';
 import {
   ACKNOWLEDGED,

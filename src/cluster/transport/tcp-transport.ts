@@ -10,7 +10,7 @@ import type { Address } from '../../config/config.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { UnsentRequestError } from '../../core/errors.ts';
 import type { Random } from '../../core/random.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import { FRAME_HEAD, frame, HELLO, ID_BYTES, PEER_PREFACE } from './frame.ts';
 import { addressToBind, parseHostPort } from './peer-address.ts';
 import { requestError } from './pending-requests.ts';

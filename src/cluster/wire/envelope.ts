@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Clock } from '../../core/clock.ts';
 import { WireError } from '../../core/errors.ts';
-import type { PeerRejection } from '../../core/telemetry.ts';
+import type { PeerRejection } from '../../core/vocabulary/telemetry.ts';
 import type { Peer } from '../cluster.ts';
 import { MAX_NUMBER_BYTES, Reader, Writer } from './binary.ts';
 import { PeerKey, TAG_BYTES } from './peer-key.ts';

@@ -8,7 +8,7 @@ import { PeerError, WireError } from '../../core/errors.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
+import type { PeerTraffic, Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { Channel, Peer, Receiver } from '../cluster.ts';
 import type { Mismatch, Transport } from '../transport/transport.ts';
 import type { EnvelopeKind, Opened, Rejected } from './envelope.ts';

@@ -1,6 +1,6 @@
 /** Detects messages of peers that have been received before. */
 import type { Clock } from '../../core/clock.ts';
-import type { PeerRejection } from '../../core/telemetry.ts';
+import type { PeerRejection } from '../../core/vocabulary/telemetry.ts';
 import type { Peer } from '../cluster.ts';
 
 /** Maximum difference between the clocks of two instances. */

@@ -6,7 +6,7 @@
 
 import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
-import { formatRate } from '../../core/units.ts';
+import { formatRate } from '../../core/vocabulary/rates.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { LimitShape } from '../schema.ts';

@@ -1,7 +1,10 @@
 /** Checks that long quotas survive a restart. */
-import { isReplicated } from '../../core/sharings.ts';
-import type { Rate, SharingName } from '../../core/types.ts';
-import { DAY_MS, formatRate } from '../../core/units.ts';
+
+import { DAY_MS } from '../../core/units.ts';
+import type { Rate } from '../../core/vocabulary/rates.ts';
+import { formatRate } from '../../core/vocabulary/rates.ts';
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
+import { isReplicated } from '../../core/vocabulary/sharings.ts';
 import { sharingOf } from '../config.ts';
 import type { LimitShape } from '../schema.ts';
 import type { ValidationContext } from './validation-context.ts';

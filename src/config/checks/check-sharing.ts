@@ -2,8 +2,9 @@
  * Checks the `redis`, `etcd` and `peers` blocks, and whether the blocks for the sharing strategy of
  * each limit exist.
  */
-import { isReplicated, SHARINGS, usesPeers } from '../../core/sharings.ts';
-import { formatRate } from '../../core/units.ts';
+
+import { formatRate } from '../../core/vocabulary/rates.ts';
+import { isReplicated, SHARINGS, usesPeers } from '../../core/vocabulary/sharings.ts';
 import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema.ts';

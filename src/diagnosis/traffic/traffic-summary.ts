@@ -12,7 +12,7 @@ import {
   text,
   where,
 } from '../../core/json-readers.ts';
-import type { EventLoopState } from '../../core/telemetry.ts';
+import type { EventLoopState } from '../../core/vocabulary/telemetry.ts';
 
 /** A summary lists at most this many limits, so that it stays at a few kilobytes. */
 export const MAX_LIMITS_IN_SUMMARY = 50;

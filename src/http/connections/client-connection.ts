@@ -7,7 +7,7 @@ import type { Clock } from '../../core/clock.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import type { CidrSet } from '../../core/network/ip-address.ts';
 import { canonicalIp, UNIX_PEER } from '../../core/network/ip-address.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { OpenConnection } from '../../overload/connection-limits.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 import type { HandshakeQueue } from '../../overload/handshake-queue.ts';

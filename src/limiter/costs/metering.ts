@@ -11,7 +11,7 @@
  */
 import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import type { Demand, InvalidRequest } from '../demands/demands.ts';

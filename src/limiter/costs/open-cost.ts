@@ -1,5 +1,5 @@
 /** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { AppliedLimit } from '../applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';

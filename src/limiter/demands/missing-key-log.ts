@@ -3,7 +3,7 @@
 import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
-import { explainMissingKey } from '../../core/missing-key.ts';
+import { explainMissingKey } from '../../core/vocabulary/missing-key.ts';
 
 /** Any client can cause the warning, so it is rare. */
 const INTERVAL_MS = 600_000;

@@ -1,5 +1,5 @@
 /** Explains the denial of a limit to the operator, for the access log. */
-import type { DenialReason } from '../../core/telemetry.ts';
+import type { DenialReason } from '../../core/vocabulary/telemetry.ts';
 import type { AppliedLimit, AppliedRate } from '../applied-limit.ts';
 import { isCounted } from '../applied-limit.ts';
 import type { Plan, PlannedRate } from '../plan.ts';

@@ -4,7 +4,7 @@ import type { Clock } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { ErrorLog } from '../../core/logger.ts';
 import { decimalDollars } from '../../core/money.ts';
-import { calendarUnitOf, formatRate } from '../../core/units.ts';
+import { calendarUnitOf, formatRate } from '../../core/vocabulary/rates.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { applicableBan } from '../bans/ban-check.ts';

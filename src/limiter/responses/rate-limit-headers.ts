@@ -26,7 +26,8 @@ import { algorithmOf } from '../../algorithms/registry.ts';
 import type { HeaderStyle } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import { formatMoney } from '../../core/money.ts';
-import { calendarUnitOf, formatDuration } from '../../core/units.ts';
+import { formatDuration } from '../../core/units.ts';
+import { calendarUnitOf } from '../../core/vocabulary/rates.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 
 /**

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { HeaderStyle } from '../../config/config.ts';
-import type { DeniedKey } from '../../core/telemetry.ts';
+import type { DeniedKey } from '../../core/vocabulary/telemetry.ts';
 import type { CallerRefusal } from '../../customers/callers.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { KeyReader } from '../../request/keys/key.ts';

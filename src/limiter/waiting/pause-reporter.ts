@@ -2,7 +2,7 @@
 import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 
 /** Clients can choose keys and provoke pauses, so the interval applies to a whole limit. */
 const LOG_INTERVAL_MS = 10_000;

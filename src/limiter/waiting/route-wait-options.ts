@@ -1,6 +1,7 @@
 /** Describes an HTTP request to the waiting room. */
-import type { DecisionTrace } from '../../core/telemetry.ts';
-import type { Priority } from '../../core/types.ts';
+
+import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { DecisionTrace } from '../../core/vocabulary/telemetry.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import type { RequestDemands } from '../demands/request-demands.ts';
 import type { Subject } from '../demands/subject.ts';

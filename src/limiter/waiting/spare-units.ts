@@ -3,7 +3,7 @@
  * cannot protect those: units that a batch has used return only when their window has passed.
  */
 import { highestOf } from '../../config/priorities.ts';
-import type { Priority } from '../../core/types.ts';
+import type { Priority } from '../../core/vocabulary/limit-types.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
 import type { PlannedRate } from '../plan.ts';

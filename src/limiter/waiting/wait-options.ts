@@ -2,8 +2,9 @@
  * What an entry point gives to the waiting room, and what it gets back. A demand is what one limit
  * asks of a request: a key, rates and a cost.
  */
-import type { DecisionTrace } from '../../core/telemetry.ts';
-import type { Priority } from '../../core/types.ts';
+
+import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { DecisionTrace } from '../../core/vocabulary/telemetry.ts';
 import type { Demands } from '../demands/demands.ts';
 import type { Evaluation, RouteContext } from '../evaluation.ts';
 import type { Limit } from '../limit.ts';

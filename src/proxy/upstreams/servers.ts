@@ -12,7 +12,7 @@ import type { Logger } from '../../core/logger.ts';
 import { answerLookup } from '../../core/network/answer-lookup.ts';
 import type { DnsNameOptions } from '../../core/network/dns-names.ts';
 import { followName } from '../../core/network/dns-names.ts';
-import type { ServerState } from '../../core/telemetry.ts';
+import type { ServerState } from '../../core/vocabulary/telemetry.ts';
 import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
 import { lookUpAgain, srvAddresses } from './address-lookup.ts';
 import { ConnectionPool } from './connection-pool.ts';

@@ -4,7 +4,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { StoreError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
-import { NotExecutedError, SlotMovingError } from '../../core/store-errors.ts';
+import { NotExecutedError, SlotMovingError } from '../../core/vocabulary/store-errors.ts';
 import type { LuaScript, ScriptRunner } from '../lua-script.ts';
 import type { NodeFailures } from '../redis-errors.ts';
 import type { RedisKeys } from '../redis-keys.ts';

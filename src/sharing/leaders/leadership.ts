@@ -8,7 +8,7 @@ import type { Clock, Timer } from '../../core/clock.ts';
 import { sleep } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
-import type { ClaimResult, LeaderStats } from '../../core/telemetry.ts';
+import type { ClaimResult, LeaderStats } from '../../core/vocabulary/telemetry.ts';
 import { AnnouncedPeers } from './candidates/announced-peers.ts';
 import type { Candidates } from './candidates/candidates.ts';
 import { isHigher, Ranking } from './candidates/ranking.ts';

@@ -7,12 +7,12 @@ import type { StoreError } from '../../core/errors.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
+import type { CounterReset } from '../../core/vocabulary/limit-types.ts';
 import {
   RedirectedError,
   RedirectedNotExecutedError,
   unexpectedReply,
-} from '../../core/store-errors.ts';
-import type { CounterReset } from '../../core/types.ts';
+} from '../../core/vocabulary/store-errors.ts';
 import type {
   CheckGroup,
   CounterStore,

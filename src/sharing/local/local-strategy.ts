@@ -3,7 +3,7 @@ import type { Policy, WindowedState } from '../../algorithms/policy.ts';
 import { algorithmOf, policyOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { SluiceError, StoreError } from '../../core/errors.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { SavedCounter } from '../counters-file.ts';

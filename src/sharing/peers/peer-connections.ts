@@ -19,7 +19,7 @@ import type { PeersConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
-import type { PeerTraffic, Telemetry } from '../../core/telemetry.ts';
+import type { PeerTraffic, Telemetry } from '../../core/vocabulary/telemetry.ts';
 
 /** Membership, with the operations that only its owner calls. */
 export type OwnedMembership = Membership &

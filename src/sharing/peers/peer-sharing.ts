@@ -20,7 +20,7 @@ import { untilReached } from '../../cluster/membership/until-reached.ts';
 import { formatAddress } from '../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../config/config.ts';
 import { SluiceError } from '../../core/errors.ts';
-import type { PeerTraffic } from '../../core/telemetry.ts';
+import type { PeerTraffic } from '../../core/vocabulary/telemetry.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import type { PeerStates } from '../../telemetry/metrics/gauges.ts';
 import type { OwnedMembership, PeerConnections, PeerConnectionsDeps } from './peer-connections.ts';

@@ -6,7 +6,7 @@ import { WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
 import { SingleFlight } from '../../core/single-flight.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
 import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';

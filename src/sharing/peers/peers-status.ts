@@ -1,6 +1,6 @@
 /** What an instance tells operators about its peers, in the admin API and in the metrics. */
 import type { Member, Peer } from '../../cluster/cluster.ts';
-import type { LeaderSharingName } from '../../core/types.ts';
+import type { LeaderSharingName } from '../../core/vocabulary/sharings.ts';
 import type { PeerStates } from '../../telemetry/metrics/gauges.ts';
 
 /** The peers and leaders, as seen by this instance. */

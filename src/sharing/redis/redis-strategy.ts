@@ -1,6 +1,6 @@
 /** The strategy `redis`: the client that leaders have, too, and the recovery from lost data. */
 
-import type { StoreNodeState } from '../../core/telemetry.ts';
+import type { StoreNodeState } from '../../core/vocabulary/telemetry.ts';
 import type { Marks } from '../../redis/loss-detection/marks.ts';
 import { retryPauseMs } from '../../redis/recovery-timing.ts';
 import type { RemoteStrategyOptions } from '../remote/remote-strategy.ts';

@@ -2,7 +2,7 @@
 
 import { backoffDelay } from '../../core/backoff.ts';
 import type { Clock, Timer } from '../../core/clock.ts';
-import type { CircuitState } from '../../core/telemetry.ts';
+import type { CircuitState } from '../../core/vocabulary/telemetry.ts';
 
 /** The settings and dependencies of a {@link CircuitBreaker}. */
 export interface CircuitOptions {

@@ -2,8 +2,8 @@
 import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
-import type { StoreSection } from '../../core/store-errors.ts';
-import type { Telemetry, UncertainChargeReason } from '../../core/telemetry.ts';
+import type { StoreSection } from '../../core/vocabulary/store-errors.ts';
+import type { Telemetry, UncertainChargeReason } from '../../core/vocabulary/telemetry.ts';
 
 /** The dependencies of {@link UncertainCharges}. */
 export interface UncertainChargesOptions {

@@ -1,6 +1,6 @@
 /** Creates the strategies `mesh` and `gossip` for an instance, and connects them to its peers. */
 import assert from 'node:assert/strict';
-import type { ReplicatedSharing } from '../../core/types.ts';
+import type { ReplicatedSharing } from '../../core/vocabulary/sharings.ts';
 import type { HostedStrategy, StrategyDeps } from '../hosting.ts';
 import { hosted } from '../hosting.ts';
 import { decodeCounters, encodeCounters } from './counter-codec.ts';

@@ -4,9 +4,10 @@
  * route, limit or upstream, so that a request need not look them up by their labels. Only names
  * that the configuration declares become labels, which bounds the number of series.
  */
-import type { LimitDecision, RequestEvent, WaitOutcome } from '../../core/telemetry.ts';
-import { WAIT_OUTCOMES } from '../../core/telemetry.ts';
-import type { SharingName } from '../../core/types.ts';
+
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
+import type { LimitDecision, RequestEvent, WaitOutcome } from '../../core/vocabulary/telemetry.ts';
+import { WAIT_OUTCOMES } from '../../core/vocabulary/telemetry.ts';
 import type { Families } from './metric-families.ts';
 import type { Counter, Histogram, HistogramTotals } from './series.ts';
 import { eachOf, UNDECLARED } from './series.ts';

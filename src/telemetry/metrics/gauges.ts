@@ -1,4 +1,6 @@
 /** The gauges of an instance. They store nothing, but read the other parts at each scrape. */
+
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import type {
   CircuitState,
   EventLoopState,
@@ -7,8 +9,7 @@ import type {
   StoreNodeState,
   UpstreamState,
   UpstreamWait,
-} from '../../core/telemetry.ts';
-import type { SharingName } from '../../core/types.ts';
+} from '../../core/vocabulary/telemetry.ts';
 import type { OpenWaits } from '../../diagnosis/slow-upstreams/upstream-waits.ts';
 import type { WorkerProcesses } from './process-metrics.ts';
 import type { ObservedMetric } from './series.ts';

@@ -1,13 +1,14 @@
 /** The spans of one sampled request, and their attributes. */
 
+import { cutIfLong } from '../../core/text/long-text.ts';
+import type { FailurePolicy } from '../../core/vocabulary/limit-types.ts';
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import type {
   LimitDecision,
   RequestEvent,
   RequestTrace,
   TracedRequest,
-} from '../../core/telemetry.ts';
-import { cutIfLong } from '../../core/text/long-text.ts';
-import type { FailurePolicy, SharingName } from '../../core/types.ts';
+} from '../../core/vocabulary/telemetry.ts';
 import type { Attributes, Span, SpanExporter } from './span-exporter.ts';
 import type { Ids, TraceContext } from './trace-context.ts';
 import { traceFields } from './trace-context.ts';

@@ -12,7 +12,7 @@ import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { OutageLog } from '../../core/logger.ts';
-import type { Telemetry } from '../../core/telemetry.ts';
+import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 
 /** What a {@link SpanExporter} needs from the process, and how it names the process in spans. */
 export interface SpanExporterDeps {

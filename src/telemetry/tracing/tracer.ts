@@ -2,7 +2,7 @@
 import type { TracingConfig } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
 import type { Random } from '../../core/random.ts';
-import type { RequestTrace, Tracer } from '../../core/telemetry.ts';
+import type { RequestTrace, Tracer } from '../../core/vocabulary/telemetry.ts';
 import { SampledTrace } from './sampled-trace.ts';
 import type { SpanExporterDeps } from './span-exporter.ts';
 import { SpanExporter } from './span-exporter.ts';

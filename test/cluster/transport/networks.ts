@@ -5,7 +5,7 @@ import type { Transport } from '../../../src/cluster/transport/transport.ts';
 import { UdpTransport } from '../../../src/cluster/transport/udp-transport.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import type { PeerRejection } from '../../../src/core/telemetry.ts';
+import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { Network } from '../../conformance/transport.ts';
 
 /** False in many containers. */

@@ -18,8 +18,8 @@ import {
   REQUEST_TIMEOUT_MS,
 } from '../../../src/cluster/transport/transport.ts';
 import { UnsentRequestError } from '../../../src/core/errors.ts';
-import type { PeerRejection } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
 import { isPeerError, startInstance } from '../../conformance/transport.ts';
 import { eventually } from '../../support/eventually.ts';

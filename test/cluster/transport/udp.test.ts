@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { SluiceError } from '../../../src/core/errors.ts';
-import type { PeerRejection } from '../../../src/core/telemetry.ts';
+import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import { deliver, startInstance, transportConformance } from '../../conformance/transport.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';

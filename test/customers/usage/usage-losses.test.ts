@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/customers/usage/usage-counts.ts';
 import { MARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { seededRandom } from '../../../src/core/random.ts';
-import type { UpstreamWait } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import type { UpstreamWait } from '../../../src/core/vocabulary/telemetry.ts';
 import { SlowUpstreams } from '../../../src/diagnosis/slow-upstreams/slow-upstreams.ts';
 import { UpstreamWaits } from '../../../src/diagnosis/slow-upstreams/upstream-waits.ts';
 

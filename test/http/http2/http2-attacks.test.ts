@@ -4,7 +4,7 @@ import type { ServerResponse } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
-import type { ConnectionCloseReason } from '../../../src/core/telemetry.ts';
+import type { ConnectionCloseReason } from '../../../src/core/vocabulary/telemetry.ts';
 import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import {
   DENIED,

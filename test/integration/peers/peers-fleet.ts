@@ -7,7 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Pool } from 'undici';
-import type { LeaderSharingName, ReplicatedSharing } from '../../../src/core/types.ts';
+import type {
+  LeaderSharingName,
+  ReplicatedSharing,
+} from '../../../src/core/vocabulary/sharings.ts';
 import { eventually } from '../../support/eventually.ts';
 import { freePort } from '../../support/free-port.ts';
 import type { Gateway } from '../../support/gateway-process.ts';

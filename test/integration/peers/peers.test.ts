@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { PEER_SHARINGS } from '../../../src/core/sharings.ts';
+import { PEER_SHARINGS } from '../../../src/core/vocabulary/sharings.ts';
 import type { Etcd } from '../../support/etcd.ts';
 import { startEtcd } from '../../support/etcd.ts';
 import { eventually } from '../../support/eventually.ts';

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { HeaderStyle } from '../../../src/config/config.ts';
 import { ErrorLog, silentLogger } from '../../../src/core/logger.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts';
 import { BanReporter } from '../../../src/limiter/bans/ban-reporter.ts';
 import { Bans } from '../../../src/limiter/bans/bans.ts';

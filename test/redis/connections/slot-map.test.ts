@@ -8,7 +8,11 @@ import { readFileSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { isUnanswered, RedirectedError, wasNotExecuted } from '../../../src/core/store-errors.ts';
+import {
+  isUnanswered,
+  RedirectedError,
+  wasNotExecuted,
+} from '../../../src/core/vocabulary/store-errors.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { HAS_IPV6 } from '../../cluster/transport/networks.ts';

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { Ledger } from '../../../src/sharing/leaders/ledger.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';

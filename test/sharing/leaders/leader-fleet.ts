@@ -10,7 +10,7 @@ import { repeating } from '../../../src/core/clock.ts';
 import { listOf } from '../../../src/core/json-readers.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import type { Candidates } from '../../../src/sharing/leaders/candidates/candidates.ts';
 import { Leadership } from '../../../src/sharing/leaders/leadership.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';

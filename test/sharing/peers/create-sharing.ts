@@ -5,7 +5,7 @@ import { loadConfig } from '../../../src/config/load-config.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import type { InstanceSharingOptions } from '../../../src/sharing/instance-sharing.ts';
 import { InstanceSharing, loadSharingModules } from '../../../src/sharing/instance-sharing.ts';
 

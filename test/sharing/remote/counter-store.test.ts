@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import { systemClock } from '../../../src/core/clock.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { Ledger, partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { systemRandom } from '../../../src/core/random.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { check, strategyConformance } from '../../conformance/strategy.ts';
 import { CODEC, PeerNet } from '../../support/peer-net.ts';
 import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';

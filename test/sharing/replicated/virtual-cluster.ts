@@ -1,6 +1,6 @@
 /** Simulates instances with one sharing strategy, on a virtual network. */
-import type { Telemetry } from '../../../src/core/telemetry.ts';
-import { silentTelemetry } from '../../../src/core/telemetry.ts';
+import type { Telemetry } from '../../../src/core/vocabulary/telemetry.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { GossipStrategy } from '../../../src/sharing/replicated/gossip-strategy.ts';
 import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
 import type {

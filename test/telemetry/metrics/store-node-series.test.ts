@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, describe, it } from 'node:test';
 import { ratesBetween } from '../../../src/admin/rates.ts';
-import type { StoreNodeState } from '../../../src/core/telemetry.ts';
+import type { StoreNodeState } from '../../../src/core/vocabulary/telemetry.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { scrapeText } from '../../support/metrics.ts';
 

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Pool } from 'undici';
 import { quantile } from '../../../src/core/quantiles.ts';
-import { usesPeers } from '../../../src/core/sharings.ts';
+import { usesPeers } from '../../../src/core/vocabulary/sharings.ts';
 import { startPeerFleet } from '../../../test/integration/peers/peers-fleet.ts';
 import { startEtcd } from '../../../test/support/etcd.ts';
 import { startRedisCluster } from '../../../test/support/redis-cluster.ts';

@@ -11,7 +11,7 @@ import type { Address } from '../../../src/config/config.ts';
 import { PeerError, reasonOf } from '../../../src/core/errors.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import type { PeerTraffic } from '../../../src/core/telemetry.ts';
+import type { PeerTraffic } from '../../../src/core/vocabulary/telemetry.ts';
 import type { History } from './history.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { Message } from './peer-connection.ts';

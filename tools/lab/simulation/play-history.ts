@@ -4,7 +4,7 @@ import type { Config } from '../../../src/config/config.ts';
 import { periodAt } from '../../../src/core/calendar.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { reasonOf } from '../../../src/core/errors.ts';
-import type { DecisionTrace } from '../../../src/core/telemetry.ts';
+import type { DecisionTrace } from '../../../src/core/vocabulary/telemetry.ts';
 import type { ClientRecordId } from '../../../src/customers/records/record.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
 import { Evaluation } from '../../../src/limiter/evaluation.ts';

@@ -1,7 +1,5 @@
 /** The basic types of limits, which the configuration and all layers above it share. */
 
-export type { LeaderSharingName, ReplicatedSharing, SharingName } from './sharings.ts';
-
 /** What applies to requests while the shared counters are unreachable. */
 export type FailurePolicy = 'allow' | 'deny' | 'local';
 
@@ -11,19 +9,6 @@ export type Mode = 'enforce' | 'shadow';
 /** The priorities of requests that wait, from the highest to the lowest. */
 export const PRIORITIES = ['high', 'normal', 'low'] as const;
 export type Priority = (typeof PRIORITIES)[number];
-
-/** Periods of a calendar: a day, a week, a month. */
-export type CalendarUnit = 'd' | 'w' | 'mo';
-
-/** `count` units every `windowMs` milliseconds. */
-export interface Rate {
-  readonly count: number;
-  readonly windowMs: number;
-  /** The rate counts in these periods, and `windowMs` is their nominal length: 1, 7 or 31 days. */
-  readonly calendar?: CalendarUnit;
-  /** The rate is a budget, and `count` is in millionths of a US dollar. */
-  readonly isMoney?: boolean;
-}
 
 /** The kinds of requests to LLM APIs whose tokens no response reports in a readable form. */
 export const UNMETERED = ['background', 'batches', 'binary-streams', 'websockets'] as const;

@@ -1,5 +1,5 @@
 /** The failures of Redis or a leader that callers tell apart. */
-import { StoreError } from './errors.ts';
+import { StoreError } from '../errors.ts';
 import type { StoreErrorKind } from './telemetry.ts';
 
 /** The section of the configuration that has the settings of a store. */

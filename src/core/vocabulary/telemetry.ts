@@ -1,11 +1,6 @@
 /** The events that all parts of Sluice report for metrics, logs and traces. */
-import type {
-  FailurePolicy,
-  LeaderSharingName,
-  Mode,
-  ReplicatedSharing,
-  SharingName,
-} from './types.ts';
+import type { FailurePolicy, Mode } from './limit-types.ts';
+import type { LeaderSharingName, ReplicatedSharing, SharingName } from './sharings.ts';
 
 /** Why a charge in a store may be wrong. docs/concepts/guarantees.md explains each reason. */
 export const UNCERTAIN_CHARGE_REASONS = [
