@@ -13,8 +13,8 @@ import type { LeadingClient } from '../diagnosis/leading-clients/leading-clients
 import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
 import type { FleetTop } from '../diagnosis/top-keys/fleet-top.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
-import type { KeyAdmin } from '../limiter/key-admin.ts';
-import type { Explanation } from '../limiter/request-decision.ts';
+import type { Explanation } from '../limiter/deciding/request-decision.ts';
+import type { KeyAdmin } from '../limiter/inspection/key-admin.ts';
 import type { PeersStatus } from '../sharing/peers/peers-status.ts';
 import type { Metrics } from '../telemetry/metrics/metrics.ts';
 import type { AdminRules } from './access.ts';

@@ -7,7 +7,7 @@ import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
 import { isPatternId, kindOfClient } from '../customers/client-id.ts';
-import { clientRankOf } from '../limiter/client-rank.ts';
+import { clientRankOf } from '../limiter/compiling/client-rank.ts';
 
 /** The prefix lengths of the widest networks that the scope `block` covers. */
 const WIDEST_IPV4_PREFIX = 16;

@@ -5,7 +5,7 @@ import { SluiceError } from '../core/errors.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
-import type { Explanation } from '../limiter/request-decision.ts';
+import type { Explanation } from '../limiter/deciding/request-decision.ts';
 import { responseToCaller } from '../limiter/responses/response.ts';
 import type { Route, Router } from '../proxy/router.ts';
 import { redirectLocation } from '../proxy/target-path.ts';

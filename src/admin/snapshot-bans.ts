@@ -3,7 +3,7 @@
  * some time in the last two minutes, and that ban may have expired or been lifted since.
  */
 import { StoreError } from '../core/errors.ts';
-import type { KeyAdmin } from '../limiter/key-admin.ts';
+import type { KeyAdmin } from '../limiter/inspection/key-admin.ts';
 import type { SnapshotLimit } from './snapshot-schema.ts';
 
 /**

@@ -15,7 +15,7 @@ import { Callers } from '../customers/callers.ts';
 import { ListedKinds } from '../customers/list-readers.ts';
 import { Records } from '../customers/records/records.ts';
 import { createOfflineLimiter } from '../limiter/create-limiter.ts';
-import type { Explanation } from '../limiter/request-decision.ts';
+import type { Explanation } from '../limiter/deciding/request-decision.ts';
 import { Router } from '../proxy/router.ts';
 import { LocalStrategy } from '../sharing/local/local-strategy.ts';
 import { configFromFile } from './configs.ts';

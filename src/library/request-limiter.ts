@@ -12,8 +12,12 @@ import { ErrorLog } from '../core/logger.ts';
 import type { AddressFiles } from '../core/network/address-files.ts';
 import type { GeoIp } from '../core/network/geoip.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
-import type { Charges, GivenSender, RequestDecision } from '../limiter/request-decision.ts';
-import { stopped, UNLIMITED } from '../limiter/request-decision.ts';
+import type {
+  Charges,
+  GivenSender,
+  RequestDecision,
+} from '../limiter/deciding/request-decision.ts';
+import { stopped, UNLIMITED } from '../limiter/deciding/request-decision.ts';
 import { badRequest } from '../limiter/responses/problem.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
 import { hasControlCharacter } from '../request/normalize-path.ts';

@@ -1,11 +1,12 @@
 /** Decides on keys that an application gives, without any HTTP request or response. */
-import type { DecisionReporter } from './decision-reporter.ts';
+
+import type { Limit } from './compiling/limit.ts';
+import { routeContextOf } from './compiling/route-needs.ts';
+import type { DecisionReporter } from './deciding/decision-reporter.ts';
 import type { KeyCost } from './demands/demands.ts';
 import { demandsOfKeys } from './demands/demands.ts';
 import type { Evaluation, EvaluationContext, RouteContext } from './evaluation.ts';
 import { evaluate } from './evaluation.ts';
-import type { Limit } from './limit.ts';
-import { routeContextOf } from './route-needs.ts';
 import type { WaitOptions } from './waiting/wait-options.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 

@@ -14,7 +14,7 @@ import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
-import type { RequestDecision } from '../limiter/request-decision.ts';
+import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
 import type { StepQueue } from '../overload/step-queue.ts';
 import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';

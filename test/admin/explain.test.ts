@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { ExplainedRequest } from '../../src/admin/explain.ts';
 import { explainRequest } from '../../src/admin/explain.ts';
-import type { Explanation } from '../../src/limiter/request-decision.ts';
+import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { route } from '../proxy/helpers.ts';
 import { trusting } from '../support/address-files.ts';

@@ -1,5 +1,5 @@
 /** Plays a scenario through the proxy. The laws judge this history, and compare others with it. */
-import type { Explanation } from '../../src/limiter/request-decision.ts';
+import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import type { TimedRequest } from './drawn-requests.ts';
 import { MALFORMED_PATH } from './drawn-requests.ts';
 import type { Answer } from './entry-points/entry-point.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/network/http.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { stopped, UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { stopped, UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { problemOf } from '../admin/harness.ts';
 import { startCheckService } from './harness.ts';

@@ -5,8 +5,8 @@ import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
 import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { startGateway, until } from '../proxy/helpers.ts';
 import { request } from '../support/http.ts';
 

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { explainRequest } from '../../src/admin/explain.ts';
 import { conditionMapsOf } from '../../src/config/conditions.ts';
 import { decideForProxy } from '../../src/forward-auth/forward-auth.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { bench, limit } from '../limiter/setup.ts';

@@ -7,7 +7,7 @@ import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import type { RequestDecider } from '../../src/forward-auth/forward-auth.ts';
 import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
 import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 import type { Reply, RequestOptions } from '../support/http.ts';

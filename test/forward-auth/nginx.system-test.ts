@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../src/core/network/http.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { startAdmin } from '../admin/harness.ts';
 import { readRecipe } from '../docs/markdown.ts';

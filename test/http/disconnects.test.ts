@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { ConnectionCloseReason } from '../../src/core/vocabulary/telemetry.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import {
   limitSet,
   parseResponse,

@@ -4,7 +4,7 @@ import type { Scheduler } from 'fast-check';
 import fc from 'fast-check';
 import type { LimitConfig } from '../../src/config/config.ts';
 import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { decideWithoutCounters } from '../../src/sharing/strategy.ts';
 import { randomRuns } from '../support/random-runs.ts';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { API_KEY, bench, concurrency, facts, field, limit, OVERRIDE } from './setup.ts';
 
 function sync(outcome: RequestDecision | Promise<RequestDecision>): RequestDecision {

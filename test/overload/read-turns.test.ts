@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { ERROR } from '../../src/http/http2/frames.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import {
   END_HEADERS,
   END_STREAM,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { silentLogger } from '../../src/core/logger.ts';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import {
   DENIED,

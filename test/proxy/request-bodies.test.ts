@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import type { RequestDecision } from '../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/node-http2.ts';

@@ -14,7 +14,7 @@ import { suggest } from '../../core/text/suggest.ts';
 import { formatRate } from '../../core/vocabulary/rates.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
-import type { LimitExplanation as ExplainedLimit } from '../../limiter/request-decision.ts';
+import type { LimitExplanation as ExplainedLimit } from '../../limiter/deciding/request-decision.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';

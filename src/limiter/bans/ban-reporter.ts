@@ -3,7 +3,7 @@ import type { Clock } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { Logger } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
-import type { Limit } from '../limit.ts';
+import type { Limit } from '../compiling/limit.ts';
 
 /** A botnet can start thousands of bans at once, so the log has only a few of each second. */
 const LOG_SAMPLE = { intervalMs: 1_000, maxSubjects: 10 };

@@ -2,8 +2,9 @@
  * The charge: what a request finally takes from its limit. It depends only on the request and its
  * response, so nothing that another key has done can change it.
  */
+
+import type { Limit } from '../compiling/limit.ts';
 import type { Demand } from '../demands/demands.ts';
-import type { Limit } from '../limit.ts';
 import type { CostReport } from './gauge.ts';
 import { wholeUnits } from './gauge.ts';
 

@@ -1,6 +1,6 @@
 /** What this process remembers about the requests of a metered limit, also across reloads. */
 import { resetsAtOnce } from '../../algorithms/registry.ts';
-import type { Limit } from '../limit.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { Assumptions } from './estimates.ts';
 import { Estimates } from './estimates.ts';
 

@@ -1,9 +1,9 @@
 /** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
 import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import type { AppliedLimit } from '../applied-limit.ts';
+import type { Limit } from '../compiling/limit.ts';
+import type { AppliedLimit } from '../deciding/applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';
-import type { Limit } from '../limit.ts';
 import type { Charge } from './charge.ts';
 import { chargeOf, FREE } from './charge.ts';
 import type { Gauge } from './gauge.ts';

@@ -1,7 +1,7 @@
 /** Creates the demands that have a ban and no rates: outside `match`, and for `deny`. */
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { applicableBan } from '../bans/ban-check.ts';
-import type { Limit } from '../limit.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { Demand } from './demands.ts';
 import { isPreflight } from './preflight.ts';
 import type { Subject } from './subject.ts';

@@ -4,7 +4,7 @@
  * Clients control what is reserved and estimated for them, by a Content-Length or a `max_tokens`.
  * Their own limits stop them after one such request, but that one could empty a shared budget.
  */
-import type { Limit } from '../limit.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { Demand } from './demands.ts';
 import { smallestCapacity } from './demands.ts';
 import { sourceOf } from './request-cost.ts';

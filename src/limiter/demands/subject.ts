@@ -3,10 +3,10 @@ import type { Caller } from '../../customers/callers.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
-import { isSharedSource } from '../client-rank.ts';
-import type { Limit } from '../limit.ts';
-import type { Plan, PlannedRate } from '../plan.ts';
-import type { GivenSender } from '../request-decision.ts';
+import { isSharedSource } from '../compiling/client-rank.ts';
+import type { Limit } from '../compiling/limit.ts';
+import type { GivenSender } from '../deciding/request-decision.ts';
+import type { Plan, PlannedRate } from '../plans/plan.ts';
 
 /** A request together with what is known about its sender. */
 export interface Subject extends GivenSender {

@@ -1,13 +1,13 @@
 /** Explains the denial of a limit to the operator, for the access log. */
 import type { DenialReason } from '../../core/vocabulary/telemetry.ts';
-import type { AppliedLimit, AppliedRate } from '../applied-limit.ts';
-import { isCounted } from '../applied-limit.ts';
-import type { Plan, PlannedRate } from '../plan.ts';
-import type { Plans } from '../plans.ts';
+import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
+import { isCounted } from '../deciding/applied-limit.ts';
+import type { Plan, PlannedRate } from '../plans/plan.ts';
+import type { PlanSelector } from '../plans/plan-selector.ts';
 
 /** What is known about a limit that has denied a request. */
 interface Denial extends Pick<AppliedLimit, 'rates' | 'isBanned' | 'isPaused'> {
-  readonly plans: Plans;
+  readonly plans: PlanSelector;
   readonly plan: Plan;
 }
 

@@ -7,8 +7,8 @@ import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
-import type { AppliedRate } from '../applied-limit.ts';
-import type { RequestDecision } from '../request-decision.ts';
+import type { AppliedRate } from '../deciding/applied-limit.ts';
+import type { RequestDecision } from '../deciding/request-decision.ts';
 
 const SHOULD_RETRY = 'x-should-retry';
 /**

@@ -6,8 +6,8 @@ import { formatMoney } from '../../core/money.ts';
 import { fieldValue, TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
-import type { Stopped } from '../request-decision.ts';
-import { stopped } from '../request-decision.ts';
+import type { Stopped } from '../deciding/request-decision.ts';
+import { stopped } from '../deciding/request-decision.ts';
 import { htmlPage } from './error-page.ts';
 import { PROBLEMS, retrySeconds } from './rate-limit-headers.ts';
 

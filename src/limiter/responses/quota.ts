@@ -8,11 +8,11 @@ import { calendarUnitOf, formatRate } from '../../core/vocabulary/rates.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { applicableBan } from '../bans/ban-check.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { Subject } from '../demands/subject.ts';
 import { findPlan } from '../demands/subject.ts';
-import type { RateCounter } from '../key-admin.ts';
-import { readBanMs, readCounters } from '../key-admin.ts';
-import type { Limit } from '../limit.ts';
+import type { RateCounter } from '../inspection/key-admin.ts';
+import { readBanMs, readCounters } from '../inspection/key-admin.ts';
 import { badRequest, INTERNAL_ERROR, reducedCapacity } from './problem.ts';
 
 /** The state of one rate, as the response shows it. */

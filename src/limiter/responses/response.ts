@@ -7,13 +7,13 @@ import type { CallerRefusal } from '../../customers/callers.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { KeyReader } from '../../request/keys/key.ts';
 import { readableName } from '../../request/keys/key-names.ts';
-import type { AppliedLimit } from '../applied-limit.ts';
-import { denies, exceedsCapacity, isCounted, throttles } from '../applied-limit.ts';
+import type { AppliedLimit } from '../deciding/applied-limit.ts';
+import { denies, exceedsCapacity, isCounted, throttles } from '../deciding/applied-limit.ts';
+import { isEnforcedBan } from '../deciding/otherwise.ts';
+import type { Charges, RequestDecision } from '../deciding/request-decision.ts';
+import { stopped, UNLIMITED } from '../deciding/request-decision.ts';
 import type { Refusal } from '../demands/demands.ts';
 import type { Evaluation } from '../evaluation.ts';
-import { isEnforcedBan } from '../otherwise.ts';
-import type { Charges, RequestDecision } from '../request-decision.ts';
-import { stopped, UNLIMITED } from '../request-decision.ts';
 import { reasonOfDenial, UNVERIFIED_TOKEN } from './denial-reason.ts';
 import {
   badRequest,

@@ -2,8 +2,8 @@
 import type { Clock } from '../../core/clock.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import { Decompressor } from '../costs/decompressor.ts';
+import type { Passed, ThrottledBody } from '../deciding/request-decision.ts';
 import type { Evaluation } from '../evaluation.ts';
-import type { Passed, ThrottledBody } from '../request-decision.ts';
 import type { PauseReporter } from './pause-reporter.ts';
 import type { WaitingRoom } from './waiting-room.ts';
 

@@ -10,7 +10,7 @@
  *              429     429   429
  */
 import type { Clock } from '../../core/clock.ts';
-import type { AppliedLimit } from '../applied-limit.ts';
+import type { AppliedLimit } from '../deciding/applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 import { MAX_PAUSES, nameOf } from './pauses.ts';
 

@@ -2,8 +2,8 @@
 import type { Policy } from '../../algorithms/policy.ts';
 import type { FailurePolicy } from '../../core/vocabulary/limit-types.ts';
 import { needsOf } from '../../sharing/strategy.ts';
-import type { AppliedLimit } from '../applied-limit.ts';
-import { failurePolicyOf } from '../applied-limit.ts';
+import type { AppliedLimit } from '../deciding/applied-limit.ts';
+import { failurePolicyOf } from '../deciding/applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 
 /** The time until permits are checked again, because other instances release them unnoticed. */

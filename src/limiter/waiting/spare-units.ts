@@ -6,7 +6,7 @@ import { highestOf } from '../../config/priorities.ts';
 import type { Priority } from '../../core/vocabulary/limit-types.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Demand } from '../demands/demands.ts';
-import type { PlannedRate } from '../plan.ts';
+import type { PlannedRate } from '../plans/plan.ts';
 import { stepsBelow } from './flow.ts';
 
 /** Each step below the highest priority leaves this part of the permits or units free. */

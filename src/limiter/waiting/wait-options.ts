@@ -5,9 +5,9 @@
 
 import type { Priority } from '../../core/vocabulary/limit-types.ts';
 import type { DecisionTrace } from '../../core/vocabulary/telemetry.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { Demands } from '../demands/demands.ts';
 import type { Evaluation, RouteContext } from '../evaluation.ts';
-import type { Limit } from '../limit.ts';
 
 /** The demands of a request under one configuration, and the context that evaluates them. */
 export interface PreparedDemands<D extends Demands = Demands> {

@@ -10,7 +10,7 @@ import type { Duplex } from 'node:stream';
 import type { Clock, Timer } from '../../core/clock.ts';
 import { READ_BYTES } from '../../http/read-buffer.ts';
 import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
-import type { Meter } from '../../limiter/request-decision.ts';
+import type { Meter } from '../../limiter/deciding/request-decision.ts';
 import type { Downstream } from '../downstream.ts';
 
 /** What all waits of a gateway share. */

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { explainRequest } from '../../../src/admin/explain.ts';
 import type { Config } from '../../../src/config/config.ts';
-import type { Explanation } from '../../../src/limiter/request-decision.ts';
+import type { Explanation } from '../../../src/limiter/deciding/request-decision.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
 import { HOST, headersOf, TRUSTED_PROXY } from '../drawn-requests.ts';
 import type { Settings } from '../settings.ts';

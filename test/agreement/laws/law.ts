@@ -1,6 +1,6 @@
 /** What a law is, and what laws share. */
 import assert from 'node:assert/strict';
-import type { LimitExplanation } from '../../../src/limiter/request-decision.ts';
+import type { LimitExplanation } from '../../../src/limiter/deciding/request-decision.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
 import type { History, Observation } from '../history.ts';
 

@@ -7,7 +7,7 @@
  * that a sliding window is exact.
  */
 import assert from 'node:assert/strict';
-import type { LimitExplanation } from '../../../src/limiter/request-decision.ts';
+import type { LimitExplanation } from '../../../src/limiter/deciding/request-decision.ts';
 import type { WrittenLimit, WrittenNumbers } from '../drawn-limits.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
 import { isPreflight } from '../drawn-requests.ts';

@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { readKeyPart } from '../../../src/config/key-sources.ts';
 import type { RequestEvent } from '../../../src/core/vocabulary/telemetry.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { bench, limit } from '../../limiter/setup.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import {

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { NOOP_UPSTREAM_HANDLER } from '../../../src/http/pooled-call.ts';
 import type { UpstreamFailure, UpstreamRequest } from '../../../src/http/upstream-client.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import {

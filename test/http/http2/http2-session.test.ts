@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { DENIED, limitSet, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';

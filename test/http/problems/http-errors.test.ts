@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import {
   DENIED,
   exchange,

@@ -17,7 +17,7 @@ import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema.ts';
 import type { Clock } from '../../../src/core/clock.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import {
   echo,

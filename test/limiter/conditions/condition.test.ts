@@ -6,7 +6,7 @@ import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { CidrSet } from '../../../src/core/network/ip-address.ts';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Claims } from '../../../src/request/claims.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { normalizeDescribed } from '../../../src/request/normalized-request.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
-import type { Meter, RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import type { Bench } from '../setup.ts';
 import { bench, facts, field, limit, post } from '../setup.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
-import type { Charges, RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { Charges, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { bench, field, limit, post } from '../setup.ts';
 
 const LIMIT = 10_000;

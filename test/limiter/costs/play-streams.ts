@@ -3,7 +3,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { loadSharing } from '../../../src/limiter/create-limiter.ts';
-import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { configOf } from '../../../tools/lab/simulation/history.ts';
 import { Instance } from '../../../tools/lab/simulation/instance.ts';
 import { World } from '../../../tools/lab/simulation/world.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
-import { stopped } from '../../../src/limiter/request-decision.ts';
+import { stopped } from '../../../src/limiter/deciding/request-decision.ts';
 import { badRequest } from '../../../src/limiter/responses/problem.ts';
 import { bench, concurrency, facts, limit } from '../setup.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
-import type { Charges } from '../../../src/limiter/request-decision.ts';
+import type { Charges } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { bench, facts, limit, post } from '../setup.ts';
 

@@ -4,8 +4,8 @@ import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import type { Meter, RequestDecision } from '../../../src/limiter/request-decision.ts';
-import { UNLIMITED } from '../../../src/limiter/request-decision.ts';
+import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import {
   echo,
   exchange,

@@ -4,7 +4,7 @@
  */
 import type { Config } from '../../../src/config/config.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
-import type { RequestDecision } from '../../../src/limiter/request-decision.ts';
+import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import type { UpstreamOptions } from './upstream.ts';
 import type { Delays } from './world.ts';
 

@@ -1,8 +1,8 @@
 /** Refuses the calls to LLM APIs that would escape a limit, and tells the client why. */
 import type { Unmetered } from '../../../core/vocabulary/limit-types.ts';
 import type { LimitedRequest } from '../../../request/limited-request.ts';
+import type { Limit } from '../../compiling/limit.ts';
 import type { InvalidRequest } from '../../demands/demands.ts';
-import type { Limit } from '../../limit.ts';
 import { endpointOf } from './endpoint.ts';
 import { LlmRequest, mayBeTrue, opensWebSocket } from './llm-request.ts';
 

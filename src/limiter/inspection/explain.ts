@@ -1,21 +1,21 @@
 /** Explains to operators how a limit applies to a request, for `sluice explain`. */
-import { formatRate } from '../core/vocabulary/rates.ts';
-import { readableName } from '../request/keys/key-names.ts';
-import { AmbiguousField } from '../request/limited-request.ts';
-import { applicableBan } from './bans/ban-check.ts';
-import { demandOfDenial, demandOutsideMatch } from './demands/ban-demands.ts';
-import type { Demand } from './demands/demands.ts';
-import { isPreflight } from './demands/preflight.ts';
-import { readCost, sourceOf } from './demands/request-cost.ts';
-import type { Subject } from './demands/subject.ts';
-import { findPlan, preflightRatesOf } from './demands/subject.ts';
-import type { Deny } from './deny.ts';
-import { refusalKindOf } from './deny.ts';
-import type { Limit } from './limit.ts';
-import type { Plan, PlannedRate } from './plan.ts';
-import type { LimitExplanation } from './request-decision.ts';
-import { MAX_GAP_MS } from './waiting/pacing.ts';
-import type { WaitingRoom } from './waiting/waiting-room.ts';
+import { formatRate } from '../../core/vocabulary/rates.ts';
+import { readableName } from '../../request/keys/key-names.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+import { applicableBan } from '../bans/ban-check.ts';
+import type { Limit } from '../compiling/limit.ts';
+import type { Deny } from '../deciding/deny.ts';
+import { refusalKindOf } from '../deciding/deny.ts';
+import type { LimitExplanation } from '../deciding/request-decision.ts';
+import { demandOfDenial, demandOutsideMatch } from '../demands/ban-demands.ts';
+import type { Demand } from '../demands/demands.ts';
+import { isPreflight } from '../demands/preflight.ts';
+import { readCost, sourceOf } from '../demands/request-cost.ts';
+import type { Subject } from '../demands/subject.ts';
+import { findPlan, preflightRatesOf } from '../demands/subject.ts';
+import type { Plan, PlannedRate } from '../plans/plan.ts';
+import { MAX_GAP_MS } from '../waiting/pacing.ts';
+import type { WaitingRoom } from '../waiting/waiting-room.ts';
 
 /** Explains how `limit` applies to the request. Does not read or charge any counter. */
 export function explainLimit(limit: Limit, subject: Subject, room: WaitingRoom): LimitExplanation {

@@ -1,24 +1,24 @@
 /** Compiles the configuration of a limit into the form that decisions use. */
-import type { CostConfig, KeySource, LimitConfig } from '../config/config.ts';
-import { countsMoney } from '../config/config.ts';
-import type { FailurePolicy, Priority, Unmetered } from '../core/vocabulary/limit-types.ts';
-import type { SharingName } from '../core/vocabulary/sharings.ts';
-import { SHARINGS } from '../core/vocabulary/sharings.ts';
-import type { CredentialNames } from '../http/credential-names.ts';
-import { KeyReader } from '../request/keys/key.ts';
-import type { KeyBreadth, Strategy } from '../sharing/strategy.ts';
-import type { Ban } from './bans/ban.ts';
-import { compileBan } from './bans/ban.ts';
+import type { CostConfig, KeySource, LimitConfig } from '../../config/config.ts';
+import { countsMoney } from '../../config/config.ts';
+import type { FailurePolicy, Priority, Unmetered } from '../../core/vocabulary/limit-types.ts';
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
+import { SHARINGS } from '../../core/vocabulary/sharings.ts';
+import type { CredentialNames } from '../../http/credential-names.ts';
+import { KeyReader } from '../../request/keys/key.ts';
+import type { KeyBreadth, Strategy } from '../../sharing/strategy.ts';
+import type { Ban } from '../bans/ban.ts';
+import { compileBan } from '../bans/ban.ts';
+import { Condition } from '../conditions/condition.ts';
+import type { Pricing } from '../costs/pricing.ts';
+import { pricingOf } from '../costs/pricing.ts';
+import type { Deny } from '../deciding/deny.ts';
+import { compileDeny } from '../deciding/deny.ts';
+import type { PlanDeps } from '../plans/plan-selector.ts';
+import { PlanSelector } from '../plans/plan-selector.ts';
+import type { ThrottledResponse } from '../responses/problem.ts';
+import { throttledResponse } from '../responses/problem.ts';
 import { clientRankOf, compileBreadth, isSharedSource, namesRoute } from './client-rank.ts';
-import { Condition } from './conditions/condition.ts';
-import type { Pricing } from './costs/pricing.ts';
-import { pricingOf } from './costs/pricing.ts';
-import type { Deny } from './deny.ts';
-import { compileDeny } from './deny.ts';
-import type { PlanDeps } from './plans.ts';
-import { Plans } from './plans.ts';
-import type { ThrottledResponse } from './responses/problem.ts';
-import { throttledResponse } from './responses/problem.ts';
 
 /** A compiled limit: everything that does not depend on a request is precomputed. */
 export interface Limit {
@@ -76,7 +76,7 @@ export interface Limit {
   readonly credentials: CredentialNames;
   /** The fields of the request body that contain the key, or the client of `fair`. */
   readonly bodyKeys: readonly string[];
-  readonly plans: Plans;
+  readonly plans: PlanSelector;
   /** Whether the key, the plan or a value of the condition is in a token. */
   readonly needsToken: boolean;
   /** Whether the key, the plan or a value of the condition can be in the record of a customer. */
@@ -123,7 +123,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     charge: config.charge,
     credentials: { headers: namesIn(keySources, 'header'), cookies: namesIn(keySources, 'cookie') },
     bodyKeys: namesIn(keySources, 'body'),
-    plans: new Plans(config, key, deps),
+    plans: new PlanSelector(config, key, deps),
     needsToken: [...sources, ...planSources].some(({ kind }) => kind === 'jwt'),
     needsCustomer: config.plans.size > 0 || sources.some(({ kind }) => kind === 'customer'),
   };

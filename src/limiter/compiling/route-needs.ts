@@ -1,13 +1,13 @@
 /** Sums up what the limits of a route need: from a request, and for their evaluation. */
-import { CREDENTIAL_NAMES } from '../core/vocabulary/credential-names.ts';
-import type { CallerNeeds } from '../customers/callers.ts';
-import type { CredentialNames } from '../http/credential-names.ts';
-import type { NeededBody } from '../request/body/request-fields.ts';
-import type { ConditionSubject } from './conditions/condition.ts';
-import { isKnownLlmCall, LLM_REQUEST_PATHS } from './costs/llm/llm-request.ts';
-import type { MeteringContext } from './costs/metering.ts';
-import type { DemandContext } from './demands/request-demands.ts';
-import type { EvaluationContext, RouteContext } from './evaluation.ts';
+import { CREDENTIAL_NAMES } from '../../core/vocabulary/credential-names.ts';
+import type { CallerNeeds } from '../../customers/callers.ts';
+import type { CredentialNames } from '../../http/credential-names.ts';
+import type { NeededBody } from '../../request/body/request-fields.ts';
+import type { ConditionSubject } from '../conditions/condition.ts';
+import { isKnownLlmCall, LLM_REQUEST_PATHS } from '../costs/llm/llm-request.ts';
+import type { MeteringContext } from '../costs/metering.ts';
+import type { DemandContext } from '../demands/request-demands.ts';
+import type { EvaluationContext, RouteContext } from '../evaluation.ts';
 import type { Limit } from './limit.ts';
 import { allowsAfterError, bodyPathsOf, isRemote, needsOnlyHeader } from './limit.ts';
 import type { LimitComposition } from './limit-composition.ts';

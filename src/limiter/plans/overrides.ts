@@ -10,11 +10,11 @@
  * Otherwise, a pattern for addresses would also match API keys, which clients choose.
  */
 import { isIPv4 } from 'node:net';
-import { BoundedCache } from '../core/bounded-cache.ts';
-import { CidrSet } from '../core/network/ip-address.ts';
-import { compileGlob } from '../core/text/patterns.ts';
-import type { KeyReader } from '../request/keys/key.ts';
-import { hasHash } from '../request/keys/key-hash.ts';
+import { BoundedCache } from '../../core/bounded-cache.ts';
+import { CidrSet } from '../../core/network/ip-address.ts';
+import { compileGlob } from '../../core/text/patterns.ts';
+import type { KeyReader } from '../../request/keys/key.ts';
+import { hasHash } from '../../request/keys/key-hash.ts';
 
 /**
  * Returns the value of the first override whose pattern matches a key, or the default.

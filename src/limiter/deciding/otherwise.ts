@@ -1,9 +1,9 @@
 /** Finds the denials after which a request takes the `otherwise` of a limit instead of a 429. */
 import { isDeepStrictEqual } from 'node:util';
-import type { RouteConfig } from '../config/config.ts';
+import type { RouteConfig } from '../../config/config.ts';
+import type { Limit } from '../compiling/limit.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles } from './applied-limit.ts';
-import type { Limit } from './limit.ts';
 
 /** The `otherwise` of a limit on one route. */
 export interface Otherwise {

@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import type { LimitConfig } from '../../src/config/config.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { parseRate } from '../../src/core/vocabulary/rates.ts';
-import type { Caller, Callers } from '../../src/customers/callers.ts';
-import { ANONYMOUS } from '../../src/customers/callers.ts';
-import { parseClient } from '../../src/customers/client-id.ts';
-import type { OverrideId } from '../../src/customers/records/record.ts';
-import { Records } from '../../src/customers/records/records.ts';
-import type { KeyUsage } from '../../src/customers/usage/usage-counts.ts';
-import type { CompiledLimits } from '../../src/limiter/limiter.ts';
-import type { LimitedRequest } from '../../src/request/limited-request.ts';
-import { eventually } from '../support/eventually.ts';
-import type { FactParts } from './setup.ts';
-import { API_KEY, bench, facts, limit, OVERRIDE } from './setup.ts';
+import type { LimitConfig } from '../../../src/config/config.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { parseRate } from '../../../src/core/vocabulary/rates.ts';
+import type { Caller, Callers } from '../../../src/customers/callers.ts';
+import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { parseClient } from '../../../src/customers/client-id.ts';
+import type { OverrideId } from '../../../src/customers/records/record.ts';
+import { Records } from '../../../src/customers/records/records.ts';
+import type { KeyUsage } from '../../../src/customers/usage/usage-counts.ts';
+import type { CompiledLimits } from '../../../src/limiter/limiter.ts';
+import type { LimitedRequest } from '../../../src/request/limited-request.ts';
+import { eventually } from '../../support/eventually.ts';
+import type { FactParts } from '../setup.ts';
+import { API_KEY, bench, facts, limit, OVERRIDE } from '../setup.ts';
 
 const NUMBERS = {
   priority: undefined,

@@ -1,15 +1,15 @@
 /** `deny: true`, and the bans that apply outside `match`. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { validateConfig } from '../../src/config/load-config.ts';
-import { AddressFiles } from '../../src/core/network/address-files.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
-import { ANONYMOUS, refusedCaller } from '../../src/customers/callers.ts';
-import { createLimiter } from '../../src/library/index.ts';
-import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
-import type { FactParts } from './setup.ts';
-import { bench, facts, field } from './setup.ts';
+import { validateConfig } from '../../../src/config/load-config.ts';
+import { AddressFiles } from '../../../src/core/network/address-files.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
+import { ANONYMOUS, refusedCaller } from '../../../src/customers/callers.ts';
+import { createLimiter } from '../../../src/library/index.ts';
+import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import type { FactParts } from '../setup.ts';
+import { bench, facts, field } from '../setup.ts';
 
 const TRAP = { match: { path: '/.env' }, deny: true, key: 'ip', ban: '1h' };
 const ENV = { path: '/.env' };

@@ -5,22 +5,22 @@
  * whether a lease or a denial still holds. An upgrade of a customer therefore applies at once.
  */
 import assert from 'node:assert/strict';
-import type { Policy } from '../algorithms/policy.ts';
-import { ALGORITHMS, algorithmOf } from '../algorithms/registry.ts';
-import type { LimitConfig } from '../config/config.ts';
-import { countsMoney } from '../config/config.ts';
-import type { PlanShape } from '../config/schema.ts';
-import type { Period } from '../core/calendar.ts';
-import { periodAt } from '../core/calendar.ts';
-import type { Clock } from '../core/clock.ts';
-import { withMoneyRate } from '../core/money.ts';
-import type { Priority } from '../core/vocabulary/limit-types.ts';
-import { hashLong } from '../request/keys/key-hash.ts';
-import { escapeValue } from '../request/keys/key-text.ts';
-import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from './demands/preflight.ts';
-import type { PolicyItem } from './responses/rate-limit-headers.ts';
-import { asMoneyItem, policyItem } from './responses/rate-limit-headers.ts';
-import { totalName, usageUnitOf } from './usage-periods.ts';
+import type { Policy } from '../../algorithms/policy.ts';
+import { ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import { countsMoney } from '../../config/config.ts';
+import type { PlanShape } from '../../config/schema.ts';
+import type { Period } from '../../core/calendar.ts';
+import { periodAt } from '../../core/calendar.ts';
+import type { Clock } from '../../core/clock.ts';
+import { withMoneyRate } from '../../core/money.ts';
+import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import { hashLong } from '../../request/keys/key-hash.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
+import { totalName, usageUnitOf } from '../compiling/usage-periods.ts';
+import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from '../demands/preflight.ts';
+import type { PolicyItem } from '../responses/rate-limit-headers.ts';
+import { asMoneyItem, policyItem } from '../responses/rate-limit-headers.ts';
 
 /** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */
 export interface Plan {

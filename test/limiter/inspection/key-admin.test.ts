@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { outage } from './memory-strategy.ts';
-import { API_KEY, bench, concurrency, facts, IP, limit, OVERRIDE } from './setup.ts';
+import { outage } from '../memory-strategy.ts';
+import { API_KEY, bench, concurrency, facts, IP, limit, OVERRIDE } from '../setup.ts';
 
 const keyed = limit({
   key: [[API_KEY, IP]],

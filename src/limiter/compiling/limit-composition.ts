@@ -10,11 +10,11 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Priority } from '../core/vocabulary/limit-types.ts';
-import type { LimitedRequest } from '../request/limited-request.ts';
+import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import type { Otherwise } from '../deciding/otherwise.ts';
+import { findEqual } from '../deciding/otherwise.ts';
 import type { Limit } from './limit.ts';
-import type { Otherwise } from './otherwise.ts';
-import { findEqual } from './otherwise.ts';
 
 const NO_OTHERWISE: ReadonlyMap<string, Otherwise> = new Map();
 

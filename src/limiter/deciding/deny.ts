@@ -1,6 +1,6 @@
 /** `deny: true` refuses the requests to which a limit applies, without a counter. */
-import type { LimitConfig } from '../config/config.ts';
-import type { Caller } from '../customers/callers.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import type { Caller } from '../../customers/callers.ts';
 
 /** The `deny` of a limit. */
 export interface Deny {

@@ -1,12 +1,12 @@
 /** Tells operators how limits have decided: in metrics, traces, logs and lists of busiest keys. */
-import type { DecisionTrace, LimitDecision, Telemetry } from '../core/vocabulary/telemetry.ts';
-import type { TopKeys } from '../diagnosis/top-keys/top-keys.ts';
+import type { DecisionTrace, LimitDecision, Telemetry } from '../../core/vocabulary/telemetry.ts';
+import type { TopKeys } from '../../diagnosis/top-keys/top-keys.ts';
+import type { Limit } from '../compiling/limit.ts';
+import type { Demand, Demands } from '../demands/demands.ts';
+import type { MissingKeyLog } from '../demands/missing-key-log.ts';
+import type { Evaluation } from '../evaluation.ts';
 import type { AppliedLimit } from './applied-limit.ts';
 import { failurePolicyOf, throttles, usedRatio } from './applied-limit.ts';
-import type { Demand, Demands } from './demands/demands.ts';
-import type { MissingKeyLog } from './demands/missing-key-log.ts';
-import type { Evaluation } from './evaluation.ts';
-import type { Limit } from './limit.ts';
 
 /** Reports each decision of a limit once, whichever entry point has asked for it. */
 export class DecisionReporter {

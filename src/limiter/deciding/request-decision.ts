@@ -1,10 +1,10 @@
 /** The answers that entry points get from the limits of a route (`limit-set.ts`). */
 
-import type { FailurePolicy, Mode, Priority } from '../core/vocabulary/limit-types.ts';
-import type { SharingName } from '../core/vocabulary/sharings.ts';
-import type { BilledUnits, DeniedKey } from '../core/vocabulary/telemetry.ts';
-import type { Sender } from '../diagnosis/leading-clients/upstream-work.ts';
-import type { ProblemResponse } from '../http/problems/problem-response.ts';
+import type { FailurePolicy, Mode, Priority } from '../../core/vocabulary/limit-types.ts';
+import type { SharingName } from '../../core/vocabulary/sharings.ts';
+import type { BilledUnits, DeniedKey } from '../../core/vocabulary/telemetry.ts';
+import type { Sender } from '../../diagnosis/leading-clients/upstream-work.ts';
+import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 
 /** What an application that uses the library knows about the sender of a request. */
 export interface GivenSender {

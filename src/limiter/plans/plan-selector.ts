@@ -1,32 +1,32 @@
 /** Chooses the numbers of a limit for a key, from records, overrides and the plans of customers. */
-import type { KeySource, LimitConfig } from '../config/config.ts';
-import { countsMoney, datedRate } from '../config/config.ts';
-import { formatSource } from '../config/key-sources.ts';
-import type { Clock } from '../core/clock.ts';
-import type { Logger } from '../core/logger.ts';
-import { parseRate } from '../core/vocabulary/rates.ts';
-import type { Caller } from '../customers/callers.ts';
-import { ANONYMOUS, customerWith } from '../customers/callers.ts';
-import type { OwnerLookup } from '../customers/key-owners.ts';
-import { ownerLookup } from '../customers/key-owners.ts';
+import type { KeySource, LimitConfig } from '../../config/config.ts';
+import { countsMoney, datedRate } from '../../config/config.ts';
+import { formatSource } from '../../config/key-sources.ts';
+import type { Clock } from '../../core/clock.ts';
+import type { Logger } from '../../core/logger.ts';
+import { parseRate } from '../../core/vocabulary/rates.ts';
+import type { Caller } from '../../customers/callers.ts';
+import { ANONYMOUS, customerWith } from '../../customers/callers.ts';
+import type { OwnerLookup } from '../../customers/key-owners.ts';
+import { ownerLookup } from '../../customers/key-owners.ts';
 import type {
   Customer,
   OverrideId,
   OverrideRecord,
   RecordEnd,
-} from '../customers/records/record.ts';
-import type { Records } from '../customers/records/records.ts';
-import { isCredential } from '../request/credential-sources.ts';
-import type { KeyReader } from '../request/keys/key.ts';
-import { HASHED, hasHash, hashLong } from '../request/keys/key-hash.ts';
-import { claimsFor, readerOf } from '../request/keys/key-sources.ts';
-import type { LimitedRequest } from '../request/limited-request.ts';
-import { AmbiguousField } from '../request/limited-request.ts';
+} from '../../customers/records/record.ts';
+import type { Records } from '../../customers/records/records.ts';
+import { isCredential } from '../../request/credential-sources.ts';
+import type { KeyReader } from '../../request/keys/key.ts';
+import { HASHED, hasHash, hashLong } from '../../request/keys/key-hash.ts';
+import { claimsFor, readerOf } from '../../request/keys/key-sources.ts';
+import type { LimitedRequest } from '../../request/limited-request.ts';
+import { AmbiguousField } from '../../request/limited-request.ts';
+import { usageUnitOf } from '../compiling/usage-periods.ts';
 import type { OverrideLookup } from './overrides.ts';
 import { overrideLookup } from './overrides.ts';
 import type { Plan, PlanAt, PlannedRate } from './plan.ts';
 import { compilePlan } from './plan.ts';
-import { usageUnitOf } from './usage-periods.ts';
 
 /** What the plans of all limits of a configuration share. */
 export interface PlanDeps {
@@ -49,7 +49,7 @@ const TEAM_TAG = 'customer:team=';
  * Finds the plan of a key. The most specific one applies: its record, an override, the plan of the
  * customer, the limit.
  */
-export class Plans {
+export class PlanSelector {
   /** The plan of keys without a record, an override or a customer's plan. */
   readonly own: PlanAt;
   readonly #config: LimitConfig;

@@ -1,10 +1,10 @@
 /** Predicts a denial from what this instance knows, without I/O and without a charge. */
-import type { Check, Strategy } from '../sharing/strategy.ts';
-import { needsOf } from '../sharing/strategy.ts';
+import type { Check, Strategy } from '../../sharing/strategy.ts';
+import { needsOf } from '../../sharing/strategy.ts';
+import { banCheckOf } from '../bans/ban-check.ts';
+import { isRemote } from '../compiling/limit.ts';
+import type { Demands } from '../demands/demands.ts';
 import { applyDemand } from './applied-limit.ts';
-import { banCheckOf } from './bans/ban-check.ts';
-import type { Demands } from './demands/demands.ts';
-import { isRemote } from './limit.ts';
 
 /** Whether a rate is used up or a key is banned. Does not ask Redis or a leader. */
 export async function expectsDenial(demands: Demands): Promise<boolean> {

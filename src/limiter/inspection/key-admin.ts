@@ -1,18 +1,18 @@
 /** Reads and resets the counters of a key, for the admin API and for routes with `usage`. */
-import type { Policy } from '../algorithms/policy.ts';
-import type { KeySource } from '../config/config.ts';
-import type { Period } from '../core/calendar.ts';
-import { canonicalIp } from '../core/network/ip-address.ts';
-import { untranslated } from '../core/network/translated-address.ts';
-import { formatDuration } from '../core/units.ts';
-import { calendarUnitOf } from '../core/vocabulary/rates.ts';
-import type { KeyReader } from '../request/keys/key.ts';
-import type { Check, CounterView } from '../sharing/strategy.ts';
-import type { Ban } from './bans/ban.ts';
-import { banCheckOf } from './bans/ban-check.ts';
-import type { Limit } from './limit.ts';
-import type { Plan, PlannedRate } from './plan.ts';
-import type { PlanOrOverride } from './plans.ts';
+import type { Policy } from '../../algorithms/policy.ts';
+import type { KeySource } from '../../config/config.ts';
+import type { Period } from '../../core/calendar.ts';
+import { canonicalIp } from '../../core/network/ip-address.ts';
+import { untranslated } from '../../core/network/translated-address.ts';
+import { formatDuration } from '../../core/units.ts';
+import { calendarUnitOf } from '../../core/vocabulary/rates.ts';
+import type { KeyReader } from '../../request/keys/key.ts';
+import type { Check, CounterView } from '../../sharing/strategy.ts';
+import type { Ban } from '../bans/ban.ts';
+import { banCheckOf } from '../bans/ban-check.ts';
+import type { Limit } from '../compiling/limit.ts';
+import type { Plan, PlannedRate } from '../plans/plan.ts';
+import type { PlanOrOverride } from '../plans/plan-selector.ts';
 
 /** Matches `ip=` in the text of a key. The `=` is encoded if the part needs no tag. */
 const ADDRESS_TAG = /^ip(?:=|%3D)/;

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { readKeyPart } from '../../src/config/key-sources.ts';
-import { compileBreadth } from '../../src/limiter/client-rank.ts';
-import { KeyReader } from '../../src/request/keys/key.ts';
+import { readKeyPart } from '../../../src/config/key-sources.ts';
+import { compileBreadth } from '../../../src/limiter/compiling/client-rank.ts';
+import { KeyReader } from '../../../src/request/keys/key.ts';
 
 describe('the breadth of a key', () => {
   for (const [written, key, expected] of [

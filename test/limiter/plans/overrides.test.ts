@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { KeySource } from '../../src/config/config.ts';
-import { overrideLookup } from '../../src/limiter/overrides.ts';
-import { KeyReader } from '../../src/request/keys/key.ts';
-import { hashText } from '../../src/request/keys/key-hash.ts';
-import { API_KEY, IP } from './setup.ts';
+import type { KeySource } from '../../../src/config/config.ts';
+import { overrideLookup } from '../../../src/limiter/plans/overrides.ts';
+import { KeyReader } from '../../../src/request/keys/key.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { API_KEY, IP } from '../setup.ts';
 
 const compile = (...parts: KeySource[][]) => new KeyReader(parts, 56);
 const BY_KEY = compile([API_KEY]);

@@ -1,8 +1,8 @@
 /** Ranks the keys of limits by how well they identify the sender of a request. */
-import type { KeySource } from '../config/config.ts';
-import { KEY_SOURCES } from '../config/key-sources.ts';
-import type { KeyReader } from '../request/keys/key.ts';
-import type { KeyBreadth } from '../sharing/strategy.ts';
+import type { KeySource } from '../../config/config.ts';
+import { KEY_SOURCES } from '../../config/key-sources.ts';
+import type { KeyReader } from '../../request/keys/key.ts';
+import type { KeyBreadth } from '../../sharing/strategy.ts';
 
 /**
  * How well the key of a limit identifies a client. A higher number is better. `partOfClient` is a

@@ -1,9 +1,9 @@
 /** Names the periods in which the usage of a limit is added up for invoices. */
-import type { LimitConfig } from '../config/config.ts';
-import { countsMoney } from '../config/config.ts';
-import type { CalendarUnit, Period } from '../core/calendar.ts';
-import { hashLong } from '../request/keys/key-hash.ts';
-import { escapeValue } from '../request/keys/key-text.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import { countsMoney } from '../../config/config.ts';
+import type { CalendarUnit, Period } from '../../core/calendar.ts';
+import { hashLong } from '../../request/keys/key-hash.ts';
+import { escapeValue } from '../../request/keys/key-text.ts';
 
 /** Returns the longest calendar unit of a limit and its plans, if any rate follows a calendar. */
 export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {
