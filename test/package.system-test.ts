@@ -12,11 +12,11 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { buildSync } from 'esbuild';
-import { eventually } from './support/eventually.ts';
-import { runSluice, startGateway } from './support/gateway-process.ts';
-import { request, startUpstream } from './support/http.ts';
-import type { Redis } from './support/redis.ts';
-import { startRedis } from './support/redis.ts';
+import { request, startUpstream } from './support/clients/http.ts';
+import { runSluice, startGateway } from './support/instances/gateway-process.ts';
+import type { Redis } from './support/servers/redis.ts';
+import { startRedis } from './support/servers/redis.ts';
+import { eventually } from './support/time/eventually.ts';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
 const { engines, version }: { engines: { node: string }; version: string } = manifestIn(ROOT);

@@ -2,16 +2,19 @@
 import assert from 'node:assert/strict';
 import { globSync } from 'node:fs';
 import { Argument, program } from 'commander';
-import { GROUPS } from './support/groups.ts';
+import { GROUPS } from './support/runner/groups.ts';
 
-const RUNNER = ['--test', '--import=./test/support/preload.ts'];
-const REPORT = ['--test-reporter=./test/support/reporter.ts', '--test-reporter-destination=stdout'];
+const RUNNER = ['--test', '--import=./test/support/runner/preload.ts'];
+const REPORT = [
+  '--test-reporter=./test/support/runner/reporter.ts',
+  '--test-reporter-destination=stdout',
+];
 /** The steps of `.ci/run` spawn the bundle, and list their failed tests for its summary. */
 const CI_STEP = [
   ...RUNNER,
   ...REPORT,
-  '--test-global-setup=./test/support/bundle.ts',
-  '--test-reporter=./test/support/failure-reporter.ts',
+  '--test-global-setup=./test/support/runner/bundle.ts',
+  '--test-reporter=./test/support/runner/failure-reporter.ts',
   '--test-reporter-destination=.cache/failed-tests.txt',
 ];
 const COVERAGE = ['--experimental-test-coverage', '--test-coverage-include=src/**'];

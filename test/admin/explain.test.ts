@@ -6,7 +6,7 @@ import { explainRequest } from '../../src/admin/explain.ts';
 import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { route } from '../proxy/helpers.ts';
-import { trusting } from '../support/address-files.ts';
+import { trusting } from '../support/inputs/address-files.ts';
 
 const ROUTER = new Router(
   [route({ name: 'api', match: { host: '*.example.com', path: '/v1/*', methods: ['GET'] } })],

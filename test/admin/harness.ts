@@ -21,8 +21,8 @@ import { Records } from '../../src/customers/records/records.ts';
 import { mergeCrowds } from '../../src/diagnosis/crowds/crowd-summary.ts';
 import { distinctCount } from '../../src/diagnosis/crowds/distinct-count.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import type { Reply, RequestOptions } from '../support/http.ts';
-import { request } from '../support/http.ts';
+import type { Reply, RequestOptions } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 
 export interface Running extends AsyncDisposable {
   readonly port: number;

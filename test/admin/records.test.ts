@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { StoreError } from '../../src/core/errors.ts';
 import { silentLogger } from '../../src/core/logger.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import type { Reply } from '../support/http.ts';
+import type { Reply } from '../support/clients/http.ts';
 import type { AdminOptions } from './harness.ts';
 import { problemOf, startAdmin } from './harness.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { route, startGateway } from '../proxy/helpers.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
 import { problemOf, startAdmin } from './harness.ts';
 
 const TOKEN = 'correct-horse-battery';

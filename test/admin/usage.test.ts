@@ -5,7 +5,7 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { limit } from '../limiter/setup.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { Running } from './harness.ts';
 import { problemOf, startAdmin } from './harness.ts';
 

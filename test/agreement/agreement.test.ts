@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import type { History } from './history.ts';
 import { historyOf } from './history.ts';
 import { forwardAuthAgrees, middlewareAgrees, replayAgrees } from './laws/entry-points-agree.ts';

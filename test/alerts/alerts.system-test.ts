@@ -8,8 +8,8 @@ import { parse } from 'yaml';
 import { createFamilies } from '../../src/telemetry/metrics/metric-families.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { readSections } from '../docs/markdown.ts';
-import { scrapeText } from '../support/metrics.ts';
-import { requireServer } from '../support/servers.ts';
+import { scrapeText } from '../support/instances/metrics.ts';
+import { requireServer } from '../support/servers/servers.ts';
 
 const RUNBOOK_TITLES = readSections('docs/guides/respond-to-an-incident.md').map(
   ({ title }) => title,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';
 import { chargesOf, spanAbove, unitsIn } from './support/charges.ts';
 import type { Step } from './support/history.ts';

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { CalendarWindowState } from '../../src/algorithms/calendar-window.ts';
 import { calendarWindow } from '../../src/algorithms/calendar-window.ts';
 import { periodAt } from '../../src/core/calendar.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import type { Step } from './support/history.ts';
 import { replay } from './support/history.ts';
 import { startLuaReplay } from './support/lua-replay.ts';

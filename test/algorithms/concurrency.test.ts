@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import type { LuaReplay } from './support/lua-replay.ts';
 import { startLuaReplay } from './support/lua-replay.ts';
 import type { PermitStep } from './support/permits.ts';

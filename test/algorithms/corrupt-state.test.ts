@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
-import { anyCharacter } from '../support/any-character.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { anyCharacter } from '../support/inputs/any-character.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import type { LuaReplay } from './support/lua-replay.ts';
 import { startLuaReplay } from './support/lua-replay.ts';
 

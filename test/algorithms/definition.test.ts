@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';
 import type { Charge } from './support/charges.ts';
 import { unitsIn } from './support/charges.ts';

@@ -1,7 +1,7 @@
 /** The sliding window in memory keeps both of its bounds, compared with an exact log. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { drawnHistory } from './support/drawn-histories.ts';
 import { brokenPromise } from './support/exact-log.ts';
 import type { Step } from './support/history.ts';

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { Rate } from '../../src/core/vocabulary/rates.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { policyOf, WINDOWED } from './support/arbitraries.ts';
 
 type Kind = (typeof WINDOWED)[number];

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { anyHistory } from './support/arbitraries.ts';
 import { replay } from './support/history.ts';
 import type { LuaReplay } from './support/lua-replay.ts';

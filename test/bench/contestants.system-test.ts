@@ -12,12 +12,12 @@ import { startSluice } from '../../tools/bench/contestants/sluice.ts';
 import { startTraefik } from '../../tools/bench/contestants/traefik.ts';
 import { statusOf } from '../../tools/bench/process.ts';
 import { API_REQUEST, BROWSER_REQUEST, formatTemplate } from '../../tools/bench/request-shapes.ts';
-import { createCertificates } from '../support/certificates.ts';
-import { eventually } from '../support/eventually.ts';
-import { Connection } from '../support/http.ts';
-import { startRedis } from '../support/redis.ts';
-import type { ServerName } from '../support/servers.ts';
-import { requireServer } from '../support/servers.ts';
+import { Connection } from '../support/clients/http.ts';
+import { createCertificates } from '../support/servers/certificates.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import type { ServerName } from '../support/servers/servers.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const REQUESTS = [BROWSER_REQUEST, API_REQUEST].map((shape) =>
   formatTemplate(shape, 'localhost').replace('{path}', '/').replaceAll('{client}', 'client-1'),

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { FleetResult } from '../../tools/bench/fleet/measure-fleet.ts';
-import { REDIS_SERVER } from '../support/redis.ts';
-import { requireServer } from '../support/servers.ts';
+import { REDIS_SERVER } from '../support/servers/redis.ts';
+import { requireServer } from '../support/servers/servers.ts';
 
 const MAIN = join(import.meta.dirname, '../../tools/bench/fleet/main.ts');
 const INSTANCES = 20;

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { blockCommand } from '../../src/cli/block.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { startApp } from '../support/app.ts';
-import { runSluice } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 const TOKEN = 'a-token-long-enough';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
 import { FIXTURE_ENV } from '../config/fixtures.ts';
-import { runSluice } from '../support/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 test('a valid file gets one line and exit code 0', () => {
   assert.deepEqual(checkFile('config/sluice.yaml', FIXTURE_ENV), {

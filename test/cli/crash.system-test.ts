@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { eventually } from '../support/eventually.ts';
-import { runSluice, startGateway } from '../support/gateway-process.ts';
+import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-crash-'));
 after(() => rmSync(folder, { recursive: true }));

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import type { ExplainFlags } from '../../src/cli/explain.ts';
 import { explainCommand } from '../../src/cli/explain.ts';
-import { runSluice } from '../support/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redis://127.0.0.1:1' };
 const API_KEYS = 'config/examples/api-keys.yaml';

@@ -7,12 +7,12 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { runSluice } from '../support/gateway-process.ts';
-import { request, startUpstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const config = (admin: object, upstream = 'http://127.0.0.1:1'): object => ({
   listen: '127.0.0.1:0',

@@ -6,10 +6,10 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import type { ListenerFlags } from '../../src/config/load-config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { SMALL } from '../config/fixtures.ts';
-import { logLines } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
+import { logLines } from '../support/instances/app.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
 

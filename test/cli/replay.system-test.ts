@@ -19,12 +19,12 @@ import { seededRandom } from '../../src/core/random.ts';
 import type { ReplayResult } from '../../src/replay/replay.ts';
 import { replay } from '../../src/replay/replay.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { end, spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { runSluice, startGateway } from '../support/gateway-process.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { requireServer } from '../support/servers.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { end, spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const dir = mkdtempSync(join(tmpdir(), 'sluice-replay-'));

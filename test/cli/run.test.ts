@@ -10,12 +10,12 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { WebSocket } from 'ws';
 import { startDemoUpstream } from '../../src/cli/demo-upstream.ts';
-import { logLines, startApp } from '../support/app.ts';
-import type { Certificates } from '../support/certificates.ts';
-import { createCertificates } from '../support/certificates.ts';
-import { eventually } from '../support/eventually.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
+import { logLines, startApp } from '../support/instances/app.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import type { Certificates } from '../support/servers/certificates.ts';
+import { createCertificates } from '../support/servers/certificates.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
 

@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { FROM_SOURCES, runSluice, startGateway } from '../support/gateway-process.ts';
+import { FROM_SOURCES, runSluice, startGateway } from '../support/instances/gateway-process.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'sluice-startup-'));
 after(() => rmSync(dir, { recursive: true }));

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { suggestCommand } from '../../src/cli/suggest.ts';
-import { runSluice } from '../support/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'sluice-suggest-'));
 after(() => rmSync(dir, { recursive: true, force: true }));

@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { eventually } from '../support/eventually.ts';
-import { runSluice } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
-import { inTerminal } from '../support/terminal.ts';
+import { request } from '../support/clients/http.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { inTerminal } from '../support/instances/terminal.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-terminal-'));
 after(() => rmSync(folder, { recursive: true }));

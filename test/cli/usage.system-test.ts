@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { commandLine } from '../../src/cli/command-line.ts';
-import { runSluice } from '../support/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 const { version } = JSON.parse(
   readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
-import { runSluice } from '../support/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-waiting-'));
 after(() => rmSync(folder, { recursive: true }));

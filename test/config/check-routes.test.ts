@@ -8,8 +8,8 @@ import { loadConfig } from '../../src/config/load-config.ts';
 import type { PathMode } from '../../src/core/text/patterns.ts';
 import { loosePattern } from '../../src/core/text/patterns.ts';
 import { hostCovers, pathCovers } from '../core/pattern-model.ts';
-import { countLookups } from '../support/count-lookups.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
+import { countLookups } from '../support/time/count-lookups.ts';
 
 interface Route {
   readonly host: string | undefined;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { parseHostList } from '../../src/config/host-list.ts';
-import { anyCharacter } from '../support/any-character.ts';
+import { anyCharacter } from '../support/inputs/any-character.ts';
 
 it('accepts one host per line, without comments, blank lines, CRs and duplicates', () => {
   const text = [

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { anyCharacter } from '../support/any-character.ts';
-import { chosenSeed, randomRuns } from '../support/random-runs.ts';
+import { anyCharacter } from '../support/inputs/any-character.ts';
+import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const sources = [...validExamples(), ...invalidFixtures()]

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../src/sharing/strategy.ts';
-import { ENDLESS_MS } from '../support/endless-window.ts';
+import { ENDLESS_MS } from '../support/time/endless-window.ts';
 
 // Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a
 // test.

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Transport, TransportHandler } from '../../src/cluster/transport/transport.ts';
 import { PeerError } from '../../src/core/errors.ts';
-import { eventually } from '../support/eventually.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 export interface Network {
   /**

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { CalendarUnit } from '../../src/core/calendar.ts';
 import { periodAt } from '../../src/core/calendar.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 /** The period that contains a time, as `start – end` in UTC. */
 function period(now: string, unit: CalendarUnit, timeZone: string, firstDay = 1): string {

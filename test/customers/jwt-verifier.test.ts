@@ -6,8 +6,8 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { JwtResult } from '../../src/customers/jwt-verifier.ts';
 import { JwtVerifier } from '../../src/customers/jwt-verifier.ts';
-import { eventually } from '../support/eventually.ts';
-import { startIssuer } from '../support/issuer.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const other = await generateKeyPair('ES256');
 const CLIENT = '192.0.2.1';

@@ -6,10 +6,10 @@ import { it } from 'node:test';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { overview } from '../../tools/dashboards/overview.ts';
 import { withAllFilters } from '../../tools/demo/panels.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { scrapeText } from '../support/metrics.ts';
-import { startPrometheus } from '../support/prometheus.ts';
+import { scrapeText } from '../support/instances/metrics.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { startPrometheus } from '../support/servers/prometheus.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 it('the overview names the slowest strategy, even if it makes few of the decisions', async (t) => {
   const panels = overview.rows.flatMap((row) => row.panels);

@@ -21,13 +21,13 @@ import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { end, spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { copyLibraries } from '../support/libraries.ts';
-import { startRedis } from '../support/redis.ts';
-import { requireServer } from '../support/servers.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { end, spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { copyLibraries } from '../support/servers/libraries.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
-import { runLab, runSluice } from '../support/gateway-process.ts';
+import { runLab, runSluice } from '../support/instances/gateway-process.ts';
 import { allPages, ROOT } from './markdown.ts';
 
 const COMMANDS = [

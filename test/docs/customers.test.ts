@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import type { Reply } from '../support/http.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { startIssuer } from '../support/issuer.ts';
+import type { Reply } from '../support/clients/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { readRecipe, readSections } from './markdown.ts';
 
 const PAGES = ['docs/reference/customers.md', 'docs/reference/keys.md'];

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
-import { startEnvoy } from '../support/envoy.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { SLUICE, startRateLimitService } from '../support/rate-limit-service.ts';
-import { startRedis } from '../support/redis.ts';
-import { requireServer } from '../support/servers.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startEnvoy } from '../support/servers/envoy.ts';
+import { SLUICE, startRateLimitService } from '../support/servers/rate-limit-service.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { requireServer } from '../support/servers/servers.ts';
 import { readPage } from './markdown.ts';
 
 const GUIDE = readPage('docs/guides/compare-with-envoys-rate-limit-service.md');

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { requireServer } from '../support/servers.ts';
+import { requireServer } from '../support/servers/servers.ts';
 import { allPages } from './markdown.ts';
 
 const AROUND = `defaults

@@ -9,8 +9,8 @@ import { Redis } from 'ioredis';
 import { createLimiter } from '../../src/library/index.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { startRedis } from '../support/redis.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startRedis } from '../support/servers/redis.ts';
 import { ROOT, readPage, readRecipe } from './markdown.ts';
 
 /** An application that does nothing. */

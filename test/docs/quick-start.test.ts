@@ -1,8 +1,8 @@
 /** Follows the README, and compares the responses. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startGateway } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
 import { readPage } from './markdown.ts';
 
 it('the eleventh request gets the 429 of the README', async () => {

@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { it } from 'node:test';
-import { spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { requireServer } from '../support/servers.ts';
+import { spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { ROOT, readRecipe } from './markdown.ts';
 
 const SECTION = 'Share the limit between two instances';

@@ -12,8 +12,8 @@ import {
   redisKey,
   reserveIn,
 } from '../integration/redis/redis-gateways.ts';
-import { eventually } from '../support/eventually.ts';
-import { startRedisCluster } from '../support/redis-cluster.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('cluster');

@@ -5,12 +5,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
-import { spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { requireServer } from '../support/servers.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { readSections } from './markdown.ts';
 
 const SHARD_PORT = /\b700[123]\b/g;

@@ -8,8 +8,8 @@ import {
   reserveIn,
   sentinelAddress,
 } from '../integration/redis/redis-gateways.ts';
-import { eventually } from '../support/eventually.ts';
-import { startRedisSentinel } from '../support/redis-sentinel.ts';
+import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { readPage } from './markdown.ts';
 
 const guide = readPage('docs/guides/make-redis-highly-available.md');

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { metric } from '../support/metrics.ts';
-import { startRedisSentinel } from '../support/redis-sentinel.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
+import { metric } from '../support/instances/metrics.ts';
+import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('sentinel');

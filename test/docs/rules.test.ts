@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parse } from 'yaml';
-import { startApp } from '../support/app.ts';
-import { request, startUpstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
 import { readPage } from './markdown.ts';
 
 const ORIGIN = 'https://app.example.com';

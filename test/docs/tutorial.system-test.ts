@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { it } from 'node:test';
-import { spawnOwned } from '../support/child.ts';
-import { freePort } from '../support/free-port.ts';
-import { requireServer } from '../support/servers.ts';
+import { spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { requireServer } from '../support/servers/servers.ts';
 import type { Block } from './markdown.ts';
 import { ROOT, readSections } from './markdown.ts';
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Envoy } from '../support/envoy.ts';
-import { startEnvoy } from '../support/envoy.ts';
-import { eventually } from '../support/eventually.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { SLUICE, startRateLimitService } from '../support/rate-limit-service.ts';
-import { startRedis } from '../support/redis.ts';
-import { requireServer } from '../support/servers.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import type { Envoy } from '../support/servers/envoy.ts';
+import { startEnvoy } from '../support/servers/envoy.ts';
+import { SLUICE, startRateLimitService } from '../support/servers/rate-limit-service.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { compareServices, FILES } from './comparison.ts';
 import { assertEndOfWindow } from './end-of-window.ts';
 

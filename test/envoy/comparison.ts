@@ -5,14 +5,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../src/core/random.ts';
 import { seededRandom } from '../../src/core/random.ts';
-import { startEnvoy } from '../support/envoy.ts';
-import { Connection, formatRequest } from '../support/http.ts';
+import { Connection, formatRequest } from '../support/clients/http.ts';
+import { startEnvoy } from '../support/servers/envoy.ts';
 import type {
   Descriptor,
   RateLimitRequest,
   RateLimitResponse,
   RateLimitService,
-} from '../support/rate-limit-service.ts';
+} from '../support/servers/rate-limit-service.ts';
 
 export const DOMAIN = 'shop';
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { StoppableClock } from '../support/stoppable-clock.ts';
+import { StoppableClock } from '../support/time/stoppable-clock.ts';
 
 const TEN_DAYS_MS = 10 * 86_400_000;
 const YEAR_MS = 365 * 86_400_000;

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { createCertificates } from '../support/certificates.ts';
-import { eventually } from '../support/eventually.ts';
-import { request } from '../support/http.ts';
-import type { RateLimitService } from '../support/rate-limit-service.ts';
-import { SLUICE, startRateLimitService } from '../support/rate-limit-service.ts';
-import { startRedis } from '../support/redis.ts';
-import { startControlPlane } from '../support/xds-control-plane.ts';
+import { request } from '../support/clients/http.ts';
+import { createCertificates } from '../support/servers/certificates.ts';
+import type { RateLimitService } from '../support/servers/rate-limit-service.ts';
+import { SLUICE, startRateLimitService } from '../support/servers/rate-limit-service.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { startControlPlane } from '../support/stand-ins/xds-control-plane.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { CONTOUR, ENVOY_GATEWAY, ISTIO } from './manifests.ts';
 
 /** The units per window that a service allows a descriptor; 0 without a limit. */

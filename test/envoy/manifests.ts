@@ -3,7 +3,7 @@
  * without arguments, with these environment variables and files. Probes request `/healthcheck` on
  * port 8080.
  */
-import type { Files } from '../support/rate-limit-service.ts';
+import type { Files } from '../support/servers/rate-limit-service.ts';
 
 export interface Manifest {
   readonly env: Readonly<Record<string, string>>;

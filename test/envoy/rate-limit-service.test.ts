@@ -5,17 +5,17 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, status } from '@grpc/grpc-js';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { request } from '../support/http.ts';
-import { PATIENCE } from '../support/patience.ts';
-import type { Message } from '../support/protobuf.ts';
-import { readMessage, writeMessage } from '../support/protobuf.ts';
-import type { Descriptor as EncodedDescriptor } from '../support/rate-limit-service.ts';
-import { encodeRequest } from '../support/rate-limit-service.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
+import { request } from '../support/clients/http.ts';
+import type { Message } from '../support/clients/protobuf.ts';
+import { readMessage, writeMessage } from '../support/clients/protobuf.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import type { Descriptor as EncodedDescriptor } from '../support/servers/rate-limit-service.ts';
+import { encodeRequest } from '../support/servers/rate-limit-service.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 import { assertEndOfWindow, clockInMidYear } from './end-of-window.ts';
 
 const LIMITS = `

@@ -23,9 +23,9 @@ import {
   uint32,
 } from '../http/http2/raw-client.ts';
 import { startGateway, until } from '../proxy/helpers.ts';
-import { request } from '../support/http.ts';
-import { readMessage } from '../support/protobuf.ts';
-import { encodeRequest } from '../support/rate-limit-service.ts';
+import { request } from '../support/clients/http.ts';
+import { readMessage } from '../support/clients/protobuf.ts';
+import { encodeRequest } from '../support/servers/rate-limit-service.ts';
 
 const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
 const WORKING: HitCounter = { add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })) };

@@ -4,8 +4,8 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startAppWithForwardAuth } from '../support/app.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
+import { startAppWithForwardAuth } from '../support/instances/app.ts';
 
 async function statusOf(port: number, client: string, url: string): Promise<number> {
   const headers = { 'X-Original-Method': 'GET', 'X-Original-URL': url, 'X-Forwarded-For': client };

@@ -8,7 +8,7 @@ import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { startGateway, until } from '../proxy/helpers.ts';
-import { request } from '../support/http.ts';
+import { request } from '../support/clients/http.ts';
 
 const headers = {
   'X-Forwarded-Method': 'GET',

@@ -10,8 +10,8 @@ import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
-import type { Reply, RequestOptions } from '../support/http.ts';
-import { request } from '../support/http.ts';
+import type { Reply, RequestOptions } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
 

@@ -4,9 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { ForwardAuthApp } from '../support/app.ts';
-import { startAppWithForwardAuth } from '../support/app.ts';
-import { Connection } from '../support/http.ts';
+import { Connection } from '../support/clients/http.ts';
+import type { ForwardAuthApp } from '../support/instances/app.ts';
+import { startAppWithForwardAuth } from '../support/instances/app.ts';
 
 const NGINX_BUFFER_BYTES = 4_096;
 const FOR_NGINX = '/v1/check?deniedStatus=403';

@@ -10,11 +10,11 @@ import type { RequestDecision } from '../../src/limiter/deciding/request-decisio
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { startAdmin } from '../admin/harness.ts';
 import { readRecipe } from '../docs/markdown.ts';
-import { end, hasEnded, spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { request } from '../support/http.ts';
-import { requireServer } from '../support/servers.ts';
+import { request } from '../support/clients/http.ts';
+import { end, hasEnded, spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { startCheckService } from './harness.ts';
 
 const DENIAL = JSON.stringify({

@@ -8,11 +8,11 @@ import { readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { describe, it } from 'node:test';
 import { parseAllDocuments } from 'yaml';
-import { eventually } from '../support/eventually.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedisCluster } from '../support/redis-cluster.ts';
-import { requireServer } from '../support/servers.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const EXAMPLE = new URL('../../helm/examples/redis-cluster.yaml', import.meta.url);
 const objects = parseAllDocuments(readFileSync(EXAMPLE, 'utf8')).map((each) => each.toJS());

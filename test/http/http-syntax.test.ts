@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { CRLF, foldedCode, isFieldChar } from '../../src/http/characters.ts';
 import { fieldValueEnd, isReadAs, isToken, listHas } from '../../src/http/http-syntax.ts';
 import { parseFields } from '../../src/http/http1/http1-parser.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 const LATIN_1 = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code));
 const RUNS = { numRuns: randomRuns(20_000) };

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { seededRandom } from '../../src/core/random.ts';
 import { integerField, messageField, textField } from '../../src/http/protobuf.ts';
-import { readMessage, writeMessage } from '../support/protobuf.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { readMessage, writeMessage } from '../support/clients/protobuf.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 const TEXTS = ['a', 'key', 'é', '日本', '\ufffd', '\0', 'x'.repeat(300)];
 

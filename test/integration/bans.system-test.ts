@@ -1,14 +1,14 @@
 /** Bans on three instances, with each way of sharing and with a Redis that fails. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { startEtcd } from '../support/etcd.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { startUpstream } from '../support/http.ts';
-import { PATIENCE } from '../support/patience.ts';
-import { startRedis } from '../support/redis.ts';
+import { startUpstream } from '../support/clients/http.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { startEtcd } from '../support/servers/etcd.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 
 const INSTANCES = 3;
 const SHARED = ['redis', 'mesh', 'gossip', 'leader', 'random-leaders'];

@@ -2,9 +2,9 @@
 import { Agent, request } from 'undici';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { PATIENCE } from '../support/patience.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 
 export interface Answer {
   readonly status: number;

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { runLab } from '../support/gateway-process.ts';
+import { runLab } from '../support/instances/gateway-process.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-log-'));
 after(() => rmSync(folder, { recursive: true, force: true }));

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { calculateMessages } from '../../tools/lab/calculation.ts';
 import { simulate } from '../../tools/lab/simulate.ts';
-import { runLab } from '../support/gateway-process.ts';
+import { runLab } from '../support/instances/gateway-process.ts';
 
 const BRIEFLY = ['--runs', '1', '--duration', '300ms'];
 const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-overview-'));

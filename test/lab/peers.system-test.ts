@@ -12,8 +12,8 @@ import { REPLICATED_SHARINGS } from '../../src/core/vocabulary/sharings.ts';
 import type { Disturbance, History, HistoryEvent } from '../../tools/lab/simulation/history.ts';
 import type { PlayedHistory, PlayedRequest } from '../../tools/lab/simulation/play-history.ts';
 import { playHistory } from '../../tools/lab/simulation/play-history.ts';
-import { randomSeeds } from '../support/random-runs.ts';
-import { staleness } from '../support/staleness.ts';
+import { randomSeeds } from '../support/inputs/random-runs.ts';
+import { staleness } from '../support/time/staleness.ts';
 
 const START_MS = 4_000;
 const REQUESTS_MS = 6_000;

@@ -14,9 +14,9 @@ import fastify from 'fastify';
 import { Hono } from 'hono';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Key, LimiterOptions, Logger } from '../../src/library/types/index.d.ts';
-import { eventually } from '../support/eventually.ts';
-import type { Reply, RequestOptions } from '../support/http.ts';
-import { Connection, request } from '../support/http.ts';
+import type { Reply, RequestOptions } from '../support/clients/http.ts';
+import { Connection, request } from '../support/clients/http.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 type Next = (error?: unknown) => void;
 type Handler = (request: IncomingMessage, response: ServerResponse, next: Next) => void;

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
-import { eventually } from '../support/eventually.ts';
-import { request, startUpstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 /** Express has no types. */
 const express = createRequire(import.meta.url)('express');

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { describe, it } from 'node:test';
 import { ROOT, readPage } from '../docs/markdown.ts';
-import { end, spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import { Connection, request } from '../support/http.ts';
-import { startRedis } from '../support/redis.ts';
+import { Connection, request } from '../support/clients/http.ts';
+import { end, spawnOwned } from '../support/machine/child.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GUIDE = 'docs/guides/limit-a-nodejs-application.md';
 const LIMIT = 100;

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
-import { PATIENCE } from '../support/patience.ts';
-import type { RedisCluster } from '../support/redis-cluster.ts';
-import { startRedisCluster } from '../support/redis-cluster.ts';
+import type { RedisCluster } from '../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 
 const FLOOD = 200;
 const QUIET_USERS = Array.from({ length: 10 }, (_, index) => `quiet-${index}`);

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Decision, LimiterOptions } from '../../src/library/types/index.d.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { request } from '../support/http.ts';
-import { PATIENCE, PATIENCE_MS } from '../support/patience.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
+import { request } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE, PATIENCE_MS } from '../support/time/patience.ts';
 
 /** Limiters with different timeouts have connections of their own, like separate processes. */
 const THREE_TIMEOUTS = [0, 1, 2].map((less) => `${PATIENCE_MS - less}ms`);

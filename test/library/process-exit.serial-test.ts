@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, it } from 'node:test';
-import { spawnOwned } from '../support/child.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
-import { startClusterNode } from '../support/redis-cluster.ts';
-import { startRedisSentinel } from '../support/redis-sentinel.ts';
+import { spawnOwned } from '../support/machine/child.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { startClusterNode } from '../support/servers/redis-cluster.ts';
+import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 
 const STATES: Readonly<Record<string, (redis: Redis) => unknown>> = {
   up: () => {},

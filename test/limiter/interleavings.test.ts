@@ -7,7 +7,7 @@ import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { decideWithoutCounters } from '../../src/sharing/strategy.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { MemoryStrategy, outage } from './memory-strategy.ts';
 import { bench, concurrency, facts, IP, limit } from './setup.ts';
 

@@ -11,11 +11,11 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
 import type { TestGateway } from '../integration/redis/redis-gateways.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
-import { ENDLESS_MS } from '../support/endless-window.ts';
-import { eventually } from '../support/eventually.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { ENDLESS_MS } from '../support/time/endless-window.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 import { concurrency, facts, field, limit } from './setup.ts';
 
 const TIMEOUT_MS = 500;

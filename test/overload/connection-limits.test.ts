@@ -10,7 +10,7 @@ import {
   startRawUpstream,
   until,
 } from '../proxy/helpers.ts';
-import { withoutSecondLoopback } from '../support/machine.ts';
+import { withoutSecondLoopback } from '../support/machine/machine.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;

@@ -12,7 +12,7 @@ import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
 import { RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
-import { Connection, request } from '../support/http.ts';
+import { Connection, request } from '../support/clients/http.ts';
 
 const COLLECTION_MS = 100;
 

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/core/random.ts';
-import { chosenSeed, randomRuns } from '../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
 import type { Shape } from './expensive-requests.ts';
 import { maxCpuMsOf, PLACES, RULE_SETS, startBench } from './expensive-requests.ts';
 

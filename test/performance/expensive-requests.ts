@@ -8,10 +8,10 @@ import { createServer } from 'node:http';
 import { connect } from 'node:net';
 import { MAX_AUTH_HEADER_BYTES } from '../../src/forward-auth/forward-auth.ts';
 import { MAX_CONDITION_TEXT } from '../../src/request/body/field-values.ts';
-import { startAppWithForwardAuth } from '../support/app.ts';
-import { freePort } from '../support/free-port.ts';
-import type { Issuer } from '../support/issuer.ts';
-import { startIssuer } from '../support/issuer.ts';
+import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import type { Issuer } from '../support/stand-ins/issuer.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
 
 /** Three times the 50 ms that a request may block, for slow machines and garbage collection. */
 const MAX_CPU_MS = 150;

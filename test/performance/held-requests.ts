@@ -9,7 +9,7 @@ import {
   PREFACE,
   uint32,
 } from '../http/http2/raw-client.ts';
-import { chosenSeed, randomRuns } from '../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
 
 export type Version = 'HTTP/1.1' | 'HTTP/2';
 

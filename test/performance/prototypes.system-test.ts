@@ -11,11 +11,11 @@ import { after, before, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { buildBundles } from '../../tools/build.ts';
-import { eventually } from '../support/eventually.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
-import { sourceImports } from '../support/source-imports.ts';
+import { sourceImports } from '../structure/source-imports.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const PROBE_URL = import.meta.resolve('./slow-prototypes.ts');

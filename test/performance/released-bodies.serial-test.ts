@@ -21,9 +21,9 @@ import {
   stoppedClock,
   until,
 } from '../proxy/helpers.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import { openSession } from '../support/node-http2.ts';
+import { openSession } from '../support/clients/node-http2.ts';
+import { startApp } from '../support/instances/app.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');

@@ -13,10 +13,10 @@ import { fileURLToPath } from 'node:url';
 import manifest from '../../package.json' with { type: 'json' };
 import type { RequestShape } from '../../tools/bench/request-shapes.ts';
 import { BROWSER_REQUEST, formatTemplate, TINY_REQUEST } from '../../tools/bench/request-shapes.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { Connection, startUpstream } from '../support/http.ts';
-import { metric } from '../support/metrics.ts';
-import { startRedis } from '../support/redis.ts';
+import { Connection, startUpstream } from '../support/clients/http.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { metric } from '../support/instances/metrics.ts';
+import { startRedis } from '../support/servers/redis.ts';
 import type { Cost } from './cost-probe.ts';
 
 /**

@@ -25,9 +25,9 @@ import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { among, TICK } from '../cluster/membership/many-peers.ts';
 import type { LeaderInstance } from '../sharing/leaders/instances.ts';
 import { counterOn, startLeaders, use } from '../sharing/leaders/instances.ts';
-import { spawnOwned } from '../support/child.ts';
-import { withoutLinux } from '../support/machine.ts';
-import { scrapeText } from '../support/metrics.ts';
+import { scrapeText } from '../support/instances/metrics.ts';
+import { spawnOwned } from '../support/machine/child.ts';
+import { withoutLinux } from '../support/machine/machine.ts';
 
 /** Creates a folder that is removed after the test. */
 function temporaryFolder(t: TestContext): string {

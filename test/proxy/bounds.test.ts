@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/core/vocabulary/telemetry.ts';
-import { withoutSecondLoopback } from '../support/machine.ts';
+import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import {
   echo,
   exchange,

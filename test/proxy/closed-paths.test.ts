@@ -1,8 +1,8 @@
 /** A `deny` on a directory refuses what some server finds in it, and nothing next to it. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { startApp } from '../support/app.ts';
-import { request, startUpstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
 
 const DIRECTORY = { path: '/admin/*' };
 const OTHERS = { upstream: 'app' };

@@ -1,8 +1,8 @@
 /** The upstream gets `%2E` and `%7E` as they were received, unless that could evade a limit. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startApp } from '../support/app.ts';
-import { request, startUpstream } from '../support/http.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
 
 const UNCHANGED = [
   '/users/ann%2Elee',

@@ -8,7 +8,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
-import { openSession } from '../support/node-http2.ts';
+import { openSession } from '../support/clients/node-http2.ts';
 import type { GatewayOptions, RunningGateway } from './helpers.ts';
 import { DENIED, exchange, limitSet, startGateway, until } from './helpers.ts';
 

@@ -7,8 +7,8 @@ import { promisify } from 'node:util';
 import type { ServerDuplexStream, ServerUnaryCall, ServiceError } from '@grpc/grpc-js';
 import { Metadata, status } from '@grpc/grpc-js';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import type { EchoService } from '../support/grpc.ts';
-import { EchoClient, startGrpcServer } from '../support/grpc.ts';
+import type { EchoService } from '../support/clients/grpc.ts';
+import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
 import type { GatewayOptions, RunningGateway } from './helpers.ts';
 import { DENIED, limitSet, startGateway, until } from './helpers.ts';
 

@@ -27,8 +27,8 @@ import type { ProxySnapshot } from '../../src/proxy/routing-snapshot.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import type { DescribedRequest } from '../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../src/request/normalized-request.ts';
-import { trusting } from '../support/address-files.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
+import { trusting } from '../support/inputs/address-files.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 export const SERVER: ServerConfig = {
   ...defaultsOf(serverSettings.settings),

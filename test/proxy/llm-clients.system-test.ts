@@ -5,11 +5,11 @@ import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
 import { parse } from 'yaml';
 import { readRecipe } from '../docs/markdown.ts';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
-import type { LlmServer } from '../support/llm-server.ts';
-import { LLM_WORDS, startLlmServer } from '../support/llm-server.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import type { LlmServer } from '../support/servers/llm-server.ts';
+import { LLM_WORDS, startLlmServer } from '../support/servers/llm-server.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const RESPONSE = ` ${LLM_WORDS.join(' ')}`;
 const model = 'counting';

@@ -7,9 +7,9 @@ import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
-import type { RunningApp } from '../support/app.ts';
-import { startApp } from '../support/app.ts';
-import { eventually } from '../support/eventually.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startApp } from '../support/instances/app.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const REQUEST = {
   model: 'm',

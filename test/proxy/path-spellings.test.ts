@@ -13,7 +13,7 @@ import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
 import { bench, limit } from '../limiter/setup.ts';
-import { LOGIN_SPELLINGS } from '../support/path-spellings.ts';
+import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import type { Echoed } from './helpers.ts';
 import {
   DENIED,

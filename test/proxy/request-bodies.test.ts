@@ -6,7 +6,7 @@ import type { RequestDecision } from '../../src/limiter/deciding/request-decisio
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
-import { openSession } from '../support/node-http2.ts';
+import { openSession } from '../support/clients/node-http2.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from './helpers.ts';
 import {
   DENIED,

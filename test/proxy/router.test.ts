@@ -10,8 +10,8 @@ import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
 import { matchesHost, matchesPath } from '../core/pattern-model.ts';
-import { countLookups } from '../support/count-lookups.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
+import { countLookups } from '../support/time/count-lookups.ts';
 import { route } from './helpers.ts';
 
 type Match = Route['match'];

@@ -8,15 +8,15 @@ import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { RedisConnection } from '../../src/redis/connections/redis-connection.ts';
 import { Evictions } from '../../src/redis/evictions.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
-import type { RunningApp } from '../support/app.ts';
-import { logLines, startApp } from '../support/app.ts';
-import { ENDLESS } from '../support/endless-window.ts';
-import { eventually } from '../support/eventually.ts';
-import { request, startUpstream } from '../support/http.ts';
-import { metric } from '../support/metrics.ts';
-import { PATIENCE, PATIENCE_MS } from '../support/patience.ts';
-import type { Redis } from '../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { logLines, startApp } from '../support/instances/app.ts';
+import { metric } from '../support/instances/metrics.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../support/servers/redis.ts';
+import { ENDLESS } from '../support/time/endless-window.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE, PATIENCE_MS } from '../support/time/patience.ts';
 
 const EVICTED = /^sluice_counters_evicted_total\{sharing="redis"\}/;
 

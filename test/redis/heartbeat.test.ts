@@ -9,9 +9,9 @@ import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
-import { eventually } from '../support/eventually.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import { startRedis } from '../support/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 import { marksOn, noMarks } from './marked-redis.ts';
 
 type Reply = readonly [live: number, resets: number, joined: number];

@@ -10,9 +10,9 @@ import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import type { Redis } from '../support/redis.ts';
-import { startRedis } from '../support/redis.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 import { marksOn, noMarks } from './marked-redis.ts';
 
 const KEYS = redisKeys('team');

@@ -6,9 +6,9 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { RedisConnection } from '../../src/redis/connections/redis-connection.ts';
 import { PeerRegistry } from '../../src/redis/peer-registry.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
-import { eventually } from '../support/eventually.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import { NO_CREDENTIALS, startRedis } from '../support/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const keys = redisKeys('team');
 const LONG_TTL_MS = 600_000;

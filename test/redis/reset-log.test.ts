@@ -10,8 +10,8 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
-import { PATIENCE_MS } from '../support/patience.ts';
-import { startRedis } from '../support/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 import { marksOn } from './marked-redis.ts';
 
 const PAGE_SIZE = 500;

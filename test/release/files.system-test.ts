@@ -20,11 +20,11 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { parsePage } from '../docs/markdown.ts';
-import { eventually } from '../support/eventually.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
-import { copyLibraries } from '../support/libraries.ts';
-import { requireServer } from '../support/servers.ts';
+import { request } from '../support/clients/http.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { copyLibraries } from '../support/servers/libraries.ts';
+import { requireServer } from '../support/servers/servers.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {

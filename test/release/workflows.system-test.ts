@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { globSync } from 'node:fs';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { requireServer } from '../support/servers.ts';
+import { requireServer } from '../support/servers/servers.ts';
 
 it('the workflows on GitHub are valid', () => {
   const cwd = fileURLToPath(new URL('../..', import.meta.url));

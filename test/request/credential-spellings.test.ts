@@ -18,8 +18,8 @@ import {
   startUpstream,
   values,
 } from '../proxy/helpers.ts';
-import type { CredentialKind, CredentialRequest } from '../support/credential-spellings.ts';
-import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/credential-spellings.ts';
+import type { CredentialKind, CredentialRequest } from '../support/inputs/credential-spellings.ts';
+import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 

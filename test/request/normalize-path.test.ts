@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { normalizePath, pathFor } from '../../src/request/normalize-path.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 function match(path: string): string | undefined {
   return normalizePath(path)?.match;

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { createLimiter } from '../../src/library/index.ts';
-import { startApp } from '../support/app.ts';
-import { request, startUpstream } from '../support/http.ts';
-import '../support/random-runs.ts';
+import { request, startUpstream } from '../support/clients/http.ts';
+import { startApp } from '../support/instances/app.ts';
+import '../support/inputs/random-runs.ts';
 
 async function start(path: string, limit: object, paths = 'loose') {
   const resources = new AsyncDisposableStack();

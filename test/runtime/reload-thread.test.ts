@@ -9,7 +9,7 @@ import { planReload } from '../../src/config/plan-reload.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { planInThread } from '../../src/runtime/reload-thread.ts';
-import { countLookupsDuring } from '../support/count-lookups.ts';
+import { countLookupsDuring } from '../support/time/count-lookups.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
 after(() => rmSync(folder, { recursive: true, force: true }));

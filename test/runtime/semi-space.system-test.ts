@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { startGateway } from '../support/gateway-process.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
 
 const COMMAND = join(import.meta.dirname, '../../bin/sluice.cjs');
 const CONFIG = {

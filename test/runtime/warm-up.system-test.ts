@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually } from '../support/eventually.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { startRedis } from '../support/redis.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 /** Without any answers, fewer requests are sent. */
 const ANSWERED = 500;

@@ -27,8 +27,8 @@ import { DataStatus } from '../../src/sharing/data-status.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';
-import { ENDLESS_MS } from '../support/endless-window.ts';
-import { withoutLinux } from '../support/machine.ts';
+import { withoutLinux } from '../support/machine/machine.ts';
+import { ENDLESS_MS } from '../support/time/endless-window.ts';
 
 function folder(t: TestContext): string {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));

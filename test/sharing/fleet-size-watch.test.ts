@@ -5,8 +5,8 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import { FleetSizeWatch } from '../../src/sharing/fleet-size-watch.ts';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { createSharing } from './peers/create-sharing.ts';
 
 test('warns once each time that the fleet outgrows a strategy in use', () => {

@@ -10,7 +10,7 @@ import { Ledger, partitionOf } from '../../src/sharing/leaders/ledger.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision } from '../../src/sharing/strategy.ts';
 import { check } from '../conformance/strategy.ts';
-import { randomRuns } from '../support/random-runs.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 /** No request is denied that fits into this part of the limit. */
 const PROMISED_SHARE = 0.97;

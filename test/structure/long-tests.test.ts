@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import { parse } from 'yaml';
 import manifest from '../../package.json' with { type: 'json' };
 import { PARTS } from '../long.ts';
-import { serversFor } from '../support/servers.ts';
+import { serversFor } from '../support/servers/servers.ts';
 
 it('npm run test:long installs the programs with which its tests partition networks', () => {
   assert.match(manifest.scripts['test:long'], /prepare\.ts --long && /);

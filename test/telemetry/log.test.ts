@@ -16,9 +16,9 @@ import { after, describe, it } from 'node:test';
 import { SluiceError } from '../../src/core/errors.ts';
 import type { LogSink } from '../../src/telemetry/log.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
-import { end, spawnOwned } from '../support/child.ts';
-import { eventually } from '../support/eventually.ts';
-import { withoutLinux } from '../support/machine.ts';
+import { end, spawnOwned } from '../support/machine/child.ts';
+import { withoutLinux } from '../support/machine/machine.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'sluice-logger-'));
 after(() => rmSync(dir, { recursive: true, force: true }));

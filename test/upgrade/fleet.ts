@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { eventually } from '../support/eventually.ts';
-import { freePort } from '../support/free-port.ts';
-import type { Gateway } from '../support/gateway-process.ts';
-import { startGateway } from '../support/gateway-process.ts';
-import { request } from '../support/http.ts';
-import { PATIENCE } from '../support/patience.ts';
-import { startRedis } from '../support/redis.ts';
+import { request } from '../support/clients/http.ts';
+import type { Gateway } from '../support/instances/gateway-process.ts';
+import { startGateway } from '../support/instances/gateway-process.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 
 export type Sharing = 'redis' | 'peers';
 /** The command that runs one version of Sluice. */

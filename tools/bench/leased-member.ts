@@ -10,7 +10,7 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../src/sharing/strategy.ts';
-import type { Redis } from '../../test/support/redis.ts';
+import type { Redis } from '../../test/support/servers/redis.ts';
 
 const TIMEOUT_MS = 2_000;
 

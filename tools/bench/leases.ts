@@ -3,8 +3,8 @@
 import { Command } from 'commander';
 import type { WindowedPolicy as Windowed } from '../../src/algorithms/policy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
-import type { Redis } from '../../test/support/redis.ts';
-import { startRedis } from '../../test/support/redis.ts';
+import type { Redis } from '../../test/support/servers/redis.ts';
+import { startRedis } from '../../test/support/servers/redis.ts';
 import type { Member, Pressed } from './leased-member.ts';
 import { member, pressure } from './leased-member.ts';
 

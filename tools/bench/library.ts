@@ -6,8 +6,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
-import { end, spawnOwned } from '../../test/support/child.ts';
-import { startRedis } from '../../test/support/redis.ts';
+import { end, spawnOwned } from '../../test/support/machine/child.ts';
+import { startRedis } from '../../test/support/servers/redis.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Algorithm, LibrarySetting, Load, LoadResult, Started } from './library-process.ts';
 import { describeMachine } from './machine.ts';

@@ -1,8 +1,8 @@
 /** Starts and stops servers under measurement, and reads their CPU time. */
 import { readFileSync } from 'node:fs';
-import { end, hasEnded, spawnOwned } from '../../test/support/child.ts';
-import { eventually } from '../../test/support/eventually.ts';
-import { Connection, formatRequest } from '../../test/support/http.ts';
+import { Connection, formatRequest } from '../../test/support/clients/http.ts';
+import { end, hasEnded, spawnOwned } from '../../test/support/machine/child.ts';
+import { eventually } from '../../test/support/time/eventually.ts';
 import type { Running } from './contestant.ts';
 
 /** Linux reports process times in ticks of 1/100 s, for any timer frequency of the kernel. */

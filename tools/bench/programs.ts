@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { requireServer } from '../../test/support/servers.ts';
+import { requireServer } from '../../test/support/servers/servers.ts';
 
 const FOLDER = join(import.meta.dirname, 'programs');
 

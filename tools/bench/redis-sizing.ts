@@ -11,8 +11,8 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
-import type { Redis } from '../../test/support/redis.ts';
-import { startRedis } from '../../test/support/redis.ts';
+import type { Redis } from '../../test/support/servers/redis.ts';
+import { startRedis } from '../../test/support/servers/redis.ts';
 
 const POLICIES: readonly (readonly [name: string, policy: Policy])[] = [
   ['fixed-window', { algorithm: 'fixed-window', limit: 1_000_000, windowMs: 3_600_000 }],

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { requireServer } from '../../test/support/servers.ts';
+import { requireServer } from '../../test/support/servers/servers.ts';
 import { TLS } from './negotiation.ts';
 import type { RequestShape } from './request-shapes.ts';
 import { formatTemplate, TINY_REQUEST } from './request-shapes.ts';

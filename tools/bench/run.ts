@@ -9,9 +9,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Command } from 'commander';
-import { createCertificates } from '../../test/support/certificates.ts';
-import { startRedis } from '../../test/support/redis.ts';
-import { findServer } from '../../test/support/servers.ts';
+import { createCertificates } from '../../test/support/servers/certificates.ts';
+import { startRedis } from '../../test/support/servers/redis.ts';
+import { findServer } from '../../test/support/servers/servers.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Setting } from './contestant.ts';
 import { startUpstream } from './contestants/nginx.ts';
@@ -78,7 +78,7 @@ function chosen(): readonly Scenario[] {
 function install(): void {
   const { status } = spawnSync(
     process.execPath,
-    [join(HERE, '../../test/support/install-servers.ts'), '--bench'],
+    [join(HERE, '../../test/support/servers/install-servers.ts'), '--bench'],
     {
       stdio: 'inherit',
     },

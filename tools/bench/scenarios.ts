@@ -1,5 +1,5 @@
 /** The scenarios: proxies and load. */
-import { findServer } from '../../test/support/servers.ts';
+import { findServer } from '../../test/support/servers/servers.ts';
 import type { Setting, StartProxy } from './contestant.ts';
 import { startCaddy } from './contestants/caddy.ts';
 import { startEnvoy } from './contestants/envoy.ts';

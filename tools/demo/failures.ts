@@ -1,5 +1,5 @@
 /** Turns the errors of the demo's servers into one line for a person. */
-import { PATIENCE_MS } from '../../test/support/patience.ts';
+import { PATIENCE_MS } from '../../test/support/time/patience.ts';
 
 /** A log record in JSON. The first record of a truncated log lacks its beginning. */
 const LOG_RECORD = /\S*":.*\}$/gm;

@@ -6,9 +6,9 @@ import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freePort } from '../../test/support/free-port.ts';
-import { respondsOk, startReadyServer } from '../../test/support/ready-server.ts';
-import { findServer } from '../../test/support/servers.ts';
+import { freePort } from '../../test/support/machine/free-port.ts';
+import { respondsOk, startReadyServer } from '../../test/support/servers/ready-server.ts';
+import { findServer } from '../../test/support/servers/servers.ts';
 import type { Ports } from './ports.ts';
 import { GRAFANA_PORT, usualOrFreePort } from './ports.ts';
 

@@ -1,6 +1,6 @@
 /** Checks the queries of the dashboards and the alerting rules with Prometheus, like Grafana. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Prometheus } from '../../test/support/prometheus.ts';
+import type { Prometheus } from '../../test/support/servers/prometheus.ts';
 import type { Board } from '../dashboards/board.ts';
 import { BOARDS } from '../dashboards/files.ts';
 

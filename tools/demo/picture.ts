@@ -12,9 +12,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { Command } from 'commander';
 import type { Browser, Page } from 'playwright-core';
-import { openPage, startBrowser } from '../../test/support/browser.ts';
-import { end, spawnOwned } from '../../test/support/child.ts';
-import { requireServer } from '../../test/support/servers.ts';
+import { openPage, startBrowser } from '../../test/support/clients/browser.ts';
+import { end, spawnOwned } from '../../test/support/machine/child.ts';
+import { requireServer } from '../../test/support/servers/servers.ts';
 import { GREEDY_CLIENT } from './clients.ts';
 
 interface Picture {

@@ -1,7 +1,7 @@
 /** Chooses the ports of the demo: the one of a flag, otherwise the usual one, otherwise any. */
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
-import { freePort } from '../../test/support/free-port.ts';
+import { freePort } from '../../test/support/machine/free-port.ts';
 
 /** The instances use this port and the following ones. */
 export const FIRST_GATEWAY_PORT = 8080;

@@ -3,11 +3,11 @@ import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { PATIENCE_MS } from '../../test/support/patience.ts';
-import type { Redis } from '../../test/support/redis.ts';
-import type { RedisCluster } from '../../test/support/redis-cluster.ts';
-import { startRedisCluster } from '../../test/support/redis-cluster.ts';
-import { installHint, missingServers, requireServer } from '../../test/support/servers.ts';
+import type { Redis } from '../../test/support/servers/redis.ts';
+import type { RedisCluster } from '../../test/support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../test/support/servers/redis-cluster.ts';
+import { installHint, missingServers, requireServer } from '../../test/support/servers/servers.ts';
+import { PATIENCE_MS } from '../../test/support/time/patience.ts';
 import { messageOf } from './failures.ts';
 import { ROUND_SECONDS } from './pace.ts';
 

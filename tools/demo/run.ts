@@ -1,7 +1,7 @@
 /** `npm run demo`: starts a shop behind three instances, tells its story, and stops everything. */
 import { argv, stderr, stdout } from 'node:process';
-import { installServers } from '../../test/support/install-servers.ts';
-import { installHint, missingServers } from '../../test/support/servers.ts';
+import { installServers } from '../../test/support/servers/install-servers.ts';
+import { installHint, missingServers } from '../../test/support/servers/servers.ts';
 import { messageOf } from './failures.ts';
 import type { Grafana } from './grafana.ts';
 import { startGrafana } from './grafana.ts';

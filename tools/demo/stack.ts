@@ -1,17 +1,17 @@
 /** Starts the servers of the demo on 127.0.0.1, and leaves out those that are not installed. */
 import { fileURLToPath } from 'node:url';
 import type { Snapshot } from '../../src/admin/snapshot-schema.ts';
-import { startEtcd } from '../../test/support/etcd.ts';
-import { eventually } from '../../test/support/eventually.ts';
-import { freePort } from '../../test/support/free-port.ts';
-import type { Gateway } from '../../test/support/gateway-process.ts';
-import { startGateway } from '../../test/support/gateway-process.ts';
-import { startUpstream } from '../../test/support/http.ts';
-import { metric } from '../../test/support/metrics.ts';
-import type { Prometheus } from '../../test/support/prometheus.ts';
-import { startPrometheus } from '../../test/support/prometheus.ts';
-import type { ServerName } from '../../test/support/servers.ts';
-import { missingServers } from '../../test/support/servers.ts';
+import { startUpstream } from '../../test/support/clients/http.ts';
+import type { Gateway } from '../../test/support/instances/gateway-process.ts';
+import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { metric } from '../../test/support/instances/metrics.ts';
+import { freePort } from '../../test/support/machine/free-port.ts';
+import { startEtcd } from '../../test/support/servers/etcd.ts';
+import type { Prometheus } from '../../test/support/servers/prometheus.ts';
+import { startPrometheus } from '../../test/support/servers/prometheus.ts';
+import type { ServerName } from '../../test/support/servers/servers.ts';
+import { missingServers } from '../../test/support/servers/servers.ts';
+import { eventually } from '../../test/support/time/eventually.ts';
 import { CUSTOMERS, GREEDY_CLIENT, SECOND_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';
 import { startFailure } from './failures.ts';

@@ -1,7 +1,8 @@
 /** The chapters of the demo. Each one says what happens and what to watch, and then shows it. */
-import { eventually } from '../../test/support/eventually.ts';
-import type { Redis } from '../../test/support/redis.ts';
-import type { RedisCluster } from '../../test/support/redis-cluster.ts';
+
+import type { Redis } from '../../test/support/servers/redis.ts';
+import type { RedisCluster } from '../../test/support/servers/redis-cluster.ts';
+import { eventually } from '../../test/support/time/eventually.ts';
 import { GREEDY_CLIENT, LOGIN_BOT, SECOND_CLIENT, SHOPPERS } from './clients.ts';
 import { NODE_TIMEOUT_SECONDS, primaryOfClient } from './redis.ts';
 import { roundLines } from './report.ts';

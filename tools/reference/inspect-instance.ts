@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { text } from 'node:stream/consumers';
-import { startApp } from '../../test/support/app.ts';
-import { createCertificates } from '../../test/support/certificates.ts';
-import { eventually } from '../../test/support/eventually.ts';
-import { freePort } from '../../test/support/free-port.ts';
-import { startUpstream } from '../../test/support/http.ts';
+import { startUpstream } from '../../test/support/clients/http.ts';
+import { startApp } from '../../test/support/instances/app.ts';
+import { freePort } from '../../test/support/machine/free-port.ts';
+import { createCertificates } from '../../test/support/servers/certificates.ts';
+import { eventually } from '../../test/support/time/eventually.ts';
 import type { OpenApi } from './admin-route-table.ts';
 
 export interface Inspection {

@@ -13,9 +13,9 @@ import { it } from 'node:test';
 import { DnsDiscovery } from '../../../src/cluster/discovery/dns-discovery.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { DnsServer } from '../../support/dns-server.ts';
-import { eventually } from '../../support/eventually.ts';
-import { withoutLinux, withoutRoot } from '../../support/machine.ts';
+import { withoutLinux, withoutRoot } from '../../support/machine/machine.ts';
+import { DnsServer } from '../../support/stand-ins/dns-server.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const PROCESS = join(import.meta.dirname, 'dns-process.ts');
 /** Used by this test only. */

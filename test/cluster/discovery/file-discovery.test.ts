@@ -15,7 +15,7 @@ import { it } from 'node:test';
 import { FileDiscovery } from '../../../src/cluster/discovery/file-discovery.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Found {
   readonly directory: string;

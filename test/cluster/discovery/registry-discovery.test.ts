@@ -14,12 +14,12 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import { PeerRegistry } from '../../../src/redis/peer-registry.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import type { Etcd } from '../../support/etcd.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
-import { startRelay } from '../../support/relay.ts';
+import type { Etcd } from '../../support/servers/etcd.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { Line } from '../etcd/candidates.ts';
 import { accessTo, loggerTo } from '../etcd/candidates.ts';
 

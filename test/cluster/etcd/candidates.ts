@@ -5,11 +5,11 @@ import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Logger } from '../../../src/core/logger.ts';
 import { RegisteredCandidates } from '../../../src/sharing/leaders/candidates/registered-candidates.ts';
-import type { Etcd } from '../../support/etcd.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { PeerNet } from '../../support/peer-net.ts';
-import type { Relay } from '../../support/relay.ts';
-import { startRelay } from '../../support/relay.ts';
+import type { Etcd } from '../../support/servers/etcd.ts';
+import { PeerNet } from '../../support/stand-ins/peer-net.ts';
+import type { Relay } from '../../support/stand-ins/relay.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 export interface Line {
   readonly level: string;

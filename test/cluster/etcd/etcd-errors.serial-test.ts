@@ -7,13 +7,13 @@ import { after, before, describe, it } from 'node:test';
 import type { EtcdAccess } from '../../../src/cluster/etcd/etcd-client.ts';
 import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import type { Etcd } from '../../support/etcd.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startRelay } from '../../support/relay.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import type { Etcd } from '../../support/servers/etcd.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { accessTo, agree, startCandidate } from './candidates.ts';
 
 /** The message of the error, or `nothing`. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { agree, startCandidate } from './candidates.ts';
 
 it('an instance that is cut off from etcd may not lead before the others replace it', async () => {

@@ -1,7 +1,7 @@
 /** Packet loss alone does not cause a running instance to be declared dead. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { VirtualFleet } from './virtual-cluster.ts';
 
 interface Run {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { reasonOf } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import { randomSeeds } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import type { VirtualInstance } from './virtual-cluster.ts';
 import { VirtualFleet } from './virtual-cluster.ts';
 

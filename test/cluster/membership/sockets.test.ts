@@ -10,7 +10,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { TransportName } from '../transport/networks.ts';
 import { network } from '../transport/networks.ts';
 

@@ -8,7 +8,7 @@ import type { Update } from '../../../src/cluster/membership/swim-messages.ts';
 import { overrides, UPDATE_STATES } from '../../../src/cluster/membership/swim-messages.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 const ADDRESS = '10.0.0.1:7946';
 const anyUpdate: fc.Arbitrary<Update> = fc.record({

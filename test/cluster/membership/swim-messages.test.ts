@@ -13,7 +13,7 @@ import {
   writeUpdate,
 } from '../../../src/cluster/membership/swim-messages.ts';
 import { WireError } from '../../../src/core/errors.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 const count = fc.oneof(fc.nat(300), fc.maxSafeNat());
 const address = fc.oneof(

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { frame, PEER_PREFACE, PeerFrameReader } from '../../../src/cluster/transport/frame.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 const LIMIT = 70_000;
 

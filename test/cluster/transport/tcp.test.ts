@@ -8,7 +8,7 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
 import { deliver, startInstance, transportConformance } from '../../conformance/transport.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { HAS_IPV6, network } from './networks.ts';
 
 transportConformance('tcp', async () => network('tcp'));

@@ -20,7 +20,7 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
 import { isPeerError, startInstance } from '../../conformance/transport.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { network } from './networks.ts';
 
 const GREETING = Buffer.concat([PEER_PREFACE, frame(HELLO, Buffer.from('valid hello'))]);

@@ -7,8 +7,8 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { SluiceError } from '../../../src/core/errors.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import { deliver, startInstance, transportConformance } from '../../conformance/transport.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { HAS_IPV6, makeTransport, network } from './networks.ts';
 
 transportConformance('udp', async () => network('udp'));

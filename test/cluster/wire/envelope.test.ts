@@ -8,7 +8,7 @@ import { PeerKey } from '../../../src/cluster/wire/peer-key.ts';
 import { WireError } from '../../../src/core/errors.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/inputs/random-runs.ts';
 
 const A = { address: '10.0.0.1:7946', incarnation: 1_700_000_000_000 };
 const B = { address: 'gateway-2.example:7946', incarnation: 1_700_000_000_500 };

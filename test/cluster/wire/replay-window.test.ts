@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { ReplayWindow } from '../../../src/cluster/wire/replay-guard.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 it('accepts each number in the window once, in any order', () => {
   const step = fc.oneof(

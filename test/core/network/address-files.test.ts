@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { AddressFiles } from '../../../src/core/network/address-files.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** A file must stay unchanged for this long before it is applied. */
 const SETTLE_MS = 500;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
-import { DnsServer, usingNameServer } from '../../support/dns-server.ts';
+import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 
 /** Used by this test only. */
 const NAME_SERVER = '127.0.53.9';

@@ -8,10 +8,10 @@ import { validateConfig } from '../../../src/config/load-config.ts';
 import { GeoIp } from '../../../src/core/network/geoip.ts';
 import { createLimiter } from '../../../src/library/index.ts';
 import { FRAMEWORKS } from '../../library/frameworks.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { buildMmdb, COUNTRIES } from '../../support/mmdb.ts';
+import { request } from '../../support/clients/http.ts';
+import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-geoip-'));
 after(() => rmSync(folder, { recursive: true }));

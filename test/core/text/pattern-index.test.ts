@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { PatternIndex } from '../../../src/core/text/pattern-index.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { hostCovers, matchesHost, matchesPath, pathCovers } from '../pattern-model.ts';
 
 type Pattern = readonly [host: string | undefined, path: string | undefined];

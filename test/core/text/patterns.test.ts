@@ -7,7 +7,7 @@ import {
   hostPatternError,
   pathPatternError,
 } from '../../../src/core/text/patterns.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { hostCovers, matchesHost, matchesPath, pathCovers } from '../pattern-model.ts';
 
 test('a host pattern is a host, or everything below one', () => {

@@ -4,7 +4,7 @@ import { unescape as lenientlyDecoded } from 'node:querystring';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { decodedIfValid, percentDecoded } from '../../../src/core/text/percent-decoding.ts';
-import '../../support/random-runs.ts';
+import '../../support/inputs/random-runs.ts';
 
 const VALID = ['a', '4', '+', '%25', '%2f', '%00', '%C3%A9', '%EF%BB%BF', '%F0%9F%98%80'];
 const INVALID = ['%', '%4', '%g1', '%C3', '%A9', '%FF', '%C0%80', '%ED%A0%80', '%F4%90%80%80'];

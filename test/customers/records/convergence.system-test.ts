@@ -15,8 +15,8 @@ import type { RecordStore } from '../../../src/customers/records/record-store.ts
 import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { PeerNet } from '../../support/peer-net.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { PeerNet } from '../../support/stand-ins/peer-net.ts';
 
 const INSTANCES = [0, 1, 2];
 const IDS = ['b:a', 'b:a=1', 'b:B', 'b:é'];

@@ -5,8 +5,8 @@ import { WireError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { PeerRecordStore } from '../../../src/customers/records/peer-record-store.ts';
 import { Records } from '../../../src/customers/records/records.ts';
-import type { NetHost } from '../../support/peer-net.ts';
-import { PeerNet } from '../../support/peer-net.ts';
+import type { NetHost } from '../../support/stand-ins/peer-net.ts';
+import { PeerNet } from '../../support/stand-ins/peer-net.ts';
 
 const PRO = { plan: 'pro' };
 

@@ -15,10 +15,10 @@ import { Records } from '../../../src/customers/records/records.ts';
 import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 /** An instance with its own connection. */
 async function join(

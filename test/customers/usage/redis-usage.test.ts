@@ -15,8 +15,8 @@ import { loadScript } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { marksOn, runnerOf } from '../../redis/marked-redis.ts';
-import { randomSeeds } from '../../support/random-runs.ts';
-import { startRedis } from '../../support/redis.ts';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };

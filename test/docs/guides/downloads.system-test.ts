@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { startUpstream } from '../../support/http.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 import { readRecipe } from '../markdown.ts';
 
 const TITLE = 'Download the addresses of Cloudflare and search engines';

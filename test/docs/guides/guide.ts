@@ -1,6 +1,6 @@
 /** Reads the guides that grow one file step by step. Each step shows the whole file. */
 import { parse } from 'yaml';
-import { MID_MONTH } from '../../support/endless-window.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { readSections } from '../markdown.ts';
 
 export const GUIDES = {

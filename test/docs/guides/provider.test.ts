@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import type { IncomingHttpHeaders } from 'node:http';
 import { describe, it } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import type { Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 import { readPage } from '../markdown.ts';
 import { configOf, GUIDES, readFinalFile, readSteps, readStepsFrom } from './guide.ts';
 

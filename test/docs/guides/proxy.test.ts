@@ -7,14 +7,14 @@ import { json } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates, withFiles } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates, withFiles } from '../../support/servers/certificates.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { readPage, readRecipe } from '../markdown.ts';
 
 interface Received {

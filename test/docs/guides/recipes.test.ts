@@ -9,11 +9,11 @@ import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js';
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js';
 import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js';
 import OpenAI, { RateLimitError } from 'openai';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { startTokenServer } from '../../support/token-server.ts';
+import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startTokenServer } from '../../support/stand-ins/token-server.ts';
 import { ROOT, readPage, readRecipe, readSections } from '../markdown.ts';
 import { configOf } from './guide.ts';
 

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { RequestOptions } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
+import type { RequestOptions } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { configOf, GUIDES, readStepsFrom } from './guide.ts';
 
 /** Starts a file. The application holds requests for paths with `slow` until `finishAll`. */

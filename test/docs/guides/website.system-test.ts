@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { get } from 'node:http';
 import { it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { runSluice } from '../../support/gateway-process.ts';
-import { startUpstream } from '../../support/http.ts';
-import type { Nginx } from '../../support/nginx.ts';
-import { startNginx } from '../../support/nginx.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { runSluice } from '../../support/instances/gateway-process.ts';
+import type { Nginx } from '../../support/servers/nginx.ts';
+import { startNginx } from '../../support/servers/nginx.ts';
 import { readRecipe } from '../markdown.ts';
 import { configOf, GUIDES } from './guide.ts';
 

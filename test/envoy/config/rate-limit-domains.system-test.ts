@@ -8,11 +8,11 @@ import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { LimitTree } from '../../../src/envoy/config/limit-tree.ts';
 import { readDomainFiles } from '../../../src/envoy/config/rate-limit-domains.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { startRateLimitService } from '../../support/rate-limit-service.ts';
-import { startRedis } from '../../support/redis.ts';
-import { requireServer } from '../../support/servers.ts';
+import { request } from '../../support/clients/http.ts';
+import { startRateLimitService } from '../../support/servers/rate-limit-service.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const VALID = [
   ...[

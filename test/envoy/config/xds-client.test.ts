@@ -6,11 +6,11 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import type { DomainConfig } from '../../../src/envoy/config/limit-tree.ts';
 import { RETRY_MS, runXdsClient } from '../../../src/envoy/config/xds-client.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { ControlPlane, XdsDescriptor } from '../../support/xds-control-plane.ts';
-import { startControlPlane } from '../../support/xds-control-plane.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import type { ControlPlane, XdsDescriptor } from '../../support/stand-ins/xds-control-plane.ts';
+import { startControlPlane } from '../../support/stand-ins/xds-control-plane.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 let certificates: Certificates;
 before(async () => {

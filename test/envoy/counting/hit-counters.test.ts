@@ -14,13 +14,13 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
 import { gatewayOn } from '../../integration/redis/redis-gateways.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { StoppableClock } from '../../support/stoppable-clock.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { StoppableClock } from '../../support/time/stoppable-clock.ts';
 
 /** What Envoy sends by default. */
 const ENVOY_MS = 20;

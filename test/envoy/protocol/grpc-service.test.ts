@@ -21,12 +21,12 @@ import {
   uint32,
 } from '../../http/http2/raw-client.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
-import type { KeyPair } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { EchoClient } from '../../support/grpc.ts';
-import { request } from '../../support/http.ts';
-import { withoutLinux } from '../../support/machine.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
+import { EchoClient } from '../../support/clients/grpc.ts';
+import { request } from '../../support/clients/http.ts';
+import { withoutLinux } from '../../support/machine/machine.ts';
+import type { KeyPair } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const PATH = '/test.Echo/Unary';
 

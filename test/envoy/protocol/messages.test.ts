@@ -8,7 +8,7 @@ import {
   readJsonRequest,
   readRequest,
 } from '../../../src/envoy/protocol/messages.ts';
-import { writeMessage } from '../../support/protobuf.ts';
+import { writeMessage } from '../../support/clients/protobuf.ts';
 
 /** Returns a request with one descriptor, which has these fields. */
 function withDescriptor(fields: Buffer): Buffer {

@@ -18,9 +18,9 @@ import {
   until,
   values,
 } from '../../proxy/helpers.ts';
-import { withoutSecondLoopback } from '../../support/machine.ts';
-import { openSession } from '../../support/node-http2.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 
 const BALANCER = '127.0.0.1';
 const OTHER = '127.0.0.2';

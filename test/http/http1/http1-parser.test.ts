@@ -13,7 +13,7 @@ import type { RequestText } from '../../../src/http/http1/http1-parser.ts';
 import { parseRequest, requestFraming, startError } from '../../../src/http/http1/http1-parser.ts';
 import type { HttpError } from '../../../src/http/problems/http-errors.ts';
 import { parseTarget } from '../../../src/request/request-target.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 function parse(text: string): Partial<RequestText & HttpError> {
   const end = text.indexOf('\r\n\r\n');

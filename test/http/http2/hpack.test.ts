@@ -13,8 +13,8 @@ import {
   settingsFrame,
 } from '../../../src/http/http2/frames.ts';
 import { HpackDecoder, HpackEncoder } from '../../../src/http/http2/hpack.ts';
-import { openSession } from '../../support/node-http2.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { PREFACE } from './raw-client.ts';
 
 /**

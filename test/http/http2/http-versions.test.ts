@@ -18,9 +18,9 @@ import {
   startUpstream,
   until,
 } from '../../proxy/helpers.ts';
-import type { CredentialKind } from '../../support/credential-spellings.ts';
-import { CREDENTIAL_SPELLINGS } from '../../support/credential-spellings.ts';
-import { LOGIN_SPELLINGS } from '../../support/path-spellings.ts';
+import type { CredentialKind } from '../../support/inputs/credential-spellings.ts';
+import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
+import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { FRAMES, headers, RawHttp2Client } from './raw-client.ts';
 
 interface Outcome {

@@ -18,7 +18,7 @@ import {
   stoppedClock,
   until,
 } from '../../proxy/helpers.ts';
-import { destroySession, openSession, resetStream } from '../../support/node-http2.ts';
+import { destroySession, openSession, resetStream } from '../../support/clients/node-http2.ts';
 import {
   END_HEADERS,
   END_STREAM,

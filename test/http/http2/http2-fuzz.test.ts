@@ -3,7 +3,7 @@ import type { RequestListener } from 'node:http';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { echo, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { FRAMES, frame, GET, headerBlock, POST, RawHttp2Client, uint32 } from './raw-client.ts';
 
 const SETTINGS = [

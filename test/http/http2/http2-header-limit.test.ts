@@ -20,8 +20,8 @@ import {
   UPSTREAM,
   until,
 } from '../../proxy/helpers.ts';
-import { openSession } from '../../support/node-http2.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const LIMIT = 8_192;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';

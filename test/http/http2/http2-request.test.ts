@@ -12,7 +12,7 @@ import {
   readTrailers,
 } from '../../../src/http/http2/http2-request.ts';
 import { NormalizedRequest } from '../../../src/request/normalized-request.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { GET } from './raw-client.ts';
 
 function fieldsOf(flat: readonly string[]): HeaderField[] {

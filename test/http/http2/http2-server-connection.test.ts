@@ -13,7 +13,7 @@ import {
   until,
   values,
 } from '../../proxy/helpers.ts';
-import { openSession } from '../../support/node-http2.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 
 interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };

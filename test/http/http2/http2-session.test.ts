@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { DENIED, limitSet, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
-import { openSession } from '../../support/node-http2.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {

@@ -10,7 +10,7 @@ import { STREAM_WINDOW } from '../../../src/http/http2/http2-stream.ts';
 import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
 import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import { limitSet, startGateway, until } from '../../proxy/helpers.ts';
-import { openSession } from '../../support/node-http2.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
 
 const GRPC = 'application/grpc';

@@ -30,11 +30,11 @@ import {
   until,
   values,
 } from '../../proxy/helpers.ts';
-import type { Certificates, KeyPair } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { freePort } from '../../support/free-port.ts';
-import { openSession } from '../../support/node-http2.ts';
-import { requireServer } from '../../support/servers.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Certificates, KeyPair } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 let files: Certificates;
 let ca: string;

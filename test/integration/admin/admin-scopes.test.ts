@@ -4,10 +4,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import type { AdminScope } from '../../../src/core/vocabulary/admin-scopes.ts';
 import { ADMIN_SCOPES } from '../../../src/core/vocabulary/admin-scopes.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const tokenOf = (name: string): string => `the-token-with-the-name-${name}`;
 

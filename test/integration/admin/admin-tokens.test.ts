@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { freePort } from '../../support/free-port.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 
 const OLD = 'the-token-that-has-leaked';
 const NEW = 'the-token-that-replaces-it';

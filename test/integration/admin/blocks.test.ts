@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { blockCommand } from '../../../src/cli/block.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 const FIREFOX = 'Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0';
 

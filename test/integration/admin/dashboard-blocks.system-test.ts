@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../admin/axe.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const BOT =
   'Mozilla/5.0 AppleWebKit/537.36 (KHTML, like Gecko); compatible; GPTBot/1.2; ' +

@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Starts an instance with one limit, which all requests use. */
 function startWith(limit: object, route: object = {}): Promise<RunningApp> {

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { startRedis } from '../../support/redis.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { startPeerFleet, TOKEN } from '../peers/peers-fleet.ts';
 
 const httpCredentials = { username: 'me', password: TOKEN };

@@ -8,9 +8,9 @@ import { ALL_LIMITS, TopKeys } from '../../../src/diagnosis/top-keys/top-keys.ts
 import type { PeersStatus } from '../../../src/sharing/peers/peers-status.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import { LIMIT, startAdmin } from '../../admin/harness.ts';
-import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { startPeerFleet, TOKEN } from '../peers/peers-fleet.ts';
 
 const AT = Date.UTC(2026, 10, 23, 18);

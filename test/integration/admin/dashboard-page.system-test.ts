@@ -8,16 +8,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { PageOptions } from '../../support/browser.ts';
-import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
-import { MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { PageOptions } from '../../support/clients/browser.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const TOKEN = 'a-token-long-enough';
 

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { BrowserPage } from '../../support/browser.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import { request } from '../../support/http.ts';
+import type { BrowserPage } from '../../support/clients/browser.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 const READER = 'the-token-of-a-reader';
 const ONCALL = 'the-token-of-the-person-on-call';

@@ -5,15 +5,15 @@ import type { Browser, Page } from 'playwright-core';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import { startAdmin } from '../../admin/harness.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 function configFor({ nodes }: RedisCluster) {
   return {

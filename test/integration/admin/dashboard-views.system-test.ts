@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../admin/axe.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, openView, startBrowser, textOf } from '../../support/browser.ts';
-import { request } from '../../support/http.ts';
+import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 const TOKEN = 'a-token-long-enough';
 const httpCredentials = { username: 'me', password: TOKEN };

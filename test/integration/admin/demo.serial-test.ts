@@ -30,11 +30,11 @@ import { fullPace, slowerPace } from '../../../tools/demo/pace.ts';
 import { usualOrFreePort } from '../../../tools/demo/ports.ts';
 import { instanceConfig } from '../../../tools/demo/shop.ts';
 import { labelClients } from '../../../tools/demo/stack.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startUpstream } from '../../support/http.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const DEMO = fileURLToPath(new URL('../../../tools/demo/run.ts', import.meta.url));
 const STAND_IN = fileURLToPath(new URL('./grafana-stand-in.ts', import.meta.url));

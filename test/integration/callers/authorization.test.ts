@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../../src/library/index.ts';
-import type { ForwardAuthApp } from '../../support/app.ts';
-import { startAppWithForwardAuth } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
-import { startIssuer } from '../../support/issuer.ts';
+import { request } from '../../support/clients/http.ts';
+import type { ForwardAuthApp } from '../../support/instances/app.ts';
+import { startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
 
 type Fields = Record<string, string>;
 

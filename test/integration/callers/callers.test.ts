@@ -1,9 +1,9 @@
 /** How a running gateway recognizes a client, and applies the record of that client. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { ForwardAuthApp } from '../../support/app.ts';
-import { startAppWithForwardAuth } from '../../support/app.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { ForwardAuthApp } from '../../support/instances/app.ts';
+import { startAppWithForwardAuth } from '../../support/instances/app.ts';
 
 describe('a client', () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;

@@ -11,12 +11,12 @@ import {
   uint32,
 } from '../../http/http2/raw-client.ts';
 import { RawClient } from '../../proxy/helpers.ts';
-import { logLines, startApp, startAppWithForwardAuth } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { startIssuer } from '../../support/issuer.ts';
-import { metric } from '../../support/metrics.ts';
-import { startRedis } from '../../support/redis.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines, startApp, startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Of these requests, the first 16 find a free thread for their signature, and the others wait. */
 const REQUESTS = 40;

@@ -1,8 +1,8 @@
 /** Exemptions by headers, behind a trusted proxy. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 test('a User-Agent exempts the health checks of a trusted proxy, but not its clients', async () => {
   await using app = await startApp({

@@ -1,11 +1,11 @@
 /** Several issuers, nested claims and roles, through a running gateway. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
-import type { Issuer } from '../../support/issuer.ts';
-import { startIssuer } from '../../support/issuer.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import type { Issuer } from '../../support/stand-ins/issuer.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
 
 describe('tokens of several issuers', () => {
   const stack = new AsyncDisposableStack();

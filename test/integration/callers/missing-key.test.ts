@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { createLimiter } from '../../../src/library/index.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Reply } from '../../support/http.ts';
-import { request } from '../../support/http.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const LIMIT = { key: ['ip', 'header:x-tenant'], rate: '5/15m', whenMissing: 'deny' };
 const CONFIG = { routes: [{ respond: {}, limits: ['tenants'] }], limits: { tenants: LIMIT } };

@@ -1,12 +1,12 @@
 /** Limits by the claims of a JWT, through a running gateway. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import type { Issuer } from '../../support/issuer.ts';
-import { startIssuer } from '../../support/issuer.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import type { Issuer } from '../../support/stand-ins/issuer.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
 
 describe('limits by the claim of a token', { concurrency: true }, () => {
   const stack = new AsyncDisposableStack();

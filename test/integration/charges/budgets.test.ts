@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { topLines } from '../../../src/cli/top-table.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Reply, Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply, Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 /** Each call costs 1,000 × 2.5 + 1 × 0.25 + 100 × 10 millionths, which are rounded up to 3,501. */

@@ -7,11 +7,16 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { TokenCounts } from '../../support/llm-formats.ts';
-import { ALL_ENDPOINTS, BOUNDED_ENDPOINTS, MODEL, totalOf } from '../../support/llm-formats.ts';
-import { randomSeeds } from '../../support/random-runs.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { TokenCounts } from '../../support/inputs/llm-formats.ts';
+import {
+  ALL_ENDPOINTS,
+  BOUNDED_ENDPOINTS,
+  MODEL,
+  totalOf,
+} from '../../support/inputs/llm-formats.ts';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 import type { Ending } from './history.ts';
 import { drawHistory, ENDINGS, HONEST_KEYS, onlyKey } from './history.ts';
 import type { Result } from './play.ts';

@@ -7,16 +7,16 @@ import { after, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { seededRandom } from '../../../src/core/random.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { startUpstream } from '../../support/http.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import type { TokenServer } from '../../support/token-server.ts';
-import { realLengths, startTokenServer } from '../../support/token-server.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import type { TokenServer } from '../../support/stand-ins/token-server.ts';
+import { realLengths, startTokenServer } from '../../support/stand-ins/token-server.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 type Instance = Pick<Gateway, 'url' | 'adminUrl'>;
 

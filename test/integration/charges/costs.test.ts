@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Reply, RequestOptions } from '../../support/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
+import type { Reply, RequestOptions } from '../../support/clients/http.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const LIMITS = {
   credits: { cost: { response: 'header:x-credits' } },

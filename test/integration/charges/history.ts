@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import type { Random } from '../../../src/core/random.ts';
 import { seededRandom } from '../../../src/core/random.ts';
-import type { Endpoint, LlmFormat } from '../../support/llm-formats.ts';
-import { LLM_FORMATS, MODEL } from '../../support/llm-formats.ts';
+import type { Endpoint, LlmFormat } from '../../support/inputs/llm-formats.ts';
+import { LLM_FORMATS, MODEL } from '../../support/inputs/llm-formats.ts';
 
 /**
  * How a call ends. After a disconnect, the usage comes at once or never, so that the speed of the

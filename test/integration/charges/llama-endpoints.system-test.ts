@@ -1,10 +1,10 @@
 /** The own endpoints of a real llama.cpp are charged what it reports. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { startLlmServer } from '../../support/llm-server.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startLlmServer } from '../../support/servers/llm-server.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const QUOTA = 100_000;
 

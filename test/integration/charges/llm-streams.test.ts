@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Reply, Upstream } from '../../support/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
+import type { Reply, Upstream } from '../../support/clients/http.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const WORDS = 'data: {"choices":[{"delta":{"content":"Zoë"}}],"usage":null}\n\n'.repeat(5);
 const USAGE =

@@ -1,11 +1,11 @@
 /** What customers see of their quota, through a whole instance. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const MONTHLY = {
   key: 'header:x-api-key',

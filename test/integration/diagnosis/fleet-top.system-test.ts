@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../../src/admin/snapshot-schema.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { startUpstream } from '../../support/http.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { fleetConfig, startFleet } from '../fleet.ts';
 
 interface Top {

@@ -1,10 +1,10 @@
 /** Names of keys travel from workers to their supervisor, and from there to other instances. */
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { request } from '../../support/clients/http.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 interface Top {
   readonly requested: readonly { readonly name?: string }[];

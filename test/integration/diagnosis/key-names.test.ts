@@ -4,9 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 interface Entry {
   readonly key: string;

@@ -7,10 +7,10 @@ import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import type { Snapshot } from '../../../src/admin/snapshot-schema.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const REPORTS = 12;
 

@@ -9,9 +9,9 @@ import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { startUpstream } from '../../proxy/helpers.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GLOBEX = hashText('globex');
 const EVENTS = { 'content-type': 'text/event-stream' };

@@ -2,15 +2,15 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startPrometheus } from '../../support/prometheus.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startControlPlane } from '../../support/xds-control-plane.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { startPrometheus } from '../../support/servers/prometheus.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startControlPlane } from '../../support/stand-ins/xds-control-plane.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const domain = (requestsPerUnit: number) => ({
   domain: 'shop',

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const PROXY = '198.51.100.200';
 const CRAWLER = '66.249.66.1';

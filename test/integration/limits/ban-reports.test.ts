@@ -4,8 +4,8 @@ import { it } from 'node:test';
 import type { Top } from '../../../src/cli/top-table.ts';
 import { topLines } from '../../../src/cli/top-table.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
 
 const TOKEN = 'a-token-long-enough';
 const BAN_MS = 600_000;

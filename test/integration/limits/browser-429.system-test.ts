@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../admin/axe.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import type { Upstream } from '../../support/http.ts';
-import { startUpstream } from '../../support/http.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 /**
  * Calls the API with a header that needs a preflight; each call has a URL of its own, so that no

@@ -6,13 +6,13 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { CREDENTIAL_SPELLINGS } from '../../support/credential-spellings.ts';
-import type { Fields, RequestOptions, Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { LOGIN_SPELLINGS } from '../../support/path-spellings.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import type { Fields, RequestOptions, Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
+import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 type Sent = Omit<RequestOptions, 'port'>;
 

@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { loadConfig } from '../../../src/config/load-config.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { buildMmdb } from '../../support/mmdb.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { buildMmdb } from '../../support/inputs/mmdb.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const RULES = `
 block: ["header:user-agent=*GPTBot*"]

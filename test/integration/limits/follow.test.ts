@@ -1,10 +1,10 @@
 /** `follow`: what the 429 of an upstream does to its client, and to later requests. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Handler, Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import type { Handler, Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Responds with 429 if the request has a query, whose parameters are `body` and headers. */
 const provider: Handler = ({ url = '' }, response) => {

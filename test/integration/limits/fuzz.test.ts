@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { exchange, startUpstream } from '../../proxy/helpers.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import type { Issuer } from '../../support/issuer.ts';
-import { startIssuer } from '../../support/issuer.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import type { Issuer } from '../../support/stand-ins/issuer.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
 
 /** One limit for each kind of key, algorithm and cost, without its rate. */
 const RATE_LIMITS = {

@@ -7,11 +7,11 @@ import { Router } from '../../../src/proxy/router.ts';
 import { JsonFields } from '../../../src/request/body/json-fields.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 import { RawClient } from '../../proxy/helpers.ts';
-import type { ForwardAuthApp } from '../../support/app.ts';
-import { startAppWithForwardAuth } from '../../support/app.ts';
-import type { RequestOptions } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { startIssuer } from '../../support/issuer.ts';
+import type { RequestOptions } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { ForwardAuthApp } from '../../support/instances/app.ts';
+import { startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startIssuer } from '../../support/stand-ins/issuer.ts';
 
 const PATH = '/v1/chat/completions';
 const USER = { key: 'body:username', rate: '100/1h' };

@@ -1,13 +1,13 @@
 /** The settings of a limit, as clients see their effects. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { Reply, Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply, Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const LIMITS = {
   tried: { rate: '1/1h', mode: 'shadow' },

@@ -1,10 +1,10 @@
 /** The access log names the real cause of each 503 with which the limiter turns a request away. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Sends two requests to a route, and returns the first line of the log with the status 503. */
 async function lineOf503(route: object, settings: object) {

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { countedAddress } from '../../../src/core/network/counted-address.ts';
 import { createLimiter } from '../../../src/library/index.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 const NETWORKS = { key: 'ip', rate: '1/1h', ipv4Prefix: 24, ipv6Prefix: 48 };
 

@@ -4,13 +4,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Reply } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { buildMmdb, COUNTRIES } from '../../support/mmdb.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** The windows are long, so that the results do not depend on the speed of the machine. */
 const RULES = `

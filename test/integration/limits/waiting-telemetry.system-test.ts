@@ -1,15 +1,15 @@
 /** What operators see of waiting requests, with a real gateway, Redis, collector and browser. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { startCollector } from '../../support/otlp-collector.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 /** Waits until the samples of a metric that start with `series` have this sum. */
 async function reaches({ adminUrl }: Gateway, series: string, sum: number): Promise<void> {

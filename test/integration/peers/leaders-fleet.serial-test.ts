@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
+import { request } from '../../support/clients/http.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { PeerFleet, PeerInstance } from './peers-fleet.ts';
 import { peersOf, startPeerFleet } from './peers-fleet.ts';
 

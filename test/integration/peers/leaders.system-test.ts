@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually } from '../../support/eventually.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 

@@ -1,10 +1,10 @@
 /** Real peers without `data` get a `redis` block in a rolling restart. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { callAdmin, startPeerFleet } from './peers-fleet.ts';
 

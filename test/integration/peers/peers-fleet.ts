@@ -11,12 +11,12 @@ import type {
   LeaderSharingName,
   ReplicatedSharing,
 } from '../../../src/core/vocabulary/sharings.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Network } from '../../support/network.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Network } from '../../support/machine/network.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 export type PeerSharingName = ReplicatedSharing | LeaderSharingName;
 

@@ -6,10 +6,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
-import { noNetwork, startNetwork } from '../../support/network.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { noNetwork, startNetwork } from '../../support/machine/network.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type {
   AllowedInWindow,
   Load,

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { eventually } from '../../support/eventually.ts';
-import { runSluice } from '../../support/gateway-process.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { runSluice } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { startPeerFleet, TOKEN } from './peers-fleet.ts';
 

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { sum } from '../../../src/admin/rates.ts';
 import type { Snapshot } from '../../../src/admin/snapshot-schema.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { PeerInstance } from './peers-fleet.ts';
 import { callAdmin, startPeerFleet } from './peers-fleet.ts';
 

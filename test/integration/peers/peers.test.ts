@@ -6,13 +6,13 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { PEER_SHARINGS } from '../../../src/core/vocabulary/sharings.ts';
-import type { Etcd } from '../../support/etcd.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import type { Etcd } from '../../support/servers/etcd.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 import type { PeerFleet, PeerInstance, PeerSharingName } from './peers-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from './peers-fleet.ts';
 

@@ -13,12 +13,12 @@ import { argv, stdout } from 'node:process';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const SECONDS = Number(argv[2] ?? 60);
 const CLIENTS = Number(argv[3] ?? 32);

@@ -9,14 +9,14 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { WebSocket } from 'ws';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Handler } from '../../support/http.ts';
-import { startUpstream } from '../../support/http.ts';
-import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import type { Handler } from '../../support/clients/http.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 /**
  * Commands, and what they print. `$URL` is the address of the server through Sluice, and `$F` a
@@ -162,7 +162,7 @@ describe('through Sluice', () => {
       args: args(port),
       dir: mkdtempSync(join(folder, name)),
       env: {
-        PYTHONPATH: fileURLToPath(new URL('../../support', import.meta.url)),
+        PYTHONPATH: fileURLToPath(new URL('../../support/servers', import.meta.url)),
         PYTHONDONTWRITEBYTECODE: '1',
       },
       ready: () => respondsOk(`${url}/small`),

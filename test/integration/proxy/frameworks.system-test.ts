@@ -4,14 +4,17 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { CredentialKind, CredentialSpelling } from '../../support/credential-spellings.ts';
-import { CREDENTIAL_SPELLINGS } from '../../support/credential-spellings.ts';
-import type { FrameworkName } from '../../support/frameworks.ts';
-import { FRAMEWORKS, startFramework } from '../../support/frameworks.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
-import { LOGIN_SPELLINGS } from '../../support/path-spellings.ts';
+import { request } from '../../support/clients/http.ts';
+import type {
+  CredentialKind,
+  CredentialSpelling,
+} from '../../support/inputs/credential-spellings.ts';
+import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
+import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import type { FrameworkName } from '../../support/servers/frameworks.ts';
+import { FRAMEWORKS, startFramework } from '../../support/servers/frameworks.ts';
 
 /**
  * Spellings that reach the login of each application without Sluice: what the limits must cover.

@@ -4,10 +4,10 @@ import { createInterface } from 'node:readline';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { logLines, startApp } from '../../support/app.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { end, spawnOwned } from '../../support/child.ts';
-import { requireServer } from '../../support/servers.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { end, spawnOwned } from '../../support/machine/child.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 /** A script that is both a gRPC server and its client. */
 interface PythonScript {
@@ -17,14 +17,14 @@ interface PythonScript {
   callThrough(port: number): Promise<unknown>;
 }
 
-/** Starts a script of `test/support/`, which ends with the test. */
+/** Starts a script of `test/support/clients/`, which ends with the test. */
 async function startPython(
   t: TestContext,
   name: string,
   args: readonly string[] = [],
 ): Promise<PythonScript> {
   requireServer('python3-grpcio');
-  const script = fileURLToPath(new URL(`../../support/${name}`, import.meta.url));
+  const script = fileURLToPath(new URL(`../../support/clients/${name}`, import.meta.url));
   // The Python of Debian, which has this package.
   const python = spawnOwned('/usr/bin/python3', [script, ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],

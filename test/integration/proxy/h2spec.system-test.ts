@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
-import { freePort } from '../../support/free-port.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 const run = promisify(execFile);
 

@@ -5,13 +5,13 @@ import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp, startAppWithForwardAuth } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Upstream } from '../../support/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp, startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const QUOTA = 'https://iana.org/assignments/http-problem-types#quota-exceeded';
 

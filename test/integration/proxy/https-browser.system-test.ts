@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { WebSocketServer } from 'ws';
-import type { BrowserPage } from '../../support/browser.ts';
-import { openPage, startBrowser } from '../../support/browser.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Upstream } from '../../support/http.ts';
-import { startUpstream } from '../../support/http.ts';
+import type { BrowserPage } from '../../support/clients/browser.ts';
+import { openPage, startBrowser } from '../../support/clients/browser.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
 
 const IMAGES = 150;
 const PAGE = [

@@ -1,10 +1,10 @@
 /** What becomes of the Location header of an upstream, through a whole instance. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { startApp } from '../../support/app.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 describe('the Location of an upstream', () => {
   let upstream: Upstream;

@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:http';
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { startHaproxy } from '../../support/haproxy.ts';
-import { startUpstream } from '../../support/http.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startHaproxy } from '../../support/servers/haproxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 it('clients behind HAProxy have their own limits, with both PROXY protocol versions', async () => {
   await using upstream = await startUpstream((request, response) => {

@@ -5,12 +5,12 @@
 import assert from 'node:assert/strict';
 import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
+import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Received {
   readonly url: string;

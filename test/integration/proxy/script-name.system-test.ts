@@ -4,11 +4,11 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { freePort } from '../../support/free-port.ts';
-import { request } from '../../support/http.ts';
-import { startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 const APP = `
 def application(environ, start_response):

@@ -4,10 +4,10 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { freePort } from '../../support/free-port.ts';
-import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 /** Like FastAPI, `asgi` sends a 500 and then raises the exception. `wsgi` reads no body. */
 const APP = `

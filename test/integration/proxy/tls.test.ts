@@ -7,13 +7,13 @@ import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { connect } from 'node:tls';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import type { Certificates, KeyPair } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
-import { destroySession } from '../../support/node-http2.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { destroySession } from '../../support/clients/node-http2.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import type { Certificates, KeyPair } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 describe('certificates in files', () => {
   let files: Certificates;

@@ -6,12 +6,12 @@ import { get } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { spawnOwned } from '../../support/child.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { spawnOwned } from '../../support/machine/child.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Reply {
   readonly status: number | undefined;

@@ -8,10 +8,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { exchange } from '../../proxy/helpers.ts';
-import { startApp } from '../../support/app.ts';
-import { freePort } from '../../support/free-port.ts';
-import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
-import { requireServer, UVICORN } from '../../support/servers.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer, UVICORN } from '../../support/servers/servers.ts';
 
 /** Responds with the path, the size of the body, and the number of logins so far. */
 const APP = `

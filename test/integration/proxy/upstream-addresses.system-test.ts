@@ -6,10 +6,10 @@ import type { AddressInfo } from 'node:net';
 import { connect, createServer as createTcpServer } from 'node:net';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
-import { DnsServer, usingNameServer } from '../../support/dns-server.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { EchoClient, startGrpcServer } from '../../support/grpc.ts';
+import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Used by this test only. */
 const NET = '127.0.54';

@@ -10,13 +10,13 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { openPage, startBrowser, textOf } from '../../support/browser.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
+import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
+import { request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Report {
   readonly name: string;

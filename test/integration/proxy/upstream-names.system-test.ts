@@ -5,9 +5,9 @@ import { createServer, get } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
-import { DnsServer, usingNameServer } from '../../support/dns-server.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Used by this test only. */
 const NET = '127.0.57';

@@ -5,10 +5,10 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { startRawUpstream } from '../../proxy/helpers.ts';
-import { startApp } from '../../support/app.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
-const SCRIPT = fileURLToPath(new URL('../../support/vault_client.py', import.meta.url));
+const SCRIPT = fileURLToPath(new URL('../../support/clients/vault_client.py', import.meta.url));
 
 function json(text: string): string {
   return (

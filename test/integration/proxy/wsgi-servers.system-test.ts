@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { freePort } from '../../support/free-port.ts';
-import { respondsOk, startReadyServer } from '../../support/ready-server.ts';
-import { requireServer } from '../../support/servers.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 const CLIENTS = 4;
 const POSTS = 1_000;

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const DOMAIN = {
   domain: 'edge',

@@ -1,12 +1,12 @@
 /** An operator can see in the log under which prefix an instance keeps its keys in Redis. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 /** Starts an instance, and expects one line with its prefix after `onStarted` has run. */
 async function assertLogsPrefix(redis: object, onStarted = async () => {}): Promise<void> {

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request } from '../../support/http.ts';
-import { startRedis } from '../../support/redis.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const TIMEOUT_MS = 250;
 const PAUSE_MS = 600;

@@ -1,12 +1,12 @@
 /** Requests in progress keep their permits when Redis loses its data. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { Connection, formatRequest, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { Connection, formatRequest, startUpstream } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const MAX = 6;
 

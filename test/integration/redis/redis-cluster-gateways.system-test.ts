@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const LIMIT = 20;
 

@@ -5,12 +5,12 @@ import { PROBE_NUMBERS } from '../../../src/core/vocabulary/probe-numbers.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 import type { TestGateway } from './redis-gateways.ts';
 import { checkOf, forever, gatewayOn, PREFIX, redisKey, reserveIn } from './redis-gateways.ts';
 

@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually } from '../../support/eventually.ts';
-import { NO_CREDENTIALS } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { NO_CREDENTIALS } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import {
   assertDocumentedOutcomes,
   COUNTERS,

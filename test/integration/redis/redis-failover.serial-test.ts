@@ -7,10 +7,10 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../../src/core/random.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { Load, TestGateway } from './redis-gateways.ts';
 import {
   assertDocumentedOutcomes,

@@ -4,17 +4,17 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { startDelayProxy } from '../../support/delay-proxy.ts';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { addSlots, REDIS_SERVER, startRedis } from '../../support/redis.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { addSlots, REDIS_SERVER, startRedis } from '../../support/servers/redis.ts';
+import { startDelayProxy } from '../../support/stand-ins/delay-proxy.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 import { count, startFleet } from '../fleet.ts';
 
 /**

@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ENDLESS, MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startUpstream } from '../../support/http.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { ENDLESS, MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { count, startFleet } from '../fleet.ts';
 
 const TIMEOUTS = /^sluice_store_errors_total\{.*kind="timeout"/;

@@ -22,12 +22,12 @@ import type { CounterScripts } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { NO_CREDENTIALS } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import type { RedisSentinel } from '../../support/redis-sentinel.ts';
-import { StoppableClock } from '../../support/stoppable-clock.ts';
+import { NO_CREDENTIALS } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import type { RedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { StoppableClock } from '../../support/time/stoppable-clock.ts';
 
 /** A fixed window that never ends, so that all charges stay readable. */
 export function forever(limit: number): Policy {

@@ -6,16 +6,16 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { count, fleetConfig, startFleet } from '../fleet.ts';
 
 interface Counter {

@@ -13,19 +13,19 @@ import { pipeline } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { CommandResult } from '../../support/gateway-process.ts';
-import { runSluice, startGateway } from '../../support/gateway-process.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { withoutSecondLoopback } from '../../support/machine.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import type { RedisSentinel } from '../../support/redis-sentinel.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { CommandResult } from '../../support/instances/gateway-process.ts';
+import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { withoutSecondLoopback } from '../../support/machine/machine.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import type { RedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
   listen: '127.0.0.1:0',

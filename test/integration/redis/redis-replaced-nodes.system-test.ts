@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import {
   assertDocumentedOutcomes,
   COUNTERS,

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Check } from '../../../src/sharing/strategy.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { checkOf, fleetOn, forever, redisKey, untilDecided } from './redis-gateways.ts';
 
 const QUOTA = 10;

@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import { startDelayProxy } from '../../support/delay-proxy.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startDelayProxy } from '../../support/stand-ins/delay-proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { TestGateway } from './redis-gateways.ts';
 import {
   assertDocumentedOutcomes,

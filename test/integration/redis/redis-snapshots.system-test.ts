@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Check } from '../../../src/sharing/strategy.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { TestGateway } from './redis-gateways.ts';
 import { COUNTERS, checkOf, forever, gatewayOn, reserveIn } from './redis-gateways.ts';
 

@@ -5,15 +5,15 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { readAclRule } from '../../docs/redis-acl-rule.ts';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import type { Redis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const rule = readAclRule('cluster');
 

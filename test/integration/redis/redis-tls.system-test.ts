@@ -1,23 +1,23 @@
 /** Instances that connect to Redis over TLS, with certificates of a private authority. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import type { Certificates, KeyPair } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startClusterNode } from '../../support/redis-cluster.ts';
-import { startSentinel } from '../../support/redis-sentinel.ts';
-import { startRelay } from '../../support/relay.ts';
-import type { TlsFront } from '../../support/tls-front.ts';
-import { startTlsFront } from '../../support/tls-front.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Certificates, KeyPair } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startClusterNode } from '../../support/servers/redis-cluster.ts';
+import { startSentinel } from '../../support/servers/redis-sentinel.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import type { TlsFront } from '../../support/stand-ins/tls-front.ts';
+import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 describe('Redis over TLS', () => {
   let certificates: Certificates;

@@ -11,15 +11,15 @@ import { after, before, describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { readAclRule } from '../../docs/redis-acl-rule.ts';
-import { startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { runSluice, startGateway } from '../../support/gateway-process.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startClusterNode, startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const KEY_PREFIX = 'team-orders';
 const MESSAGE =

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { spawnOwned } from '../../support/child.ts';
-import { requireServer } from '../../support/servers.ts';
+import { spawnOwned } from '../../support/machine/child.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 
 const SERVERS = ['redis-6.2', 'valkey'] as const;
 const FILES = [

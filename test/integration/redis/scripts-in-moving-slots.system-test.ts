@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
 
 const TAG = '{moving}';
 const RECORD_KEYS = ['ids', 'records'].map(inSlot);

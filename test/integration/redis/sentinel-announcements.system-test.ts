@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { SWITCH_CHANNEL } from '../../../src/redis/connections/sentinels.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { gatewayOn, sentinelAddress, untilDecided } from './redis-gateways.ts';
 
 /** Waits for a connection of the gateway to the server, and returns its ID. */

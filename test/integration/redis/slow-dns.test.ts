@@ -5,11 +5,11 @@ import { after, before, describe, it, mock } from 'node:test';
 import { setTimeout as delayed } from 'node:timers/promises';
 import { EtcdClient } from '../../../src/cluster/etcd/etcd-client.ts';
 import { systemClock } from '../../../src/core/clock.ts';
-import { startEtcd } from '../../support/etcd.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { startSentinel } from '../../support/redis-sentinel.ts';
+import { startEtcd } from '../../support/servers/etcd.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { checkOf, forever, gatewayOn } from './redis-gateways.ts';
 
 const LOOKUP_MS = 2_500;

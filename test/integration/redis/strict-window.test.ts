@@ -4,9 +4,9 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { randomRuns } from '../../support/random-runs.ts';
-import { startRedis } from '../../support/redis.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { checkOf, fleetOn } from './redis-gateways.ts';
 
 const CLIENTS = randomRuns(4_000);

@@ -4,13 +4,13 @@ import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
-import { limitMemory, noMemoryLimit } from '../../support/memory-limit.ts';
-import { metric } from '../../support/metrics.ts';
-import { buildMmdb } from '../../support/mmdb.ts';
+import { request } from '../../support/clients/http.ts';
+import { buildMmdb } from '../../support/inputs/mmdb.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { limitMemory, noMemoryLimit } from '../../support/machine/memory-limit.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const MIB = 1024 ** 2;
 const FORWARDED = {

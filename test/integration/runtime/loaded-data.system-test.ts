@@ -1,12 +1,12 @@
 /** What an instance loads at its start causes no refusals, even if it fills most of the heap. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { request } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const LISTENERS = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
 

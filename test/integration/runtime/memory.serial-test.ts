@@ -10,11 +10,11 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { FRAMES, frame, headers, PREFACE } from '../../http/http2/raw-client.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
-import { limitMemory, noMemoryLimit } from '../../support/memory-limit.ts';
-import { metric } from '../../support/metrics.ts';
+import { request } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { limitMemory, noMemoryLimit } from '../../support/machine/memory-limit.ts';
 
 const DOCKERFILE = readFileSync(new URL('../../../Dockerfile', import.meta.url), 'utf8');
 const env = {

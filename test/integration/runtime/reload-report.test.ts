@@ -4,8 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 it('POST /v1/reload says since when the file is in force, and what needs a restart', async () => {
   let now = '2026-11-23T10:00:00.000Z';

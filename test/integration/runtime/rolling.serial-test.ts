@@ -6,17 +6,17 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import type { BalancedServer, Haproxy } from '../../support/haproxy.ts';
-import { startHaproxy } from '../../support/haproxy.ts';
-import { startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE, PATIENCE_MS } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startUpstream } from '../../support/clients/http.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { BalancedServer, Haproxy } from '../../support/servers/haproxy.ts';
+import { startHaproxy } from '../../support/servers/haproxy.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE, PATIENCE_MS } from '../../support/time/patience.ts';
 import { RollingLoad, Service } from './rolling-load.ts';
 
 /** Key `early` is exhausted before the changes, key `late` after them. */

@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import type { Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Random } from '../../../src/core/random.ts';
-import { destroySession } from '../../support/node-http2.ts';
+import { destroySession } from '../../support/clients/node-http2.ts';
 import type { Body, Credential, Move } from './moves.ts';
 import { bytesOf, drawMove } from './moves.ts';
 

@@ -1,8 +1,8 @@
 /** Sends requests that arrive together, and keeps the allowed ones in progress. */
 import type { ServerResponse } from 'node:http';
-import type { RunningApp } from '../../support/app.ts';
-import type { Upstream } from '../../support/http.ts';
-import { Connection, formatRequest, startUpstream } from '../../support/http.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { Connection, formatRequest, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
 
 export interface BurstRequest {
   readonly method?: string;

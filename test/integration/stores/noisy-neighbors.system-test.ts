@@ -1,8 +1,8 @@
 /** Requests that a client's own limit denies take nothing from a limit that others share. */
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import { metric } from '../../support/metrics.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
 import type { Fleet } from './fleets.ts';
 import { STORES, startFleet, untilUsed } from './fleets.ts';

@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import fc from 'fast-check';
-import { ENDLESS } from '../../support/endless-window.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { ENDLESS } from '../../support/time/endless-window.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
 import type { Fleet, Store } from './fleets.ts';
 import { startFleet } from './fleets.ts';

@@ -4,12 +4,12 @@ import { X509Certificate } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import type { KeyPair } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startGateway } from '../../support/gateway-process.ts';
-import { metric } from '../../support/metrics.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import type { KeyPair } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const DAY_SECONDS = 86_400;
 

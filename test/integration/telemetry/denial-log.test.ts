@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
-import { logLines } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Gateway } from '../../support/gateway-process.ts';
-import { runSluice, startGateway } from '../../support/gateway-process.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { logLines } from '../../support/instances/app.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const REQUESTS = 150;
 

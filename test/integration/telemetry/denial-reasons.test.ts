@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { readableLine } from '../../../src/telemetry/readable-line.ts';
 import { readRecipe } from '../../docs/markdown.ts';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { runSluice } from '../../support/gateway-process.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { requireServer } from '../../support/servers.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { runSluice } from '../../support/instances/gateway-process.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 type Line = Readonly<Record<string, unknown>>;
 

@@ -1,11 +1,11 @@
 /** The upstream, the client and the access log get the same ID of a request. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import type { Reply, Upstream } from '../../support/http.ts';
-import { Connection, request, startUpstream } from '../../support/http.ts';
+import type { Reply, Upstream } from '../../support/clients/http.ts';
+import { Connection, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 const TRUSTING = { trustedProxies: ['127.0.0.1/32'] };

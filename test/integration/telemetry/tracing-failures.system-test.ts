@@ -8,16 +8,16 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
-import { startApp } from '../../support/app.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import { FROM_SOURCES, startGateway } from '../../support/gateway-process.ts';
-import type { Upstream } from '../../support/http.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { startCollector } from '../../support/otlp-collector.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Upstream } from '../../support/clients/http.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const PARENT = '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01';
 

@@ -7,17 +7,17 @@ import { once } from 'node:events';
 import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
-import type { RunningApp } from '../../support/app.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
-import type { Reply, RequestOptions, Upstream } from '../../support/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/http.ts';
-import type { Collector, ReceivedSpan } from '../../support/otlp-collector.ts';
-import { startCollector } from '../../support/otlp-collector.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
+import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import type { Collector, ReceivedSpan } from '../../support/stand-ins/otlp-collector.ts';
+import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const CALLER = '00f067aa0ba902b7';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Redis } from 'ioredis';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 
 const SUPPORTED = [
   "return { tonumber(ARGV[1]) > 3, ARGV[1] == 5, ARGV[1] + 1, -7 % 3, 1 .. 'a' }",

@@ -5,7 +5,7 @@ import { availableParallelism } from 'node:os';
 import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { SCENARIO_NAMES } from '../../../tools/lab/simulation/scenarios.ts';
-import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/inputs/random-runs.ts';
 
 /** The number of seeds for each part. A seed takes about a second of CPU time. */
 const SEEDS = randomRuns(2_000);

@@ -10,7 +10,7 @@ import { LUA_DIRECTORY, loadScript } from '../../../src/redis/lua-script.ts';
 import { drawHistory } from '../../../tools/lab/simulation/draw-history.ts';
 import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 
 interface Call {
   readonly name: string;

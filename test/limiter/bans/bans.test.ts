@@ -13,7 +13,7 @@ import { createLimiter } from '../../../src/limiter/limiter.ts';
 import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { RouteLimits } from '../../../src/limiter/route-limits.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
-import { trusting } from '../../support/address-files.ts';
+import { trusting } from '../../support/inputs/address-files.ts';
 import type { FactParts } from '../setup.ts';
 import { API_KEY, bench, facts, field, limit } from '../setup.ts';
 

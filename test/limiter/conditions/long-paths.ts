@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { startApp } from '../../support/app.ts';
-import { request } from '../../support/http.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
 
 /** Each function puts padding into a path that has as many readings as Sluice considers. */
 export const LONG_PATHS: readonly ((padding: string) => string)[] = [

@@ -12,7 +12,7 @@ import { Records } from '../../../src/customers/records/records.ts';
 import type { KeyUsage } from '../../../src/customers/usage/usage-counts.ts';
 import type { CompiledLimits } from '../../../src/limiter/limiter.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { FactParts } from '../setup.ts';
 import { API_KEY, bench, facts, limit, OVERRIDE } from '../setup.ts';
 

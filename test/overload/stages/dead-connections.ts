@@ -1,5 +1,5 @@
 /** Finds the dead connections that Sluice never releases. */
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { Link } from './link.ts';
 import { heldSockets } from './proc.ts';
 import type { Scene } from './scene.ts';

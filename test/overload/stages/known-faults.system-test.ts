@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { withoutLinux, withoutSecondLoopback } from '../../support/machine.ts';
+import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { expectRelease } from './dead-connections.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';

@@ -10,7 +10,7 @@ import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { farEndOf } from './proc.ts';
 import type { Transcript } from './record-writer.ts';
 import { CIPHERS, Tls12Writer, Tls13Writer } from './record-writer.ts';

@@ -1,7 +1,7 @@
 /** The stages of each protocol: how a link gets there, and which floods are valid there. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { Floods } from './floods.ts';
 import {
   ALL_FRAMES,

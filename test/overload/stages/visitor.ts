@@ -4,7 +4,7 @@
  * a turn of Sluice's event loop, however busy the machine is.
  */
 import { Worker } from 'node:worker_threads';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { Identity } from './link.ts';
 import type { Scene } from './scene.ts';
 

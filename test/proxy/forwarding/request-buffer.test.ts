@@ -5,7 +5,7 @@ import { createServer } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { openSession } from '../../support/node-http2.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../helpers.ts';
 import {
   echo,

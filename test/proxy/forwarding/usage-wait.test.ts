@@ -15,11 +15,11 @@ import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
-import { logLines, startApp } from '../../support/app.ts';
-import { MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { formatRequest, request } from '../../support/http.ts';
-import { destroySession, openSession } from '../../support/node-http2.ts';
+import { formatRequest, request } from '../../support/clients/http.ts';
+import { destroySession, openSession } from '../../support/clients/node-http2.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { GatewayOptions } from '../helpers.ts';
 import {
   limitSet,

@@ -16,8 +16,8 @@ import type { LimitSet } from '../../../src/limiter/deciding/limit-set.ts';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { END_STREAM, FRAMES, frame, headers, RawHttp2Client } from '../../http/http2/raw-client.ts';
-import { openSession } from '../../support/node-http2.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { DENIED, limitSet, RawClient, route, startGateway, until } from '../helpers.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
-import { EchoClient, startGrpcServer } from '../../support/grpc.ts';
+import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
 import { exchange, startGateway, startUpstream, stoppedClock, until } from '../helpers.ts';
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';

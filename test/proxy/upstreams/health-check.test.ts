@@ -9,8 +9,8 @@ import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import type { Logger } from '../../../src/core/logger.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { eventually } from '../../support/eventually.ts';
-import { resetStream } from '../../support/node-http2.ts';
+import { resetStream } from '../../support/clients/node-http2.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { GatewayOptions } from '../helpers.ts';
 import { exchange, RawClient, startGateway, startRawUpstream, startUpstream } from '../helpers.ts';
 

@@ -1,6 +1,6 @@
 /** Runs the fuzzers of response-fuzz.ts briefly. The long test runs them with more cases. */
 import { test } from 'node:test';
-import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/inputs/random-runs.ts';
 import { fuzzHttp1, fuzzHttp2 } from './response-fuzz.ts';
 
 const runs = { seed: chosenSeed, numRuns: randomRuns(1_000) };

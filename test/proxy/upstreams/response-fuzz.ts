@@ -26,7 +26,7 @@ import {
   PREFACE,
   uint32,
 } from '../../http/http2/raw-client.ts';
-import { openSession } from '../../support/node-http2.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import { RawClient, startGateway, startRawUpstream, until } from '../helpers.ts';
 
 /** In random responses: the path of the request, without the slash. */

@@ -5,10 +5,10 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS } from '../../support/redis.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { NO_CREDENTIALS } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const source = "return redis.call('INCR', KEYS[1])";
 export const COUNT = {

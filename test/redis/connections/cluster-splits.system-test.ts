@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { eventually } from '../../support/eventually.ts';
-import type { Redis } from '../../support/redis.ts';
-import { addSlots } from '../../support/redis.ts';
-import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRelay } from '../../support/relay.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { addSlots } from '../../support/servers/redis.ts';
+import { startClusterNode, startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { addressOf, connectTo, idOf, KEY, nameOf, SLOT, slotMapsSentBy } from './cluster-client.ts';
 
 /** Each of three primaries has the slot of one of these keys, in this order. */

@@ -9,10 +9,10 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { ConfiguredNodes } from '../../../src/redis/connections/configured-nodes.ts';
 import { RedisClusterConnection } from '../../../src/redis/connections/redis-cluster-connection.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { NO_CREDENTIALS } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { NO_CREDENTIALS } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const [A, B, C, SERVICE] = ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.96.0.1'];
 

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import { freePort } from '../../support/free-port.ts';
-import { startRedis } from '../../support/redis.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 
 const ascii = fc.string({ unit: 'binary-ascii', maxLength: 60 });
 const tagged = fc.tuple(ascii, ascii, ascii).map(([a, b, c]) => `${a}{${b}}${c}`);

@@ -4,11 +4,11 @@ import { describe, it } from 'node:test';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
 import { checkOf, forever, gatewayOn } from '../../integration/redis/redis-gateways.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
-import { startClusterNode } from '../../support/redis-cluster.ts';
-import { startSentinel } from '../../support/redis-sentinel.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { startClusterNode } from '../../support/servers/redis-cluster.ts';
+import { startSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const ONE = checkOf('one', forever(1_000));
 const NO_INFO = ['--rename-command', 'INFO', ''];

@@ -10,10 +10,10 @@ import { Reconnector } from '../../../src/redis/connections/reconnector.ts';
 import type { SocketOptions } from '../../../src/redis/connections/redis-socket.ts';
 import { RedisSocket } from '../../../src/redis/connections/redis-socket.ts';
 import { DISCONNECTED } from '../../../src/redis/redis-errors.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const OPTIONS: SocketOptions = {
   access: NO_CREDENTIALS,

@@ -11,10 +11,10 @@ import {
   forever,
   gatewayOn,
 } from '../../integration/redis/redis-gateways.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
-import { requireServer } from '../../support/servers.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const ONE = checkOf('one', forever(1_000));
 

@@ -16,17 +16,17 @@ import {
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { HAS_IPV6 } from '../../cluster/transport/networks.ts';
-import type { Certificates } from '../../support/certificates.ts';
-import { createCertificates } from '../../support/certificates.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { REDIS_SERVER } from '../../support/redis.ts';
-import type { RedisClusterOptions } from '../../support/redis-cluster.ts';
-import { startClusterNode, startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRelay } from '../../support/relay.ts';
-import { requireServer } from '../../support/servers.ts';
-import { startTlsFront } from '../../support/tls-front.ts';
+import type { Certificates } from '../../support/servers/certificates.ts';
+import { createCertificates } from '../../support/servers/certificates.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { REDIS_SERVER } from '../../support/servers/redis.ts';
+import type { RedisClusterOptions } from '../../support/servers/redis-cluster.ts';
+import { startClusterNode, startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 import {
   addressOf,
   COUNT,

@@ -13,13 +13,13 @@ import { RedisClusterConnection } from '../../../src/redis/connections/redis-clu
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { sentinelAddress } from '../../integration/redis/redis-gateways.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
-import { startRelay } from '../../support/relay.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { startRelay } from '../../support/stand-ins/relay.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { COUNT, KEY, slotMapsSentBy } from './cluster-client.ts';
 
 const STEP_MS = 25;

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
 import { folded, JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
   const fields = new JsonFields(new JsonPaths(paths));

@@ -9,8 +9,8 @@ import { KeyReader } from '../../../src/request/keys/key.ts';
 import { hashLong, MAX_PLAIN } from '../../../src/request/keys/key-hash.ts';
 import type { FactParts } from '../../limiter/setup.ts';
 import { API_KEY, facts, IP } from '../../limiter/setup.ts';
-import { anyCharacter } from '../../support/any-character.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { anyCharacter } from '../../support/inputs/any-character.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 const read = (key: KeySource[][], parts: FactParts): string | undefined =>
   new KeyReader(key, 56).read(facts(parts));

@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import type { InstanceSharing } from '../../../src/sharing/instance-sharing.ts';
 import { check } from '../../conformance/strategy.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { freePort } from '../../support/free-port.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import { createSharing } from '../peers/create-sharing.ts';
 
 const QUOTA: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: ENDLESS_MS };

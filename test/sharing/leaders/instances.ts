@@ -16,8 +16,8 @@ import { PARTITIONS } from '../../../src/sharing/leaders/wire/messages.ts';
 import type { Reservation } from '../../../src/sharing/strategy.ts';
 import { network } from '../../cluster/transport/networks.ts';
 import { check } from '../../conformance/strategy.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 export interface LeaderInstance {
   readonly address: string;

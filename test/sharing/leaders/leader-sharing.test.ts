@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { check, strategyConformance } from '../../conformance/strategy.ts';
-import { eventually } from '../../support/eventually.ts';
+import { eventually } from '../../support/time/eventually.ts';
 import type { LeaderInstance } from './instances.ts';
 import { areSettled, counterOn, startLeader, startLeaders, TEN_A_DAY, use } from './instances.ts';
 

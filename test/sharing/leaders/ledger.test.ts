@@ -27,7 +27,7 @@ import type {
   StoreCheck,
 } from '../../../src/sharing/remote/counter-store.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { randomSeeds } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
 
 const SEEDS = randomSeeds(1_000);
 const CALLS = 60;

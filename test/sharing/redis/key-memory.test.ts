@@ -9,9 +9,9 @@ import type { Policy } from '../../../src/algorithms/policy.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
 import { readPage } from '../../docs/markdown.ts';
 import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
-import { ENDLESS_MS } from '../../support/endless-window.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { ENDLESS_MS } from '../../support/time/endless-window.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const DAY_MS = 86_400_000;
 const MAX = 2 ** 52;

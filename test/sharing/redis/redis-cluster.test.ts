@@ -15,11 +15,11 @@ import {
   gatewaysOn,
   redisKey,
 } from '../../integration/redis/redis-gateways.ts';
-import { startDelayProxy } from '../../support/delay-proxy.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { RedisCluster } from '../../support/redis-cluster.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startDelayProxy } from '../../support/stand-ins/delay-proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 let cluster: RedisCluster;
 before(async () => {

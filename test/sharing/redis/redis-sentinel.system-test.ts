@@ -9,8 +9,8 @@ import {
   reserveIn,
   sentinelAddress,
 } from '../../integration/redis/redis-gateways.ts';
-import { eventually } from '../../support/eventually.ts';
-import { startRedisSentinel } from '../../support/redis-sentinel.ts';
+import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 strategyConformance('redis behind sentinels', async () => {
   const sentinel = await startRedisSentinel();

@@ -9,10 +9,10 @@ import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scrip
 import { check, strategyConformance, WINDOWED } from '../../conformance/strategy.ts';
 import type { GatewayOptions, TestGateway } from '../../integration/redis/redis-gateways.ts';
 import { forever, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const PERMIT: Policy = { algorithm: 'concurrency', limit: 1, permitTtlMs: 60_000 };
 

@@ -13,10 +13,10 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
 import { marksOn } from '../../redis/marked-redis.ts';
-import { eventually } from '../../support/eventually.ts';
-import { PATIENCE_MS } from '../../support/patience.ts';
-import { NO_CREDENTIALS, startRedis } from '../../support/redis.ts';
-import { startRedisCluster } from '../../support/redis-cluster.ts';
+import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const NONE = new SpaceSaving(1).summary();
 const keys = redisKeys('team');

@@ -11,9 +11,9 @@ import type { Step } from '../../algorithms/support/history.ts';
 import type { VirtualScripts } from '../../algorithms/support/virtual-scripts.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
 import { checkOf } from '../../integration/redis/redis-gateways.ts';
-import { randomRuns } from '../../support/random-runs.ts';
-import type { Redis } from '../../support/redis.ts';
-import { startRedis } from '../../support/redis.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 
 const KEY = 'counter';
 const NOW = 1_700_000_000_000;

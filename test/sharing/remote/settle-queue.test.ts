@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/app.ts';
-import { MID_MONTH } from '../../support/endless-window.ts';
-import { eventually } from '../../support/eventually.ts';
-import { request, startUpstream } from '../../support/http.ts';
-import { metric } from '../../support/metrics.ts';
-import { PATIENCE } from '../../support/patience.ts';
-import { startRedis } from '../../support/redis.ts';
+import { request, startUpstream } from '../../support/clients/http.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const QUOTA = 100_000;
 /** It is below the first guess of an instance, so that there is something to refund. */

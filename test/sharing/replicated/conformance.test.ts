@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { systemRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { check, strategyConformance } from '../../conformance/strategy.ts';
-import { CODEC, PeerNet } from '../../support/peer-net.ts';
+import { CODEC, PeerNet } from '../../support/stand-ins/peer-net.ts';
 import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';
 
 for (const [name, make] of Object.entries({ mesh, gossip })) {

@@ -6,7 +6,7 @@ import { WireError } from '../../../src/core/errors.ts';
 import { decodeCounters, encodeCounters } from '../../../src/sharing/replicated/counter-codec.ts';
 import type { CounterMessage } from '../../../src/sharing/replicated/counter-message.ts';
 import { messages } from '../../cluster/wire/arbitraries.ts';
-import { chosenSeed, randomRuns } from '../../support/random-runs.ts';
+import { chosenSeed, randomRuns } from '../../support/inputs/random-runs.ts';
 
 // Derived from the documented format, not by the encoder. Instances of different versions exchange
 // messages, so these bytes never change; a different format needs a new version.

@@ -6,7 +6,7 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { MeshStrategy } from '../../../src/sharing/replicated/mesh-strategy.ts';
 import { check } from '../../conformance/strategy.ts';
-import { CODEC, NetMembership } from '../../support/peer-net.ts';
+import { CODEC, NetMembership } from '../../support/stand-ins/peer-net.ts';
 
 /**
  * Recorded before the first release, because instances of different versions run together during a

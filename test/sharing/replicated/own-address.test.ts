@@ -18,7 +18,7 @@ import { loadConfig } from '../../../src/config/load-config.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
-import { freePort } from '../../support/free-port.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import { createSharing } from '../peers/create-sharing.ts';
 
 const SECRET = 'a secret of these tests';

@@ -6,7 +6,7 @@ import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../../src/algorithms/sliding-window.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { check } from '../../conformance/strategy.ts';
-import { randomRuns } from '../../support/random-runs.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { INTERVAL, Simulation } from './replica-simulation.ts';
 
 interface Charge {

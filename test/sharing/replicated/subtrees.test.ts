@@ -11,7 +11,7 @@ import {
   sharedLevels,
   subtreeAt,
 } from '../../../src/sharing/replicated/subtrees.ts';
-import { randomSeeds } from '../../support/random-runs.ts';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
 
 const BUCKET_MS = 1_000;
 const NOW = 1_700_000_000_000;

@@ -8,8 +8,8 @@ import type {
   ReplicatedStrategy,
 } from '../../../src/sharing/replicated/replicated-strategy.ts';
 import type { Check } from '../../../src/sharing/strategy.ts';
-import type { NetHost } from '../../support/peer-net.ts';
-import { CODEC, PeerNet, settle } from '../../support/peer-net.ts';
+import type { NetHost } from '../../support/stand-ins/peer-net.ts';
+import { CODEC, PeerNet, settle } from '../../support/stand-ins/peer-net.ts';
 
 export const INTERVAL = 100;
 

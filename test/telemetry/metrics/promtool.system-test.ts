@@ -4,8 +4,8 @@ import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { systemClock } from '../../../src/core/clock.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
-import { scrapeText } from '../../support/metrics.ts';
-import { requireServer } from '../../support/servers.ts';
+import { scrapeText } from '../../support/instances/metrics.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 import { requestEvent } from '../events.ts';
 
 const NAMES = {

@@ -4,7 +4,7 @@ import { after, describe, it } from 'node:test';
 import { ratesBetween } from '../../../src/admin/rates.ts';
 import type { StoreNodeState } from '../../../src/core/vocabulary/telemetry.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
-import { scrapeText } from '../../support/metrics.ts';
+import { scrapeText } from '../../support/instances/metrics.ts';
 
 const UP: StoreNodeState = { node: 'a:1', state: 'up' };
 

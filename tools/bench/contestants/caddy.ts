@@ -1,7 +1,7 @@
 /** Starts Caddy as a contestant of the proxy benchmark. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../../test/support/free-port.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { startServer } from '../process.ts';
 import { pythonPackage } from '../programs.ts';

@@ -1,9 +1,9 @@
 /** Starts Envoy, and its rate limit service, as a contestant of the proxy benchmark. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../../test/support/free-port.ts';
-import { installServers } from '../../../test/support/install-servers.ts';
-import { requireServer } from '../../../test/support/servers.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
+import { installServers } from '../../../test/support/servers/install-servers.ts';
+import { requireServer } from '../../../test/support/servers/servers.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { startServer } from '../process.ts';
 

@@ -1,5 +1,5 @@
 /** Starts nginx with Sluice as its forward-auth service, as a contestant of the benchmark. */
-import { freePort } from '../../../test/support/free-port.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
 import type { StartProxy } from '../contestant.ts';
 import { startNginx } from './nginx.ts';
 import { startSluice } from './sluice.ts';

@@ -1,8 +1,8 @@
 /** Starts HAProxy as a contestant of the proxy benchmark. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../../test/support/free-port.ts';
-import { requireServer } from '../../../test/support/servers.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
+import { requireServer } from '../../../test/support/servers/servers.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 import { startServer } from '../process.ts';

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { freePort } from '../../../test/support/free-port.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 import { startServer } from '../process.ts';

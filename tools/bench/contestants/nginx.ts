@@ -1,8 +1,8 @@
 /** Starts nginx as a contestant of the proxy benchmark. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { freePort } from '../../../test/support/free-port.ts';
-import { requireServer } from '../../../test/support/servers.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
+import { requireServer } from '../../../test/support/servers/servers.ts';
 import type { Running, Setting, Upstream } from '../contestant.ts';
 import { PROBE_PATH, TLS } from '../negotiation.ts';
 import { startServer } from '../process.ts';

@@ -1,5 +1,5 @@
 /** Runs a contestant of the proxy benchmark on a Redis Cluster. */
-import { startRedisCluster } from '../../../test/support/redis-cluster.ts';
+import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
 import type { StartProxy } from '../contestant.ts';
 
 /** Gives a proxy its own Cluster of three primaries without replicas, which stops with it. */

@@ -1,6 +1,6 @@
 /** Starts Sluice from the sources of this or another checkout, for the proxy benchmark. */
 import { join } from 'node:path';
-import { startGateway } from '../../../test/support/gateway-process.ts';
+import { startGateway } from '../../../test/support/instances/gateway-process.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 

@@ -1,9 +1,9 @@
 /** Starts Traefik as a contestant of the proxy benchmark. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { eventually } from '../../../test/support/eventually.ts';
-import { freePort } from '../../../test/support/free-port.ts';
-import { requireServer } from '../../../test/support/servers.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
+import { requireServer } from '../../../test/support/servers/servers.ts';
+import { eventually } from '../../../test/support/time/eventually.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 import { startServer, statusOf } from '../process.ts';

@@ -1,6 +1,6 @@
 /** A client that tries to get more than its quota out of the restart of a node. */
 import assert from 'node:assert/strict';
-import { eventually } from '../../../test/support/eventually.ts';
+import { eventually } from '../../../test/support/time/eventually.ts';
 import type { Answer, Instance } from './instance.ts';
 import { QUOTA } from './instance.ts';
 import type { CustomerResult, History } from './messages.ts';

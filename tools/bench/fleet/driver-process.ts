@@ -1,7 +1,7 @@
 /** Starts a driver, and sends commands to it. */
 import type { ChildProcess } from 'node:child_process';
 import { join } from 'node:path';
-import { end, hasEnded, spawnOwned } from '../../../test/support/child.ts';
+import { end, hasEnded, spawnOwned } from '../../../test/support/machine/child.ts';
 import type { Command, DriverReport, DriverSettings } from './messages.ts';
 
 const DRIVER_FILE = join(import.meta.dirname, 'driver.ts');

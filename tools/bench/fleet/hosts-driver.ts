@@ -3,7 +3,7 @@
  * host, and replies with the number of allowed checks. It fails if a connection has ended.
  */
 import assert from 'node:assert/strict';
-import { Connection, formatRequest } from '../../../test/support/http.ts';
+import { Connection, formatRequest } from '../../../test/support/clients/http.ts';
 import type { Round } from './hosts.ts';
 
 const PARALLEL_CHECKS = 16;

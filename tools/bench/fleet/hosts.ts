@@ -1,11 +1,11 @@
 /** Lets many hosts ask a few instances on a Redis Cluster through forward auth. */
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { end, spawnOwned } from '../../../test/support/child.ts';
-import { freePort } from '../../../test/support/free-port.ts';
-import { startGateway } from '../../../test/support/gateway-process.ts';
-import { metric } from '../../../test/support/metrics.ts';
-import { startRedisCluster } from '../../../test/support/redis-cluster.ts';
+import { startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { metric } from '../../../test/support/instances/metrics.ts';
+import { end, spawnOwned } from '../../../test/support/machine/child.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
+import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
 import { residentMegabytes } from '../process.ts';
 
 const DRIVER_FILE = join(import.meta.dirname, 'hosts-driver.ts');

@@ -2,8 +2,8 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus, totalmem } from 'node:os';
-import { REDIS_SERVER } from '../../../test/support/redis.ts';
-import { requireServer } from '../../../test/support/servers.ts';
+import { REDIS_SERVER } from '../../../test/support/servers/redis.ts';
+import { requireServer } from '../../../test/support/servers/servers.ts';
 
 /** Leaves room for connections that are being replaced, and for short ones to read the slot map. */
 const CONNECTION_HEADROOM = 1.5;

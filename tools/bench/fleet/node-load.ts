@@ -1,5 +1,5 @@
 /** Measures the load of a node of Redis, by its own statistics. */
-import type { Redis } from '../../../test/support/redis.ts';
+import type { Redis } from '../../../test/support/servers/redis.ts';
 
 /** The load of one node during one phase. */
 export interface NodeLoad {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { SharingName } from '../../../src/core/vocabulary/sharings.ts';
 import type { PeerInstance } from '../../../test/integration/peers/peers-fleet.ts';
 import { callAdmin } from '../../../test/integration/peers/peers-fleet.ts';
-import type { Redis } from '../../../test/support/redis.ts';
+import type { Redis } from '../../../test/support/servers/redis.ts';
 
 /** Sums over all instances. Messages and bytes are those of the strategy, without membership. */
 export interface FleetTotals {

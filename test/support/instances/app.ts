@@ -1,0 +1,108 @@
+/**
+ * Runs an instance inside the test process, which saves the second of CPU time that a separate
+ * process needs.
+ */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Address } from '../../../src/config/config.ts';
+import { formatConfigError } from '../../../src/config/config-errors.ts';
+import type { Clock } from '../../../src/core/clock.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { systemRandom } from '../../../src/core/random.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { App } from '../../../src/runtime/app.ts';
+import { loadFromFile } from '../../../src/runtime/config-source.ts';
+import { createLogger } from '../../../src/telemetry/log.ts';
+import { freePort } from '../machine/free-port.ts';
+import type { Gateway } from './gateway-process.ts';
+
+/** Use `startGateway` instead if a test needs signals, a crash, flags or environment variables. */
+export interface RunningApp
+  extends AsyncDisposable,
+    Pick<Gateway, 'url' | 'adminUrl' | 'port' | 'adminPort' | 'stdout'> {
+  /** Changes take effect with `POST /v1/reload`. */
+  readonly configFile: string;
+  /** Shuts down gracefully, as after SIGTERM. */
+  stop(): Promise<void>;
+}
+
+/** The parsed log of an instance. */
+export function logLines({
+  stdout,
+}: Pick<Gateway, 'stdout'>): readonly Readonly<Record<string, unknown>>[] {
+  const lines = stdout().split('\n');
+  return lines
+    .filter((line) => line.startsWith('{'))
+    .map((line) => JSON.parse(line) as Record<string, unknown>);
+}
+
+// Tests do not need a second of compilation.
+process.env['SLUICE_WARM_UP'] = 'off';
+
+/** Starts an instance. It uses free ports of 127.0.0.1 unless the configuration sets them. */
+export async function startApp(config: object, clock: Clock = systemClock): Promise<RunningApp> {
+  const folder = mkdtempSync(join(tmpdir(), 'sluice-app-'));
+  const file = join(folder, 'sluice.yaml');
+  const logFile = join(folder, 'log');
+  writeFileSync(
+    file,
+    JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }),
+  );
+  const loaded = loadFromFile(file, {});
+  if (!('config' in loaded)) throw new Error(loaded.errors.map(formatConfigError).join('\n'));
+  // The clock of the log stands still. Its timer would start writes in the background, whose lines
+  // `stdout` could miss.
+  const { level } = loaded.config.log;
+  const logs = createLogger({ level, destination: logFile, clock: new VirtualClock() });
+  const app = await App.create({
+    config: loaded.config,
+    source: { file },
+    version: '0.0.0',
+    clock,
+    random: systemRandom,
+    logs,
+  });
+  let stopping: Promise<unknown> | undefined;
+  const stop = async (): Promise<void> => {
+    stopping ??= app.stop();
+    await stopping;
+  };
+  const dispose = async (): Promise<void> => {
+    await stop();
+    logs.close();
+    rmSync(folder, { recursive: true, force: true });
+  };
+  try {
+    const { gateway, admin } = await app.start();
+    const url = ({ host, port }: Address): string => `http://${host}:${port}`;
+    return {
+      url: url(gateway),
+      adminUrl: url(admin),
+      port: gateway.port,
+      adminPort: admin.port,
+      configFile: file,
+      stdout: () => {
+        logs.flush();
+        return readFileSync(logFile, 'utf8');
+      },
+      stop,
+      [Symbol.asyncDispose]: dispose,
+    };
+  } catch (error) {
+    await dispose();
+    throw error;
+  }
+}
+
+/** An instance that also answers the checks of other proxies. */
+export interface ForwardAuthApp extends RunningApp {
+  readonly forwardAuthPort: number;
+}
+
+/** Like {@link startApp}, but also listens for forward auth, on a free port. */
+export async function startAppWithForwardAuth(config: object): Promise<ForwardAuthApp> {
+  const forwardAuthPort = await freePort();
+  const forwardAuth = { listen: `127.0.0.1:${forwardAuthPort}` };
+  return { ...(await startApp({ ...config, forwardAuth })), forwardAuthPort };
+}
