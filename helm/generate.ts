@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { argv } from 'node:process';
 import { pathToFileURL } from 'node:url';
 import { Command } from 'commander';
-import { fileSettings } from '../src/config/schema.ts';
+import { fileSettings } from '../src/config/schema/file.ts';
 import { valuesSchema } from './values-schema.ts';
 import { valueRows, valuesTable } from './values-table.ts';
 

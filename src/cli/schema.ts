@@ -1,5 +1,5 @@
 /** `sluice schema`: gives editors and validators the JSON Schema of the configuration. */
-import { printedSchema } from '../config/schema.ts';
+import { printedSchema } from '../config/schema/json-schema.ts';
 import { print } from './program.ts';
 
 /** Prints the schema. Returns the exit code. */

@@ -4,7 +4,7 @@
  */
 import type { RouteConfig } from './config.ts';
 import { routeName } from './config.ts';
-import type { FileShape, RouteShape } from './schema.ts';
+import type { FileShape, RouteShape } from './schema/shapes.ts';
 
 type HeaderSettings = RouteShape['requestHeaders'];
 

@@ -48,7 +48,7 @@ import type {
   RedisShape,
   RouteShape,
   TlsShape,
-} from './schema.ts';
+} from './schema/shapes.ts';
 
 /** The TLS settings of the main listener that `rateLimitService.tls` does not offer. */
 const SERVICE_TLS = { clientAuth: 'required', redirect: undefined, publicPort: 443 } as const;

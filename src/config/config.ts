@@ -1,5 +1,5 @@
 /**
- * The validated configuration: the settings that schema.ts declares, and values that depend on
+ * The validated configuration: the settings that `schema/` declares, and values that depend on
  * several of them. Plain, frozen data.
  */
 
@@ -22,7 +22,7 @@ import type {
   RedisShape,
   RouteShape,
   TlsShape,
-} from './schema.ts';
+} from './schema/shapes.ts';
 import type { Amount } from './value-types.ts';
 
 // The types of single values are declared next to their parsers, which the schema imports.

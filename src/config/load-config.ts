@@ -21,7 +21,7 @@ import { objectSource } from './reading/object-source.ts';
 import type { SettingsSource } from './reading/settings-source.ts';
 import { yamlSource } from './reading/yaml-source.ts';
 import { RouteIndex } from './route-index.ts';
-import { fileSettings } from './schema.ts';
+import { fileSettings } from './schema/file.ts';
 
 /**
  * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set

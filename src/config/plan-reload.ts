@@ -8,7 +8,7 @@ import { SHARINGS } from '../core/vocabulary/sharings.ts';
 import type { Config } from './config.ts';
 import { separateIssuersOf } from './issuers.ts';
 import { withLoadedCredentials } from './reloaded-credentials.ts';
-import { fileSettings } from './schema.ts';
+import { fileSettings } from './schema/file.ts';
 import type { Setting, Settings } from './setting.ts';
 import { fieldOf } from './setting.ts';
 import { formatValue } from './value-types.ts';

@@ -2,7 +2,7 @@
 import type { Priority } from '../core/vocabulary/limit-types.ts';
 import { PRIORITIES } from '../core/vocabulary/limit-types.ts';
 import { effectiveRoutes } from './alternative-routes.ts';
-import type { FileShape, RouteShape } from './schema.ts';
+import type { FileShape, RouteShape } from './schema/shapes.ts';
 
 type Routing = Pick<FileShape, 'routes' | 'limits'>;
 

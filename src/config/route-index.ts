@@ -1,7 +1,7 @@
 /** Answers questions about all routes once, because thousands of limits may each ask them. */
 import type { WrittenRoute } from './alternative-routes.ts';
 import { effectiveRoutes, writtenRoutes } from './alternative-routes.ts';
-import type { FileShape, RouteShape } from './schema.ts';
+import type { FileShape, RouteShape } from './schema/shapes.ts';
 
 /** The routes and alternatives of a file by the limits that they have, in the order of the file. */
 export class RouteIndex {

@@ -1,5 +1,5 @@
 /**
- * Functions that declare settings. schema.ts declares each setting once. Its static type,
+ * Functions that declare settings. `schema/` declares each setting once. Its static type,
  * validation, reload behavior and JSON Schema, and its entry in docs/reference/configuration.md,
  * follow from the declaration. For example, this setting is written as `timeout: 2s`, and is read
  * as the field `timeoutMs: 2000`:

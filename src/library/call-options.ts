@@ -1,5 +1,5 @@
 /** Validates what an application passes with a single call. */
-import { MAX_WAIT_MS } from '../config/schema.ts';
+import { MAX_WAIT_MS } from '../config/schema/limits.ts';
 import { didYouMean } from '../core/text/suggest.ts';
 import { formatDuration, parseDuration } from '../core/units.ts';
 import type { Priority } from '../core/vocabulary/limit-types.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../src/algorithms/registry.ts';
-import { configJsonSchema } from '../../src/config/schema.ts';
+import { configJsonSchema } from '../../src/config/schema/json-schema.ts';
 
 test('every algorithm has its own code in Lua and its own counter names', () => {
   const numbers = {

@@ -5,7 +5,7 @@ import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { EnvMask } from '../../src/config/reading/env-references.ts';
-import { configJsonSchema, printedSchema } from '../../src/config/schema.ts';
+import { configJsonSchema, printedSchema } from '../../src/config/schema/json-schema.ts';
 import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const schema = configJsonSchema();

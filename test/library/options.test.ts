@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import { fileSettings } from '../../src/config/schema.ts';
+import { fileSettings } from '../../src/config/schema/file.ts';
 import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Logger } from '../../src/library/types/index.d.ts';

@@ -10,7 +10,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { validityOf } from '../../src/config/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../src/config/schema.ts';
+import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-queue.ts';

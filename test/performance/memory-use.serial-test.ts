@@ -13,7 +13,7 @@ import { runInNewContext } from 'node:vm';
 import { PeerFrameReader } from '../../src/cluster/transport/frame.ts';
 import { validityOf } from '../../src/config/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../src/config/schema.ts';
+import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import { BoundedCache } from '../../src/core/bounded-cache.ts';
 import { CidrSet } from '../../src/core/network/ip-address.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';

@@ -1,7 +1,7 @@
 /** Describes the settings of the configuration file, from their declarations. */
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
-import { fileSettings } from '../../src/config/schema.ts';
+import { fileSettings } from '../../src/config/schema/file.ts';
 import type { Setting } from '../../src/config/setting.ts';
 import { isRequired } from '../../src/config/setting.ts';
 import { code } from './markdown.ts';

@@ -10,7 +10,7 @@ import { conditionMapsOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
 import { isFileEntry } from '../file-entries.ts';
 import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
-import type { LimitShape, RouteShape } from '../schema.ts';
+import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { isSecretSource } from './check-key-settings.ts';
 import type { PatternMismatch } from './check-override-keys.ts';
 import { patternMismatchOf } from './check-override-keys.ts';

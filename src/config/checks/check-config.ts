@@ -8,7 +8,7 @@ import { didYouMean } from '../../core/text/suggest.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { KEY_SOURCES } from '../key-sources.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import { checkAddressFiles } from './check-address-files.ts';
 import { checkAdmin } from './check-admin.ts';
 import { checkBan } from './check-ban.ts';

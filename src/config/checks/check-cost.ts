@@ -9,7 +9,7 @@ import { TOO_MANY_REQUESTS } from '../../core/network/http.ts';
 import { formatRate } from '../../core/vocabulary/rates.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import { checkMoney } from './check-money.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

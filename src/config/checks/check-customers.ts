@@ -8,7 +8,7 @@ import { conditionMapsOf } from '../conditions.ts';
 import type { ClientPattern } from '../config.ts';
 import { commonPlanOf, customersOf, planOf } from '../config.ts';
 import { isFileEntry, withoutFiles } from '../file-entries.ts';
-import type { LimitShape, PlanShape } from '../schema.ts';
+import type { LimitShape, PlanShape } from '../schema/shapes.ts';
 import {
   isUserAgentPattern,
   MAX_BLOCK_PATTERNS,

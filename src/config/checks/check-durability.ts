@@ -6,7 +6,7 @@ import { formatRate } from '../../core/vocabulary/rates.ts';
 import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import { isReplicated } from '../../core/vocabulary/sharings.ts';
 import { sharingOf } from '../config.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 
 /** Deployments restart instances about this often, so longer quotas would rarely be enforced. */

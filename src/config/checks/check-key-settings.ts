@@ -2,7 +2,7 @@
 import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import { hasNameOfCredential, isSentByClient } from '../secret-names.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';

@@ -14,7 +14,7 @@ import { calendarUnitOf, formatRate, withCalendar } from '../../core/vocabulary/
 import { isReplicated, SHARINGS } from '../../core/vocabulary/sharings.ts';
 import { countsMoney, datedRate, fairKeyOf, sharingOf } from '../config.ts';
 import { formatPart, formatSource, mayBeMissing } from '../key-sources.ts';
-import type { LimitShape, OverrideShape, PlanShape } from '../schema.ts';
+import type { LimitShape, OverrideShape, PlanShape } from '../schema/shapes.ts';
 import { checkDeny } from './check-deny.ts';
 import { checkKeySettings } from './check-key-settings.ts';
 import { checkOverrideKeys } from './check-override-keys.ts';

@@ -1,7 +1,7 @@
 /** Checks that listeners do not conflict, and that no upstream is the gateway itself. */
 import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
 import type { Address } from '../config.ts';
-import type { FileShape } from '../schema.ts';
+import type { FileShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

@@ -7,7 +7,7 @@ import { formatRate } from '../../core/vocabulary/rates.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { LlmPriceConfig } from '../config.ts';
 import { countsMoney } from '../config.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

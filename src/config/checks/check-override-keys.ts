@@ -7,7 +7,7 @@ import { compileGlob, globCovers } from '../../core/text/patterns.ts';
 import { readCidr } from '../addresses.ts';
 import type { KeySource } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
-import type { LimitShape, OverrideShape } from '../schema.ts';
+import type { LimitShape, OverrideShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 

@@ -2,7 +2,7 @@
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { formatPart } from '../key-sources.ts';
-import type { RouteShape } from '../schema.ts';
+import type { RouteShape } from '../schema/shapes.ts';
 import type { SourceUse } from './source-uses.ts';
 import { sourceUsesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';

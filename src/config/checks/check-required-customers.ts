@@ -6,7 +6,7 @@ import { alternativesOf } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { customersOf, fairKeyOf } from '../config.ts';
 import { formatPart, identifiesClient } from '../key-sources.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 

@@ -1,5 +1,5 @@
 /** Checks the headers and bodies of responses that the configuration defines. */
-import type { ResponseShape } from '../schema.ts';
+import type { ResponseShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

@@ -10,7 +10,7 @@ import { earlier, FirstByMethod, PatternIndex } from '../../core/text/pattern-in
 import type { PathMode } from '../../core/text/patterns.ts';
 import { ANY_SEGMENT, loosePattern } from '../../core/text/patterns.ts';
 import { routeName } from '../config.ts';
-import type { FileShape, RouteShape } from '../schema.ts';
+import type { FileShape, RouteShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 

@@ -3,7 +3,7 @@
  * forwards them, perhaps with other headers or another path, or responds itself.
  */
 
-import type { RouteShape } from '../schema.ts';
+import type { RouteShape } from '../schema/shapes.ts';
 import { checkBody } from './check-response.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';

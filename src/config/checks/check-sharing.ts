@@ -7,7 +7,7 @@ import { formatRate } from '../../core/vocabulary/rates.ts';
 import { isReplicated, SHARINGS, usesPeers } from '../../core/vocabulary/sharings.ts';
 import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
-import type { LimitShape, PeersShape, RedisShape } from '../schema.ts';
+import type { LimitShape, PeersShape, RedisShape } from '../schema/shapes.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

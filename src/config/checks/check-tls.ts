@@ -3,7 +3,7 @@ import { systemClock } from '../../core/clock.ts';
 import { socketPath } from '../addresses.ts';
 import type { Address, KeySource } from '../config.ts';
 import { belongTogether, expiredOn } from '../pem-files.ts';
-import type { ListenerTlsShape, TlsShape } from '../schema.ts';
+import type { ListenerTlsShape, TlsShape } from '../schema/shapes.ts';
 import { checkIssuerNames } from './check-issuers.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

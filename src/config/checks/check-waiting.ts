@@ -8,7 +8,7 @@
 import { alternativesOf, effectiveRoutes } from '../alternative-routes.ts';
 import { fairKeyOf } from '../config.ts';
 import { formatPart } from '../key-sources.ts';
-import type { FileShape, LimitShape, RouteShape } from '../schema.ts';
+import type { FileShape, LimitShape, RouteShape } from '../schema/shapes.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

@@ -5,7 +5,7 @@ import { conditionEntriesOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
 import type { FileEntry } from '../file-entries.ts';
 import type { Places } from '../reading/places.ts';
-import type { LimitShape } from '../schema.ts';
+import type { LimitShape } from '../schema/shapes.ts';
 
 /** One part of a key or of a condition, and where it is written. */
 export interface SourceUse {

@@ -3,7 +3,7 @@ import type { ConfigErrorList } from '../config-errors.ts';
 import type { PemFiles } from '../pem-files.ts';
 import type { Places } from '../reading/places.ts';
 import type { RouteIndex } from '../route-index.ts';
-import type { FileShape } from '../schema.ts';
+import type { FileShape } from '../schema/shapes.ts';
 
 /** A configuration to check, whose settings are valid one by one. */
 export interface ValidationContext {

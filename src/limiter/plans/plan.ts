@@ -9,7 +9,7 @@ import type { Policy } from '../../algorithms/policy.ts';
 import { ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
-import type { PlanShape } from '../../config/schema.ts';
+import type { PlanShape } from '../../config/schema/shapes.ts';
 import type { Period } from '../../core/calendar.ts';
 import { periodAt } from '../../core/calendar.ts';
 import type { Clock } from '../../core/clock.ts';

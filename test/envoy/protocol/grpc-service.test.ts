@@ -7,7 +7,7 @@ import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
 import type { ListenerTls } from '../../../src/config/config.ts';
 import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import type { HttpEndpoint, UnaryMethod } from '../../../src/envoy/protocol/grpc-service.ts';
 import { GrpcError, grpcService } from '../../../src/envoy/protocol/grpc-service.ts';
 import {

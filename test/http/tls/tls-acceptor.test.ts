@@ -15,7 +15,7 @@ import { promisify } from 'node:util';
 import type { ListenerTls } from '../../../src/config/config.ts';
 import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../../src/config/schema.ts';
+import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';

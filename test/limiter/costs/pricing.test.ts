@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { calcPrice, findProvider } from '@pydantic/genai-prices';
 import lock from '../../../package-lock.json' with { type: 'json' };
 import { loadConfig } from '../../../src/config/load-config.ts';
-import { PRICE_PROVIDERS } from '../../../src/config/schema.ts';
+import { PRICE_PROVIDERS } from '../../../src/config/schema/cost.ts';
 import { loadPriceCatalog } from '../../../src/limiter/costs/price-catalog.ts';
 import type { Pricing } from '../../../src/limiter/costs/pricing.ts';
 import { Price, pricingOf } from '../../../src/limiter/costs/pricing.ts';

@@ -1,0 +1,31 @@
+/** The settings of the connection to etcd. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
+
+import { list, section, value } from '../setting.ts';
+import { tlsSettings } from './tls.ts';
+
+/** The `etcd` block. */
+export const etcdSettings = section(
+  { unset: 'off', reload: 'restart' },
+  'etcd cluster, for sharing: leader and peers.discovery.registry: etcd.',
+  {
+    endpoints: list(
+      value('etcdUrl', {}, 'http://host:port, or https://host:port for TLS.'),
+      { examples: [['http://10.0.0.1:2379', 'http://10.0.0.2:2379', 'http://10.0.0.3:2379']] },
+      'Some or all members of the cluster: `http://host:port`, or `https://` for TLS.',
+    ),
+    username: value('username', { unset: 'none' }, 'User name for etcd.'),
+    password: value(
+      'password',
+      { unset: 'none', secret: true, examples: ['${SLUICE_ETCD_PASSWORD}'] },
+      'Password for etcd.',
+    ),
+    tls: tlsSettings('etcd', 'https:// endpoints enable TLS.'),
+    prefix: value(
+      'keyPrefix',
+      { default: 'sluice' },
+      'Prefix of all keys, so that teams can share one etcd. Letters, digits, `:`, `.`, ' +
+        '`_`, `-`; up to 64.',
+    ),
+  },
+);

@@ -1,0 +1,154 @@
+/**
+ * Declares the top level of the configuration file. Each of its sections has a file in this folder.
+ * `sluice schema` prints the settings, and `npm run reference` writes the lists in
+ * docs/reference/configuration.md from them, so descriptions mark code as Markdown does.
+ *
+ * Each call of `section`, `value`, `duration` and the other functions of `../setting.ts` declares
+ * one setting, with its options and its description. Among the options, `unset` says what it means
+ * to leave out a setting that has no default, and `reload: 'restart'` that a change needs a
+ * restart.
+ */
+
+import {
+  duration,
+  integer,
+  list,
+  listOrOne,
+  named,
+  orFile,
+  section,
+  value,
+  word,
+} from '../setting.ts';
+import { adminSettings } from './admin.ts';
+import { etcdSettings } from './etcd.ts';
+import { forwardAuthSettings } from './forward-auth.ts';
+import { jwtSettings } from './jwt.ts';
+import { limitSettings } from './limits.ts';
+import { logSettings } from './log.ts';
+import { memorySettings } from './memory.ts';
+import { peersSettings } from './peers.ts';
+import { rateLimitServiceSettings } from './rate-limit-service.ts';
+import { redisSettings } from './redis.ts';
+import { routeSettings } from './routes.ts';
+import { serverSettings } from './server.ts';
+import { listenerTlsSettings } from './tls.ts';
+import { tracingSettings } from './tracing.ts';
+import { upstreamSettings } from './upstreams.ts';
+
+/** The configuration file. */
+export const fileSettings = section({}, 'Configuration of the Sluice gateway.', {
+  listen: value(
+    'listener',
+    {
+      default: '127.0.0.1:8080',
+      reload: 'restart',
+      examples: ['0.0.0.0:8080', '[::]:8080', 'unix:/run/sluice.sock'],
+    },
+    'Address for clients. Port 0 selects a free port; `0.0.0.0:8080` or `"[::]:8080"` ' +
+      'listens on all interfaces, `unix:/run/sluice.sock` on a Unix socket.',
+  ),
+  workers: value(
+    'workers',
+    { min: 1, max: 256, default: 1, reload: 'restart', examples: [1, 4, 'auto'] },
+    'Number of processes that serve clients. `auto`: one for each core.',
+  ),
+  tls: listenerTlsSettings,
+  admin: adminSettings,
+  forwardAuth: forwardAuthSettings,
+  rateLimitService: rateLimitServiceSettings,
+  trustedProxies: list(
+    orFile(value('cidr', {}, 'A CIDR range, or unix.')),
+    { default: [], examples: [['10.0.0.0/8', '2001:db8::/32'], ['unix']] },
+    'Networks of proxies whose `X-Forwarded-For` is trusted. `unix`: callers through ' +
+      'a Unix socket. `{ file: PATH }`: the networks in a file.',
+  ),
+  clientIpHeader: value(
+    'headerName',
+    { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
+    'Header from which Sluice reads the client IP address if a request comes from one of ' +
+      '`trustedProxies`. Examples are the header of a CDN, and `forwarded`.',
+  ),
+  requestIdHeader: value(
+    'headerName',
+    { unset: 'none', examples: ['x-request-id'] },
+    'Header with an ID for each request, which the upstream, the client and the access log get.',
+  ),
+  geoip: listOrOne(
+    value('file', {}, 'A file in MaxMind DB format.'),
+    { default: [], examples: [['GeoLite2-ASN.mmdb', 'GeoLite2-Country.mmdb']] },
+    'MaxMind DB files for the key parts `asn` and `country`, relative to the ' +
+      'configuration file. They are reloaded when they change.',
+  ),
+  ipv6Prefix: integer(
+    { min: 32, max: 128, default: 56 },
+    'Number of leading bits of an IPv6 address that identify a client. Most providers ' +
+      'assign a /56 to each customer.',
+  ),
+  headers: word(
+    ['draft', 'legacy', 'legacy-unix', 'both', 'none'],
+    { default: 'draft' },
+    'Format of the rate limit headers in responses: `RateLimit` and ' +
+      '`RateLimit-Policy` (`draft`), `X-RateLimit-*` (`legacy`), `both` or `none`. ' +
+      '`legacy-unix` is `legacy` with a Unix time in `X-RateLimit-Reset`.',
+  ),
+  server: serverSettings,
+  shutdownDelay: duration(
+    { min: 0, default: 0 },
+    'Time to keep accepting requests after SIGTERM, while `/readyz` responds with ' +
+      '503. It lets a load balancer notice the shutdown.',
+  ),
+  shutdownTimeout: duration(
+    { min: 0, default: '25s' },
+    'Time for requests in progress to finish after SIGTERM.',
+  ),
+  log: logSettings,
+  memory: memorySettings,
+  data: value(
+    'file',
+    { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
+    'Directory for counters that are not in Redis, so that they survive a restart. ' +
+      'Counters of `mesh` and `gossip` are not saved. Relative to the configuration file.',
+  ),
+  redis: redisSettings,
+  peers: peersSettings,
+  etcd: etcdSettings,
+  tracing: tracingSettings,
+  jwt: jwtSettings,
+  customers: value(
+    'keyPart',
+    { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
+    'What identifies a customer, such as `header:x-api-key`. Default: the key that ' +
+      'all limits with `plans` count by, ignoring `ip`.',
+  ),
+  block: list(
+    orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
+    {
+      default: [],
+      secret: true,
+      examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
+    },
+    'Clients that get a 403 on all routes: `203.0.113.7`, `203.0.113.0/24`, ' +
+      '`header:x-api-key=…`, `cookie:…`, `query:…`, `jwt:sub=42` or `certificate=…`. Up to ' +
+      '100 entries can be patterns for the user agent, such as `header:user-agent=*GPTBot*`. ' +
+      '`{ file: PATH }`: the IP addresses in a file.',
+  ),
+  exempt: list(
+    orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
+    { default: [], secret: true },
+    'Clients to which no limit applies, written as in `block`. A client in both lists ' +
+      'is blocked.',
+  ),
+  upstreams: named(upstreamSettings, { default: {} }, 'Services behind Sluice, by name.'),
+  routes: list(
+    routeSettings,
+    { default: [] },
+    'List of routes. The first matching route applies. Requests without a match get a 404. ' +
+      'Required without rateLimitService.',
+  ),
+  limits: named(
+    limitSettings,
+    { default: {} },
+    'Limits, by name. The name appears in 429 responses.',
+  ),
+});

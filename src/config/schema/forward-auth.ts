@@ -1,0 +1,29 @@
+/** The settings of the listener for forward auth. */
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
+
+import { section, value } from '../setting.ts';
+
+/** The `forwardAuth` block. */
+export const forwardAuthSettings = section(
+  { unset: 'off', reload: 'restart' },
+  'Listener at which other proxies ask whether to allow a request (forward auth).',
+  {
+    listen: value(
+      'address',
+      { default: '127.0.0.1:9089', examples: ['127.0.0.1:9089', '0.0.0.0:9089'] },
+      'Address at which other proxies ask whether a request may pass (forward auth). ' +
+        'Sluice opens it only if there is a `forwardAuth` block.',
+    ),
+    token: value(
+      'token',
+      {
+        unset: 'admin.token',
+        secret: true,
+        reload: 'immediate',
+        examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'],
+      },
+      'Token that other proxies send in `X-Sluice-Token`. Default: `admin.token`. A ' +
+        'token is required unless `forwardAuth.listen` is a loopback address.',
+    ),
+  },
+);

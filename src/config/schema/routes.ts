@@ -1,0 +1,179 @@
+/** The settings of a route: which requests it matches, where they go, and under which limits. */
+
+import { PRIORITIES } from '../../core/vocabulary/limit-types.ts';
+import type { Setting } from '../setting.ts';
+import {
+  flag,
+  integer,
+  list,
+  listOrOne,
+  readAs,
+  record,
+  section,
+  value,
+  word,
+} from '../setting.ts';
+import { costSettings } from './cost.ts';
+
+const matchSettings = section(
+  { default: {} },
+  'Conditions for a request. Default: every request matches.',
+  {
+    host: value(
+      'host',
+      { unset: 'any', examples: ['api.example.com', '*.example.com'] },
+      '`api.example.com`, or `*.example.com` for all its subdomains. Default: any host.',
+    ),
+    path: value(
+      'path',
+      { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
+      '`/login` for one path, `/v1/*` for `/v1` and everything below, `/login*` for ' +
+        'everything that starts with this text, such as `/login-api`, ' +
+        '`/users/{id}/orders` with any text for `{id}`. Default: any path.',
+    ),
+    method: readAs(
+      'methods',
+      listOrOne(
+        value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
+        { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
+        'Request method, or several. `GET` includes `HEAD`. Default: any method.',
+      ),
+    ),
+  },
+);
+
+const headerChanges = (entry: Setting<string>, whose: string) =>
+  section({ unset: 'none', secret: true }, `Changes to the headers of ${whose}.`, {
+    set: record(entry, { default: {} }, `Headers to add or replace in ${whose}.`),
+    remove: list(
+      value('name', {}, 'Name of a header.'),
+      { default: [] },
+      `Names of headers to remove from ${whose}.`,
+    ),
+  });
+
+/** Where a route sends its requests. `redirectStatus` is the default status of a redirect. */
+const targetSettings = (redirectStatus: 307 | 308) => ({
+  upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
+  redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
+    to: value(
+      'location',
+      { examples: ['https://example.com', '/new'] },
+      'URL, or a path on the same host. If it has no path or no query, Sluice takes ' +
+        'them from the request.',
+    ),
+    status: word(
+      [301, 302, 303, 307, 308],
+      { default: redirectStatus },
+      '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
+        'browsers remember them.',
+    ),
+  }),
+  respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
+    status: integer({ min: 200, max: 599, default: 200 }, 'Status of the response.'),
+    body: value(
+      'body',
+      { unset: 'empty', examples: ['Back in an hour.'] },
+      'Body of the response. Default: empty.',
+    ),
+    contentType: value(
+      'fieldValue',
+      { default: 'text/plain', examples: ['text/html', 'application/json'] },
+      'Media type of the body.',
+    ),
+  }),
+});
+
+/** What a route changes in requests and responses. */
+const rewriteSettings = {
+  replacePrefix: value(
+    'prefix',
+    { unset: 'none', examples: ['/', '/v2'] },
+    'Changes the start of the path before Sluice forwards a request. With `/api/*` in ' +
+      '`match.path`, the value `/v2` turns `/api/users` into `/v2/users`. If `match.path` is ' +
+      'unset, the value is put in front of the path.',
+  ),
+  requestHeaders: headerChanges(
+    value(
+      'fieldTemplate',
+      { examples: ['{clientIp}'] },
+      'Value of the header. {clientIp}, ' +
+        '{host} and {scheme} are replaced by those of the request.',
+    ),
+    'requests to the upstream',
+  ),
+  responseHeaders: headerChanges(
+    value('fieldValue', { examples: ['nosniff'] }, 'Value of the header.'),
+    'all responses of the route, including errors',
+  ),
+};
+
+const routeLimitSettings = {
+  limit: readAs('name', value('reference', {}, 'Name of a limit.')),
+  cost: costSettings({ unset: 'of the limit' }, 'Replaces the `cost` of the limit on this route.'),
+};
+
+const otherwiseSettings = section(
+  { unset: 'none', oneOf: ['upstream', 'redirect', 'respond'] },
+  'What to do with a request that this limit denies, instead of responding with 429. For ' +
+    'example, `otherwise: { upstream: fallback }` forwards it to the upstream `fallback`. The ' +
+    'request must still pass the other limits of the route.',
+  {
+    name: value(
+      'name',
+      { unset: 'default' },
+      'Name in metrics and logs. Default: `<route>/<limit>`.',
+    ),
+    // A denial is temporary. After a 308, search engines would list the target instead of the page.
+    ...targetSettings(307),
+    ...rewriteSettings,
+    limits: list(
+      section({ short: 'limit' }, 'A limit, with its cost on this route.', routeLimitSettings),
+      { default: [] },
+      'Names of the limits that apply in place of the limit that has denied the request.',
+    ),
+  },
+);
+
+/** One entry of `routes`. */
+export const routeSettings = section(
+  { oneOf: ['upstream', 'redirect', 'respond', 'usage'] },
+  'Upstream and limits for some requests. The first matching route applies.',
+  {
+    name: value(
+      'name',
+      { unset: 'default' },
+      'Name in metrics and logs. Default: `route-1`, `route-2`, … by position.',
+    ),
+    match: matchSettings,
+    ...targetSettings(308),
+    usage: list(
+      value('reference', {}, 'Name of a limit.'),
+      { unset: 'none', examples: [['monthly']] },
+      'Names of limits. Instead of forwarding, the route responds with the quota that ' +
+        'the caller has left under these limits, as JSON.',
+    ),
+    ...rewriteSettings,
+    requireCustomer: flag(
+      { default: false },
+      'Responds with 401 unless the client is a customer that you have registered through the ' +
+        'admin API.',
+    ),
+    priority: word(
+      PRIORITIES,
+      { unset: 'default' },
+      'Priority of this route’s requests while they wait for a limit. Default: the priority ' +
+        'of the client’s plan, or `normal`.',
+    ),
+    limits: list(
+      section({ short: 'limit' }, 'A limit, with its cost on this route.', {
+        ...routeLimitSettings,
+        otherwise: otherwiseSettings,
+      }),
+      { default: [] },
+      'Names of the limits that apply. All of them must allow a request, and they are ' +
+        'charged together or not at all. `{ limit: monthly, cost: 10 }` sets another cost ' +
+        'for this route.',
+    ),
+  },
+);
