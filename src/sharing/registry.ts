@@ -1,6 +1,7 @@
 /**
- * The one place where sharing strategies are registered. Each name in `core/vocabulary/sharings.ts` needs an
- * entry here, or the types do not compile. src/README.md shows how to add a strategy.
+ * The one place where sharing strategies are registered. Each name in
+ * `core/vocabulary/sharings.ts` needs an entry here, or the types do not compile. src/README.md
+ * shows how to add a strategy.
  */
 import assert from 'node:assert/strict';
 import type { Sharing, SharingName } from '../core/vocabulary/sharings.ts';
