@@ -18,6 +18,7 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const TOKEN = 'a-token-long-enough';
 
@@ -364,15 +365,36 @@ describe('the dashboard', { timeout: 240_000 }, () => {
       'remaining quota (onFailure: local) Last known: 2 instances Check Redis';
     await eventually('the problem', async () => (await textOf(page, '#status')).includes(state));
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
-    assert.match(
-      await textOf(page, '#store'),
-      /Failed calls since the start: .*[1-9].* Shared by last known: 2 instances/,
+    assert.match(await textOf(page, '#store'), /Shared by last known: 2 instances/);
+    await eventually('a failed check', async () =>
+      /Failed calls since the start: .*\d (without a connection|skipped)/.test(
+        await textOf(page, '#store'),
+      ),
     );
     await redis.restart();
     await eventually('the recovery', async () =>
       /! Calls to Redis failed .*2 instances/.test(await textOf(page, '#status')),
     );
     assert.deepEqual(errors, []);
+  });
+
+  it('marks the size of the fleet as outdated before the circuit breaker opens', async () => {
+    // Without requests, no check fails, so the circuit stays closed.
+    await using ownRedis = await startRedis();
+    await using idle = await startApp({
+      redis: { url: ownRedis.url, timeout: PATIENCE },
+      routes: [{ respond: { body: 'ok' }, limits: ['l'] }],
+      limits: { l: { key: 'ip', rate: '5/1m' } },
+    });
+    await using watched = await openDashboard(idle.adminUrl);
+    await openView(watched.page, 'Fleet');
+    await ownRedis.kill9();
+
+    const facts = await eventually('the outage', async () => {
+      const text = await textOf(watched.page, '#store');
+      return text.startsWith('State unreachable') && text;
+    });
+    assert.match(facts, /Shared by last known: 1 instance/);
   });
 
   it('supports a token, by the login dialog of the browser, and a prefix of a proxy', async () => {

@@ -3,6 +3,7 @@ import { byId, el, rebuild, setText, th } from './dom.js';
 import { lagText } from './event-loops.js';
 import { fleetNoun, trafficScope } from './fleet.js';
 import { amountsWithTotal, percent, plural, secondsText, sumOf } from './format.js';
+import { isRedisDown } from './shards.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['traffic']['perSecond']} Requests */
@@ -33,7 +34,7 @@ export class Instances {
 
     const lines = linesOf(snapshot, noun);
     const requests = amountsWithTotal(lines.map(({ perSecond }) => totalOf(perSecond)));
-    const isRedisUp = store?.circuit === 'closed';
+    const isRedisUp = store !== undefined && !isRedisDown(store);
     const rows = lines.map((line, i) => textsOf(line, isRedisUp, requests.parts[i]));
     rebuild(byId('instance-rows'), rows, () => rows.map(row));
 

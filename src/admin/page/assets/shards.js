@@ -22,6 +22,17 @@ export function unreachableNodes({ nodes }) {
 }
 
 /**
+ * Whether what Redis has reported about the fleet is outdated. The circuit breaker alone does not
+ * tell, because it opens only after several checks have failed, which can take long.
+ * @param {Store} store
+ */
+export function isRedisDown(store) {
+  const { circuit, nodes } = store;
+  const hasNoWorkingNode = nodes.length > 0 && unreachableNodes(store).length === nodes.length;
+  return circuit !== 'closed' || hasNoWorkingNode;
+}
+
+/**
  * Names Redis as a whole if it has only one node, or if no single node stands out.
  * @param {Store} store
  * @param {readonly Node[]} affected

@@ -1,7 +1,7 @@
 /** The state of Redis, as seen by this instance. Hidden if no limit uses it. */
 import { byId, el, rebuild, setText } from './dom.js';
 import { amount, count, latencyText, plural } from './format.js';
-import { Shards, shardsTitle, unreachableNodes } from './shards.js';
+import { isRedisDown, Shards, shardsTitle, unreachableNodes } from './shards.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -38,7 +38,7 @@ export class Store {
     this.#panel.hidden = store === undefined;
     if (store === undefined) return;
     setText(this.#note, KINDS[store.kind]);
-    const { circuit, instances, callsPerSecond, errors, evictions, latency } = store;
+    const { instances, callsPerSecond, errors, evictions, latency } = store;
     const errorTexts = Object.entries(errors)
       .filter(([, times]) => times > 0)
       .map(([kind, times]) => `${count(times)} ${FAILURES[kind] ?? kind}`);
@@ -57,7 +57,7 @@ export class Store {
       ['Failed calls', `since the start: ${errorTexts.join(', ') || 'none'}`],
       ...(evictions > 0 ? [['Evicted', `${plural(evictions, 'counter')} since the start`]] : []),
       ['Key prefix', store.keyPrefix],
-      ['Shared by', `${circuit === 'closed' ? '' : 'last known: '}${plural(instances, noun)}`],
+      ['Shared by', `${isRedisDown(store) ? 'last known: ' : ''}${plural(instances, noun)}`],
     ];
     this.#shards.show(store);
     rebuild(this.#facts, facts, () =>
