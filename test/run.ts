@@ -23,6 +23,7 @@ const COVERAGE = ['--experimental-test-coverage', '--test-coverage-include=src/*
 export const FLAGS = {
   test: [...CI_STEP, '--test-concurrency=6', '--test-timeout=240000'],
   system: [...CI_STEP, '--test-concurrency=4', '--test-timeout=480000'],
+  portable: [...CI_STEP, '--test-concurrency=4', '--test-timeout=480000'],
   serial: [...CI_STEP, '--test-concurrency=1', '--test-timeout=240000'],
   coverage: [...RUNNER, ...REPORT, ...COVERAGE, '--test-concurrency=2', '--test-timeout=240000'],
   files: [...RUNNER, ...REPORT, '--test-timeout=480000'],
@@ -30,11 +31,15 @@ export const FLAGS = {
   fuzz: [...RUNNER, '--test-concurrency=1', '--test-timeout=240000'],
 };
 
+/** The system tests that need no other programs than `npm test`, and skip without these. */
+const PORTABLE = 'test/**/*.portable.system-test.ts';
+
 const FILES = {
   test: [`${GROUPS}/*.mjs`],
   system: ['test/**/*.system-test.ts'],
+  portable: [PORTABLE],
   serial: ['test/**/*.serial-test.ts'],
-  coverage: ['test/**/*.test.ts'],
+  coverage: ['test/**/*.test.ts', PORTABLE],
   files: [],
 };
 

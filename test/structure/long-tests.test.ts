@@ -13,7 +13,7 @@ it('npm run test:long installs the programs with which its tests partition netwo
 });
 
 it('each file of npm run test:long belongs to exactly one of its parts', () => {
-  const all = globSync(['test/**/*.long-test.ts', 'test/**/*.test.ts', PARTS.system]);
+  const all = globSync(['test/**/*.long-test.ts', PARTS.random, PARTS.system]);
   const ofParts = Object.values(PARTS).flatMap((pattern) => globSync(pattern));
 
   assert.ok(all.some((file) => file.endsWith('.long-test.ts')));
