@@ -46,6 +46,8 @@ export interface RedisCluster extends AsyncDisposable {
 
 const SLOTS = 16_384;
 const MAX_ATTEMPTS = 10;
+/** Each poll of a node starts a redis-cli, which costs much CPU time in a large process. */
+const POLL_MS = 200;
 
 interface StartedNode {
   readonly redis: Redis;
@@ -144,7 +146,7 @@ async function joinNodes(
             lines.every((line) => !line.flags.includes('handshake'))
           );
         },
-        { every: 50, signal },
+        { every: POLL_MS, signal },
       ),
     ),
   );
@@ -164,7 +166,7 @@ async function replicate(
       await eventually(
         'the replica is in sync',
         async () => (await replica.cli('ROLE')).split('\n')[3] === 'connected',
-        { every: 50, signal },
+        { every: POLL_MS, signal },
       );
     }),
   );
@@ -180,7 +182,7 @@ async function untilHealthy(nodes: readonly Redis[], signal?: AbortSignal): Prom
           const info = await node.cli('CLUSTER', 'INFO');
           return info.includes('cluster_state:ok') && info.includes(`cluster_slots_ok:${SLOTS}`);
         },
-        { every: 50, signal },
+        { every: POLL_MS, signal },
       ),
     ),
   );
