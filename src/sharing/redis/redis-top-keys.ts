@@ -95,10 +95,10 @@ export class RedisTopKeys {
 
   async #startCollecting(limit: string): Promise<FleetTop> {
     const { clock, instance, host, own, liveInstances } = this.#options;
-    const startedAt = clock.monotonic();
     let publishers = await this.#request(limit);
     const intervalMs = heartbeatIntervalMs(publishers.sampledFrom ?? liveInstances());
-    let deadline = startedAt + MAX_WAIT_INTERVALS * intervalMs;
+    // The wait starts now, because no instance could receive the request before Redis had it.
+    let deadline = clock.monotonic() + MAX_WAIT_INTERVALS * intervalMs;
 
     const found = new Map<string, SentTop>();
     const ownSummary = own(limit);
@@ -112,9 +112,12 @@ export class RedisTopKeys {
         deadline = Math.min(deadline, clock.monotonic() + FULL_SAMPLE_WAIT_MS);
       }
 
+      // The last read starts after the deadline. If this process is paused during an earlier read,
+      // the reply lacks the summaries that were published in time during the pause.
+      const isLastRead = clock.monotonic() >= deadline;
       await this.#read(limit, missing(), found);
       const isComplete = !isGrowing && missing().length === 0;
-      if (isComplete || clock.monotonic() >= deadline) break;
+      if (isComplete || isLastRead) break;
 
       await sleep(clock, PAUSE_MS);
       // After a failure, the instances that are known so far are still awaited.
