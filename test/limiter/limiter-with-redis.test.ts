@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { LimitConfig } from '../../src/config/config.ts';
+import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
+import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import type { CompiledLimits } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
@@ -20,6 +24,13 @@ import { concurrency, facts, field, limit } from './setup.ts';
 
 const TIMEOUT_MS = 500;
 
+/** Time passes only on request, but turns end by themselves, because checks are sent then. */
+class ManualClock extends VirtualClock {
+  override endOfTurn(fn: () => void): void {
+    systemClock.endOfTurn(fn);
+  }
+}
+
 describe('with a real Redis', () => {
   let redis: Redis;
   before(async () => {
@@ -27,9 +38,9 @@ describe('with a real Redis', () => {
   });
   after(() => redis.stop());
 
-  function connect(timeoutMs: number): Promise<TestGateway> {
+  function connect(timeoutMs: number, clock: Clock = systemClock): Promise<TestGateway> {
     const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-    return gatewayOn(address, { timeoutMs, instances: 2 });
+    return gatewayOn(address, { clock, timeoutMs, instances: 2 });
   }
 
   function compile({ strategy }: TestGateway, ...limits: LimitConfig[]): CompiledLimits {
@@ -87,7 +98,8 @@ describe('with a real Redis', () => {
   });
 
   it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
-    await using gateway = await connect(TIMEOUT_MS);
+    const clock = new ManualClock(Date.now());
+    await using gateway = await connect(TIMEOUT_MS, clock);
     const compiled = compile(
       gateway,
       limit({ name: 'frozen', sharing: 'redis', rates: [{ count: 10, windowMs: ENDLESS_MS }] }),
@@ -95,11 +107,14 @@ describe('with a real Redis', () => {
     const set = compiled.set([{ name: 'frozen' }]);
     redis.freeze();
     try {
-      const started = systemClock.monotonic();
-      const outcomes = await Promise.all(
-        Array.from({ length: 20 }, async () => set.decide(facts())),
-      );
-      assert.ok(systemClock.monotonic() - started < 2 * TIMEOUT_MS);
+      const outcomes: RequestDecision[] = [];
+      for (let i = 0; i < 20; i++) {
+        void Promise.resolve(set.decide(facts())).then((outcome) => outcomes.push(outcome));
+      }
+      await nextTurn();
+      clock.advance(TIMEOUT_MS);
+      await nextTurn();
+      assert.equal(outcomes.length, 20);
       assert.equal(outcomes.filter((outcome) => outcome.response === undefined).length, 5);
     } finally {
       redis.thaw();
@@ -108,6 +123,7 @@ describe('with a real Redis', () => {
     let requests = 0;
     await eventually('Redis decides again', async () => {
       requests += 1;
+      clock.advance(100);
       const { headers } = await set.decide(facts({ ip: `198.51.100.${requests % 256}` }));
       return field(headers, 'RateLimit')?.startsWith('"frozen";a=9;') === true;
     });
