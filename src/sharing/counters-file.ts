@@ -34,17 +34,6 @@ const MIN_WINDOW_MS = 10_000;
 const CONCURRENCY_CODE = 'c';
 
 /**
- * The code with which earlier versions saved and sent sliding windows. Their states have numbers of
- * buckets where current states have times, so they must never be read.
- */
-export const OLD_WINDOW_CODE = 's';
-
-/** Returns whether a counter is a sliding window of an earlier version, which starts again. */
-export function isOldWindow([, code]: SavedCounter): boolean {
-  return code === OLD_WINDOW_CODE;
-}
-
-/**
  * Creates a file that saves the counters of `read`, and passes them to `restore` at its start. The
  * instance only requires the file if one of its limits keeps lasting counters there.
  */
@@ -57,7 +46,6 @@ export function countersFile(
     (limit) => limit.sharing === sharing && hasLastingWindow(limit),
   );
   const warnOfMovedLimits = movedLimitsWarner(options);
-  const withoutOldWindows = oldWindowsFilter(options);
 
   return new DataFile(
     { ...options, name: `${sharing}-${port}`, isRequired },
@@ -67,9 +55,8 @@ export function countersFile(
       isLasting,
       read,
       restore(counters, savedAt) {
-        const readable = withoutOldWindows(counters);
-        warnOfMovedLimits(readable);
-        return restore(readable, savedAt);
+        warnOfMovedLimits(counters);
+        return restore(counters, savedAt);
       },
     },
   );
@@ -78,20 +65,6 @@ export function countersFile(
 function hasLastingWindow(limit: LimitConfig): boolean {
   const variants = [limit, ...limit.plans.values(), ...limit.overrides];
   return variants.some(({ rates }) => rates?.some(({ windowMs }) => windowMs > MIN_WINDOW_MS));
-}
-
-/** Returns a function that removes old sliding windows from a page, and warns at the first one. */
-function oldWindowsFilter({ sharing, logger }: CountersFileOptions) {
-  let hasWarned = false;
-
-  return (counters: readonly SavedCounter[]): readonly SavedCounter[] => {
-    const readable = counters.filter((counter) => !isOldWindow(counter));
-    if (readable.length < counters.length && !hasWarned) {
-      hasWarned = true;
-      logger.warn({ sharing }, 'data: sliding windows and bans of an earlier version start again');
-    }
-    return readable;
-  };
 }
 
 /**

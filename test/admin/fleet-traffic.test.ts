@@ -30,7 +30,7 @@ function manyLimits(length: number) {
   return Array.from({ length }, (_, i) => ({ ...LIMIT, name: `limit-${i}` }));
 }
 
-/** Returns the snapshot of a fleet. An instance without a summary runs an older version. */
+/** Returns the snapshot of a fleet. `undefined` stands for an instance that sends no traffic. */
 async function snapshotOf(
   summaries: readonly (TrafficSummary | undefined)[],
   sampledFrom?: number,

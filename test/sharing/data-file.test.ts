@@ -95,11 +95,11 @@ test('counters survive a restart, with each algorithm', async (t) => {
   assert.equal(statSync(join(directory, 'local-8080')).mode & 0o777, 0o600);
 });
 
-test('a file of an earlier version loses only its sliding windows', async (t) => {
-  // The last version with windows of buckets has written these lines. Only the keys are shortened.
+test('a file in format 1 is read, with each algorithm', async (t) => {
+  // The lines are literal, so that a change to both the writer and the reader fails this test.
   const savedAt = 1_798_584_414_193;
   const counters = [
-    ['slide:w36.1d:k', 's', 10, 86_400_000, 36, 728_593, 3],
+    ['slide:l.1d:k', 'l', 10, 86_400_000, 0, 1_798_584_414_147, 3],
     ['month:m.1mo:k', 'm', 20, 2_678_400_000, 1_798_761_600_000, 1_798_761_600_000, 3],
     ['fixed:f.1d:k', 'f', 10, 86_400_000, 0, 20_816, 3],
     ['token:t.1d:k', 't', 10, 86_400_000, 10, 604_800_810, 1_798_584_414_147],
@@ -112,8 +112,8 @@ test('a file of an earlier version loses only its sliding windows', async (t) =>
   const { strategy, file, warnings } = await start(directory, new VirtualClock(savedAt));
   await file.close();
 
-  assert.deepEqual([...strategy.read()], counters.slice(1));
-  assert.deepEqual(warnings, ['data: sliding windows and bans of an earlier version start again']);
+  assert.deepEqual([...strategy.read()], counters);
+  assert.deepEqual(warnings, []);
   assert.deepEqual(readdirSync(directory), ['local-8080'], 'the file does not count as damaged');
 });
 

@@ -12,7 +12,7 @@ export interface SentTop extends TopSummary {
 
 /** The sum over all instances that responded. */
 export interface FleetTop extends TopSummary {
-  /** The traffic of each instance that has sent it. Older versions of Sluice send none. */
+  /** The traffic of each instance that has sent a valid summary of it. */
   readonly trafficByInstance?: readonly InstanceTraffic[];
   readonly instances: readonly {
     readonly id: string;

@@ -38,7 +38,7 @@ const HOST = /^[ -~]*$/;
  * Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list:
  * `[version, host, seconds, requested, denied, used, upstreamMs?, crowd?, traffic?]`. Lists are
  * arrays and the crowd is an object, so either can be left out. Before `traffic`, they are `null`
- * instead. Older versions ignore further elements.
+ * instead. Readers ignore further elements, so that a later version can add some.
  */
 export function writeTop(top: SentTop): string {
   const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic } = top;

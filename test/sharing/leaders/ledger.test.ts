@@ -331,20 +331,6 @@ describe('counters of a ledger that move to another instance', () => {
     assert.deepEqual(b.peek(permits), { present: true, remaining: 2, resetMs: 10_000 });
   });
 
-  it('arrive without the windows of buckets that an earlier version sends next to them', () => {
-    const a = new TestLedger();
-    a.charge(7);
-    const old = ['a:w36.1m:k', 's', 10, 60_000, 36, Date.now(), 5] as const;
-    const page = [old, ...a.read(PARTITION)];
-
-    const [backup, successor] = [new TestLedger(), new TestLedger()];
-    backup.merge(PARTITION, page, true);
-    successor.mergeUnlessLowered(PARTITION, page);
-    for (const { size, remaining } of [backup, successor]) {
-      assert.deepEqual([size, remaining], [1, 3]);
-    }
-  });
-
   it('replace an older copy, also with fewer units', () => {
     const a = new TestLedger();
     const b = new TestLedger();

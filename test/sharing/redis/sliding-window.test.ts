@@ -116,7 +116,7 @@ describe('a sliding window in Redis', () => {
     ['alone', ''],
     ['behind the header of a reset', `r:${NOW - 5_000}:${NOW + 60_000}:`],
   ] as const) {
-    it(`counts a value with the tag of the former format as missing, ${where}`, async () => {
+    it(`counts a value with an unknown tag as missing, ${where}`, async () => {
       await redis.del(KEY);
       await run(NOW - 1, checkCall(policy, 10));
       const full = (await redis.getBuffer(KEY)) ?? assert.fail();

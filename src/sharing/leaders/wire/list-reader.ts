@@ -33,11 +33,6 @@ export class ListReader {
     return typeof this.#values[this.#position] === 'string';
   }
 
-  /** Returns whether the next value is this string, without reading it. */
-  isAt(expected: string): boolean {
-    return this.#values[this.#position] === expected;
-  }
-
   /** Reads a value of any type, which the caller has to validate. */
   value(): Json {
     const value = this.#values[this.#position];

@@ -6,7 +6,6 @@
  */
 import { WireError } from '../../../core/errors.ts';
 import type { Json } from '../../../core/json-readers.ts';
-import { OLD_WINDOW_CODE } from '../../counters-file.ts';
 import type {
   CheckGroup,
   CheckReply,
@@ -241,7 +240,6 @@ function writeRestoreRequest(request: RestoreRequest): Json {
 
 function readRestoreRequest(fields: ListReader): RestoreRequest {
   const counter = fields.text();
-  const hasOldState = fields.isAt(OLD_WINDOW_CODE);
   const policy = readPolicy(fields);
   if (policy.algorithm === 'concurrency') throw new WireError('restores permits');
 
@@ -249,6 +247,6 @@ function readRestoreRequest(fields: ListReader): RestoreRequest {
   const unitsAt = fields.count();
   const maxRemaining = fields.count();
   const stateAt = fields.count();
-  const state = hasOldState ? undefined : readState(fields, policy);
+  const state = readState(fields, policy);
   return { counter, policy, units, unitsAt, maxRemaining, stateAt, state };
 }

@@ -9,7 +9,6 @@ import { algorithmOf, policyOf } from '../../../algorithms/registry.ts';
 import type { LuaArguments } from '../../../algorithms/roles/encoding.ts';
 import { BoundedCache } from '../../../core/bounded-cache.ts';
 import { WireError } from '../../../core/errors.ts';
-import { OLD_WINDOW_CODE } from '../../counters-file.ts';
 import type { ListReader } from './list-reader.ts';
 
 const MAX_CACHED_POLICIES = 10_000;
@@ -23,8 +22,7 @@ export function policyFields(policy: Policy): LuaArguments {
 }
 
 /**
- * Reads the four fields of a policy. A sliding window of an earlier version is read as a current
- * one: replies are matched by position, so its check cannot be left out of a batch.
+ * Reads the four fields of a policy.
  * @throws WireError if they describe no valid policy
  */
 export function readPolicy(input: ListReader): Policy {
@@ -33,16 +31,10 @@ export function readPolicy(input: ListReader): Policy {
   const known = policies.get(name);
   if (known !== undefined) return known;
 
-  const policy = policyOf(inCurrentFormat(fields));
+  const policy = policyOf(fields);
   if (policy === undefined) throw new WireError(`has an invalid policy, ${name}`);
   policies.set(name, policy);
   return policy;
-}
-
-function inCurrentFormat(fields: LuaArguments): LuaArguments {
-  const [code, limit, windowMs] = fields;
-  if (code !== OLD_WINDOW_CODE) return fields;
-  return policyFields({ algorithm: 'sliding-window', limit, windowMs });
 }
 
 /** Returns the integers of a state. A counter without a state has none. */
