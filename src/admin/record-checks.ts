@@ -52,14 +52,11 @@ export function idOfClient(
   if ('error' in client) throw invalid(client.error.message, client.error.hint);
 
   const id = kind === 'block' ? blockId(client.value) : clientId(client.value);
-  const isStored = (each: string): boolean => deps.records.ofClient(kind, each) !== undefined;
-  if (value === undefined) {
-    // An earlier version took each `*` and `%2A` literally, and its records must stay removable.
-    return { kind, client: [id, text, clientId(client.value)].find(isStored) ?? id };
-  }
+  if (value === undefined) return { kind, client: id };
 
   if (typeof value.plan === 'string') checkPlan(value.plan, id, config);
-  if (kind !== 'customer' && !isStored(id)) checkWildcards(kind, client.value, deps);
+  const isStored = deps.records.ofClient(kind, id) !== undefined;
+  if (kind !== 'customer' && !isStored) checkWildcards(kind, client.value, deps);
 
   const [, address] = /^ip=([^/]+)/.exec(id) ?? [];
   if (kind === 'block' && address && deps.addressFiles().proxies.contains(address)) {

@@ -86,8 +86,9 @@ describe('a pattern in block', () => {
     assert.equal((await call(app, 'PUT', blockOf('jwt:sub=a*'))).status, 200);
     assert.equal((await call(app, 'DELETE', blockOf('jwt:sub=a*'))).status, 200);
 
-    await call(app, 'PUT', blockOf('header:user-agent=%2A'));
-    assert.equal((await call(app, 'DELETE', blockOf('header:user-agent=*'))).status, 200);
+    const exact = blockOf('header:user-agent=%2A');
+    await call(app, 'PUT', exact);
+    assert.equal((await call(app, 'DELETE', exact)).status, 200);
   });
 });
 
@@ -99,7 +100,7 @@ describe('the client of a user agent in /v1/crowd', () => {
     ['100% (a=b, c; d/e#f)', '100% (a=b, c; d/e#f) 2'],
     [hashText('okhttp'), 'okhttp'],
   ] as const) {
-    it(`blocks ${agent}, but not ${near}`, async () => {
+    it(`blocks ${agent}, but not ${near}, until the listed block is deleted`, async () => {
       await using app = await startApp({ routes: [{ respond: {} }] });
       await statusOf(app, { 'user-agent': agent });
       const crowd = (await call(app, 'GET', '/v1/crowd')).json();
@@ -108,6 +109,11 @@ describe('the client of a user agent in /v1/crowd', () => {
       assert.equal((await call(app, 'PUT', blockOf(userAgents[0].client))).status, 200);
       assert.equal(await statusOf(app, { 'user-agent': agent }), 403);
       assert.equal(await statusOf(app, { 'user-agent': near }), 200);
+
+      const blocked = (await call(app, 'GET', '/v1/blocked')).json();
+      const { clients } = blocked as { clients: [{ client: string }] };
+      assert.equal((await call(app, 'DELETE', blockOf(clients[0].client))).status, 200);
+      assert.equal(await statusOf(app, { 'user-agent': agent }), 200);
     });
   }
 });
