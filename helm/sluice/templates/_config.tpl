@@ -180,7 +180,7 @@ true
 {{- if $given -}}
 {{- /* The prefix does not follow from the release, because a new name would then reset all quotas. */ -}}
 {{- if not (or $given.keyPrefix .root.Values.redis.enabled) -}}
-{{- fail "config.redis.keyPrefix: is required; name it after your application, or set it to sluice to keep the data of a release that had no prefix. Releases with the same prefix share counters, blocks and customers." -}}
+{{- fail "config.redis.keyPrefix: is required; name it after your application. Releases with the same prefix share counters, blocks and customers." -}}
 {{- end -}}
 {{- $scaling := .root.Values.autoscaling -}}
 {{- $instances := int (ternary $scaling.maxReplicas .root.Values.replicaCount $scaling.enabled) -}}
