@@ -45,8 +45,9 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
   summary: 'at most the limit in each day, week or month of the calendar',
   settings: [],
   policies: () => [],
-  describe: ({ limit, windowMs }) =>
-    formatRate({ count: limit, windowMs, calendar: calendarUnitOf(windowMs) }),
+  describe: ({ limit, windowMs }, isMoney) => ({
+    amount: formatRate({ count: limit, windowMs, calendar: calendarUnitOf(windowMs), isMoney }),
+  }),
   stateId: ({ windowMs }) => `m.1${calendarUnitOf(windowMs)}`,
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),

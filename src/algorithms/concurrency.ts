@@ -24,7 +24,10 @@ export const concurrency: Algorithm<ConcurrencyPolicy> = {
   summary: 'a maximum number of requests in progress',
   settings: ['max', 'leaseTime'],
   policies: ({ max, permitTtlMs }) => [{ algorithm: 'concurrency', limit: max, permitTtlMs }],
-  describe: ({ limit, permitTtlMs }) => `${limit} at once, lease ${formatDuration(permitTtlMs)}`,
+  describe: ({ limit, permitTtlMs }) => ({
+    amount: `${limit} at once`,
+    detail: `lease ${formatDuration(permitTtlMs)}`,
+  }),
   stateId: () => 'c',
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),

@@ -30,7 +30,10 @@ export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> 
   settings: [],
   policies: ({ rates }) =>
     rates.map(({ count, windowMs }) => ({ algorithm: 'fixed-window', limit: count, windowMs })),
-  describe: ({ limit, windowMs }) => `${formatRate({ count: limit, windowMs })} fixed-window`,
+  describe: ({ algorithm, limit, windowMs }, isMoney) => ({
+    amount: formatRate({ count: limit, windowMs, isMoney }),
+    algorithm,
+  }),
   stateId: ({ windowMs }) => `f.${formatDuration(windowMs)}`,
   capacity: ({ limit }) => limit,
   scale: (policy, change) => ({ ...policy, limit: change(policy.limit) }),

@@ -45,8 +45,11 @@ export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> 
       windowMs,
       burst: burst ?? count,
     })),
-  describe: ({ limit, windowMs, burst }) =>
-    `${formatRate({ count: limit, windowMs })} token-bucket, burst ${burst}`,
+  describe: ({ algorithm, limit, windowMs, burst }, isMoney) => ({
+    amount: formatRate({ count: limit, windowMs, isMoney }),
+    algorithm,
+    detail: `burst ${burst}`,
+  }),
   stateId: ({ windowMs }) => `t.${formatDuration(windowMs)}`,
   capacity: ({ burst }) => burst,
   scale: (policy, change) => ({

@@ -26,8 +26,3 @@ export function formatMoney(units: number): string {
   const withCents = decimalDollars(units).replace(/0{1,4}$/, '');
   return `$${withCents.replace(/\.00$/, '')}`;
 }
-
-/** Rewrites the rate at the start of a text as money: `500000/1d …` becomes `$0.50/1d …`. */
-export function withMoneyRate(text: string): string {
-  return text.replace(/^\d+(?=\/)/, (units) => formatMoney(Number(units)));
-}

@@ -13,6 +13,16 @@ export interface LimitNumbers {
   readonly permitTtlMs: number;
 }
 
+/** The parts of a text for operators, such as `100/1m token-bucket, burst 200`. */
+export interface PolicyDescription {
+  /** How much the policy allows, such as `100/1m`, `$5/1mo` or `10 at once`. */
+  readonly amount: string;
+  /** The name of the algorithm, unless the amount already implies it. */
+  readonly algorithm?: string;
+  /** A further number of the policy, such as `burst 200`. */
+  readonly detail?: string;
+}
+
 /**
  * Creates, checks and describes policies of the type `P`. A policy has the numbers by which one
  * counter is decided, such as 100 units per minute.
@@ -26,8 +36,8 @@ export interface Configuring<P> {
   policies(numbers: LimitNumbers): readonly P[];
   /** The reason why a policy cannot be counted exactly, with a hint; undefined if it can. */
   problem?(policy: P): { readonly message: string; readonly hint: string } | undefined;
-  /** A readable form, such as `100/1m token-bucket, burst 200`. */
-  describe(policy: P): string;
+  /** Describes a policy. With `isMoney`, its amount is in millionths of a US dollar. */
+  describe(policy: P, isMoney: boolean): PolicyDescription;
   /**
    * Part of the counter's name. Policies with the same id can use each other's counters, for
    * example after a reload.

@@ -8,7 +8,7 @@ import type { WindowedPolicy } from '../../algorithms/policy.ts';
 import type { AlgorithmName } from '../../algorithms/registry.ts';
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
 import { MAX_UNITS } from '../../algorithms/sliding-log.ts';
-import { formatMoney, withMoneyRate } from '../../core/money.ts';
+import { formatMoney } from '../../core/money.ts';
 import type { Rate } from '../../core/vocabulary/rates.ts';
 import { calendarUnitOf, formatRate, withCalendar } from '../../core/vocabulary/rates.ts';
 import { isReplicated, SHARINGS } from '../../core/vocabulary/sharings.ts';
@@ -260,10 +260,11 @@ class LimitCheck {
     if (problem === undefined) return;
 
     if (countsMoney(this.#limit) && policy.algorithm === 'sliding-window') {
+      const rate = formatRate({ count: policy.limit, windowMs: policy.windowMs, isMoney: true });
       const hint =
         `a sliding window holds up to ${formatMoney(MAX_UNITS)}; ` +
         'use algorithm: fixed-window, or a rate per 1mo';
-      this.#report(setting, 'beyond-exact', withMoneyRate(problem.message), hint);
+      this.#report(setting, 'beyond-exact', `${rate} is too large for a sliding window`, hint);
     } else {
       this.#report(setting, 'beyond-exact', problem.message, problem.hint);
     }

@@ -13,7 +13,7 @@ import { isPreflight } from '../demands/preflight.ts';
 import { readCost, sourceOf } from '../demands/request-cost.ts';
 import type { Subject } from '../demands/subject.ts';
 import { findPlan, preflightRatesOf } from '../demands/subject.ts';
-import type { Plan, PlannedRate } from '../plans/plan.ts';
+import type { Plan, PlannedRate, PlanOrigin } from '../plans/plan.ts';
 import { MAX_GAP_MS } from '../waiting/pacing.ts';
 import type { WaitingRoom } from '../waiting/waiting-room.ts';
 
@@ -89,7 +89,7 @@ function explainReadable(limit: Limit, subject: Subject, room: WaitingRoom): Lim
     key,
     ...(name !== undefined && { name: readableName(name) }),
     cost: limit.isMetered ? undefined : (cost ?? 0),
-    override: plan?.name,
+    override: plan && describeOrigin(plan.origin),
     policies: rates.map((rate) => rate.description),
     sharing: limit.sharing,
     mode: limit.shadow ? 'shadow' : 'enforce',
@@ -158,6 +158,20 @@ function ratesOf(limit: Limit, plan: Plan | undefined, subject: Subject): readon
   return rates ?? [];
 }
 
+/** Names what has replaced the numbers of the limit, or returns `undefined` if nothing has. */
+function describeOrigin(origin: PlanOrigin): string | undefined {
+  switch (origin.kind) {
+    case 'limit':
+      return undefined;
+    case 'plan':
+      return `plan ${origin.name}`;
+    case 'override':
+      return origin.pattern;
+    case 'record':
+      return 'record';
+  }
+}
+
 /** Returns why the limit does not apply, or `undefined` if it does. */
 function reasonOf(
   limit: Limit,
@@ -173,7 +187,7 @@ function reasonOf(
     return !limit.requiresKey || limit.shadow ? what : `${what}: denied (whenMissing: deny)`;
   }
 
-  const origin = plan?.name?.startsWith('plan ') ? `the ${plan.name}` : 'an override';
+  const origin = plan?.origin.kind === 'plan' ? `the plan ${plan.origin.name}` : 'an override';
   if (plan?.block !== undefined) return `${origin} blocks this key: 403`;
   if (plan?.rates === undefined) return `${origin} makes this key unlimited`;
   if (cost !== undefined) return undefined;

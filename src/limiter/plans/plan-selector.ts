@@ -72,7 +72,7 @@ export class PlanSelector {
     const { clock, records } = deps;
     const overrides = config.overrides.map((override) => ({
       pattern: key.normalizePattern(override.key),
-      value: compilePlan(config, override, override.key, clock),
+      value: compilePlan(config, override, { kind: 'override', pattern: override.key }, clock),
     }));
 
     this.#config = config;
@@ -82,11 +82,11 @@ export class PlanSelector {
     const hasCalendar = usageUnitOf(config) !== undefined;
     this.#hasCalendar = hasCalendar;
     this.#ownerOf = records && ownerLookup(config.key, records);
-    this.own = compilePlan(config, { deny: config.deny }, undefined, clock);
+    this.own = compilePlan(config, { deny: config.deny }, { kind: 'limit' }, clock);
     this.#named = new Map(
       [...config.plans].map(([name, numbers]) => [
         name,
-        compilePlan(config, numbers, `plan ${name}`, clock),
+        compilePlan(config, numbers, { kind: 'plan', name }, clock),
       ]),
     );
     this.#overrides = overrideLookup<PlanAt | undefined>(overrides, undefined, key);
@@ -109,11 +109,6 @@ export class PlanSelector {
     return (plan ?? this.own)(this.#firstDayOf(key, customer));
   }
 
-  /** Returns the name that a plan has in `plans`. The limit's own plan and overrides have none. */
-  nameOf(plan: Plan): string | undefined {
-    return this.#named.keys().find((name) => plan.name === `plan ${name}`);
-  }
-
   /** Returns whether the key reads the path, and may fit an override with this character. */
   overridesPathWith(character: string, request: LimitedRequest): boolean {
     const { key: parts, overrides } = this.#config;
@@ -125,8 +120,8 @@ export class PlanSelector {
       if (key === undefined) return overrides.some((override) => override.key.includes(character));
       if (this.#recordOf(key) !== undefined) return true;
 
-      const pattern = this.#overrides(key, request.clientIp)?.().name;
-      return pattern?.includes(character) ?? false;
+      const origin = this.#overrides(key, request.clientIp)?.().origin;
+      return origin?.kind === 'override' && origin.pattern.includes(character);
     } catch (error) {
       if (error instanceof AmbiguousField) return false;
       throw error;
@@ -202,9 +197,8 @@ export class PlanSelector {
     if ((this.#recordOf(key) ?? this.#overrides(key)) !== undefined) return { overridden: true };
     if (this.#named.size === 0 || this.#hidesRecord(key)) return undefined;
 
-    const applied = this.#customerPlanOf(key, customers)?.();
-    const plan = applied && this.nameOf(applied);
-    return plan === undefined ? undefined : { plan };
+    const origin = this.#customerPlanOf(key, customers)?.().origin;
+    return origin?.kind === 'plan' ? { plan: origin.name } : undefined;
   }
 
   /** Returns whether a key can be the hash of a credential and its tag, which finds no record. */
@@ -373,7 +367,7 @@ export class PlanSelector {
     }
 
     const rates = fitting.length === 0 ? undefined : fitting.map((rate) => datedRate(rate, config));
-    const plan = compilePlan(config, { ...record, rates }, 'record', clock);
+    const plan = compilePlan(config, { ...record, rates }, { kind: 'record' }, clock);
     this.#recorded.set(record, plan);
     return plan;
   }

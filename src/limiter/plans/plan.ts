@@ -13,7 +13,6 @@ import type { PlanShape } from '../../config/schema/shapes.ts';
 import type { Period } from '../../core/calendar.ts';
 import { periodAt } from '../../core/calendar.ts';
 import type { Clock } from '../../core/clock.ts';
-import { withMoneyRate } from '../../core/money.ts';
 import type { Priority } from '../../core/vocabulary/limit-types.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
@@ -22,10 +21,16 @@ import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from '../demands/preflight.ts
 import type { PolicyItem } from '../responses/rate-limit-headers.ts';
 import { asMoneyItem, policyItem } from '../responses/rate-limit-headers.ts';
 
+/** Where the numbers of a plan come from. A `record` is an override that was made at run time. */
+export type PlanOrigin =
+  | { readonly kind: 'limit' }
+  | { readonly kind: 'plan'; readonly name: string }
+  | { readonly kind: 'override'; readonly pattern: string }
+  | { readonly kind: 'record' };
+
 /** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */
 export interface Plan {
-  /** The pattern of an override, `plan pro` or `record`. The limit's own plan has no name. */
-  readonly name: string | undefined;
+  readonly origin: PlanOrigin;
   /** If it is set, the key is denied for this reason, regardless of its usage. */
   readonly block: 'blocked-key' | 'unverified-token' | undefined;
   /** At least one rate, or `undefined` if the key is unlimited or blocked. */
@@ -52,6 +57,8 @@ export interface PlannedRate {
   readonly item: PolicyItem;
   /** A text for operators, such as `100/1m sliding-window`. */
   readonly description: string;
+  /** The description without the name of the algorithm, such as `100/1m`, for the access log. */
+  readonly shortDescription: string;
 }
 
 /** The numbers that replace those of the limit. */
@@ -68,6 +75,8 @@ interface DatedPlan extends Period {
 /** What a rate counts, with the texts that tell its counters and its description from others. */
 const COUNTED = {
   requests: { prefix: '', label: '' },
+  // A budget has its own counters, so that a limit that has counted tokens starts at $0.
+  money: { prefix: 'usd.', label: '' },
   preflights: { prefix: 'preflight.', label: 'CORS preflights: ' },
   share: { prefix: 'share.', label: 'CORS preflights of one address: ' },
   ban: { prefix: 'ban.', label: 'ban: ' },
@@ -81,13 +90,13 @@ const DEFAULT_CALENDAR = { timeZone: 'UTC', firstDay: 1 };
 export function compilePlan(
   config: LimitConfig,
   numbers: PlanNumbers,
-  name: string | undefined,
+  origin: PlanOrigin,
   clock: Clock,
 ): PlanAt {
   const units = (numbers.rates ?? config.rates).flatMap((rate) => rate.calendar ?? []);
   const usageUnit = usageUnitOf(config) ?? units[0];
   if (usageUnit === undefined) {
-    const plan = planOf(config, numbers, name, []);
+    const plan = planOf(config, numbers, origin, []);
     return () => plan;
   }
 
@@ -100,7 +109,7 @@ export function compilePlan(
 
     const ownCalendar = { ...calendar, firstDay };
     const periods = [usageUnit, ...units].map((unit) => periodAt(now, unit, ownCalendar));
-    const plan = planOf(config, numbers, name, periods);
+    const plan = planOf(config, numbers, origin, periods);
     const start = Math.max(...periods.map((period) => period.start));
     const end = Math.min(...periods.map((period) => period.end));
     byFirstDay[firstDay] = { start, end, plan };
@@ -112,7 +121,7 @@ export function compilePlan(
 function planOf(
   config: LimitConfig,
   numbers: PlanNumbers,
-  name: string | undefined,
+  origin: PlanOrigin,
   [usagePeriod, ...ratePeriods]: readonly Period[],
 ): Plan {
   const total = usagePeriod && totalName(config, usagePeriod);
@@ -120,7 +129,7 @@ function planOf(
   const block = numbers.deny === true ? 'blocked-key' : undefined;
   if (block !== undefined || numbers.unlimited === true) {
     return {
-      name,
+      origin,
       block,
       rates: undefined,
       preflightRates: undefined,
@@ -134,27 +143,17 @@ function planOf(
   const policies = policiesOf(config, numbers, ratePeriods);
   const rates = policies.map((policy) => {
     const item = policyItem(config.name, policy, policies.length > 1);
-    const rate = plannedRate(config, policy, item, COUNTED.requests);
-    return countsMoney(config) ? asBudget(rate) : rate;
+    if (countsMoney(config)) return plannedRate(config, policy, asMoneyItem(item), 'money');
+    return plannedRate(config, policy, item, 'requests');
   });
   const preflightRates = rates.map(({ policy, item }) =>
-    plannedRate(config, preflightPolicy(policy), item, COUNTED.preflights),
+    plannedRate(config, preflightPolicy(policy), item, 'preflights'),
   );
   const preflightShares = rates.map(({ policy, item }) =>
-    plannedRate(config, preflightPolicy(policy, PREFLIGHT_SHARE_FACTOR), item, COUNTED.share),
+    plannedRate(config, preflightPolicy(policy, PREFLIGHT_SHARE_FACTOR), item, 'share'),
   );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
-  return { name, block, rates, preflightRates, preflightShares, policyField, total, priority };
-}
-
-/** A budget has its own counters, so that a limit that has counted tokens starts at $0. */
-function asBudget(rate: PlannedRate): PlannedRate {
-  return {
-    ...rate,
-    counterPrefix: rate.counterPrefix.replace(':', ':usd.'),
-    item: asMoneyItem(rate.item),
-    description: withMoneyRate(rate.description),
-  };
+  return { origin, block, rates, preflightRates, preflightShares, policyField, total, priority };
 }
 
 function policiesOf(
@@ -188,24 +187,28 @@ export function internalRate(
   policy: Policy,
   counted: keyof typeof COUNTED,
 ): PlannedRate {
-  return plannedRate(config, policy, policyItem(config.name, policy, false), COUNTED[counted]);
+  return plannedRate(config, policy, policyItem(config.name, policy, false), counted);
 }
 
 function plannedRate(
   { name }: LimitConfig,
   policy: Policy,
   item: PolicyItem,
-  { prefix, label }: (typeof COUNTED)[keyof typeof COUNTED],
+  counted: keyof typeof COUNTED,
 ): PlannedRate {
+  const { prefix, label } = COUNTED[counted];
   const algorithm = algorithmOf(policy);
   // Names of counters are printable ASCII without spaces, and `:` separates their parts.
   const limit = hashLong(escapeValue(name).replaceAll(':', '%3A'));
-  const description = algorithm.describe(policy);
+  const parts = algorithm.describe(policy, counted === 'money');
+  const algorithmName = parts.algorithm === undefined ? '' : ` ${parts.algorithm}`;
+  const detail = parts.detail === undefined ? '' : `, ${parts.detail}`;
   return {
     policy,
     capacity: algorithm.capacity(policy),
     counterPrefix: `${limit}:${prefix}${algorithm.stateId(policy)}:`,
     item,
-    description: label + description,
+    description: label + parts.amount + algorithmName + detail,
+    shortDescription: label + parts.amount + detail,
   };
 }

@@ -2,12 +2,10 @@
 import type { DenialReason } from '../../core/vocabulary/telemetry.ts';
 import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
 import { isCounted } from '../deciding/applied-limit.ts';
-import type { Plan, PlannedRate } from '../plans/plan.ts';
-import type { PlanSelector } from '../plans/plan-selector.ts';
+import type { Plan } from '../plans/plan.ts';
 
 /** What is known about a limit that has denied a request. */
 interface Denial extends Pick<AppliedLimit, 'rates' | 'isBanned' | 'isPaused'> {
-  readonly plans: PlanSelector;
   readonly plan: Plan;
 }
 
@@ -22,7 +20,7 @@ export const UNVERIFIED_TOKEN: DenialReason = {
  * Returns the plan and the rate by which a limit has denied. It reads only what the decision has
  * left behind, so the result is the same after a reload or a change of the customer's plan.
  */
-export function reasonOfDenial({ plans, plan, rates, isBanned, isPaused }: Denial): DenialReason {
+export function reasonOfDenial({ plan, rates, isBanned, isPaused }: Denial): DenialReason {
   const denying = rates.filter(({ decision }) => decision?.allowed === false);
 
   let rate: string | undefined;
@@ -30,7 +28,8 @@ export function reasonOfDenial({ plans, plan, rates, isBanned, isPaused }: Denia
   else if (isPaused) rate = 'paused';
   else rate = describeLongestWait(denying);
 
-  return { plan: plans.nameOf(plan), rate, isFallback: denying.every(isDecidedByFallback) };
+  const planName = plan.origin.kind === 'plan' ? plan.origin.name : undefined;
+  return { plan: planName, rate, isFallback: denying.every(isDecidedByFallback) };
 }
 
 /**
@@ -44,13 +43,8 @@ function describeLongestWait(denying: readonly AppliedRate[]): string | undefine
   const longestMs = Math.max(...counted.flatMap(({ decision }) => decision?.retryAfterMs ?? []));
   return counted
     .filter(({ decision }) => decision?.retryAfterMs === longestMs)
-    .map(({ planned }) => withoutAlgorithm(planned))
+    .map(({ planned }) => planned.shortDescription)
     .join(' and ');
-}
-
-/** Returns a rate as the configuration has it: `100/1m` instead of `100/1m sliding-window`. */
-function withoutAlgorithm({ description, policy }: PlannedRate): string {
-  return description.replace(` ${policy.algorithm}`, '');
 }
 
 function isDecidedByFallback({ decision }: AppliedRate): boolean {

@@ -206,7 +206,7 @@ function deniedKeysOf({ limits }: Evaluation): DeniedKey[] {
       // The log may hold a key for a second, so `explain` must not keep the request in memory.
       const { limit, plan, key, keyId } = applied.demand;
       const { rates, isBanned = false, isPaused = false } = applied;
-      const explain = () => reasonOfDenial({ plans: limit.plans, plan, rates, isBanned, isPaused });
+      const explain = () => reasonOfDenial({ plan, rates, isBanned, isPaused });
       const denied = { limit: limit.name, plain: key, hashed: keyId, explain };
       keys.push(limit.key.hasShowKey ? withName(denied, limit.key) : denied);
     }

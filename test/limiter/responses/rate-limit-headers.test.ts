@@ -71,7 +71,14 @@ function fieldsOf(style: HeaderStyle, ...decisions: [Policy, Decision][]): reado
     const config = limit({ name: `limit-${i}` });
     const compiled = compileLimit(config, local, { clock, logger, plans: new Set() });
     const item = policyItem(config.name, policy, false);
-    const rate = { policy, item, capacity: policy.limit, counterPrefix: '', description: '' };
+    const rate = {
+      policy,
+      item,
+      capacity: policy.limit,
+      counterPrefix: '',
+      description: '',
+      shortDescription: '',
+    };
     demands.add(compiled, {
       limit: compiled,
       plan: { ...compiled.plans.own(), policyField: item.policy },
