@@ -30,7 +30,7 @@ const IMPORTS = `
   import { spawn } from 'node:child_process';
   import { createServer } from 'node:net';
   import { after, before, describe, it } from 'node:test';
-  import { MissingServerError } from './support/servers.ts';
+  import { MissingServerError } from './support/servers/servers.ts';
 `;
 
 /** Runs `source` as the only test file, with short deadlines. PATH has no servers. */
@@ -61,10 +61,6 @@ async function run(
 const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
   'a test throws': [`it('a', () => { throw new Error('wrong'); });`, /Error: wrong/],
   'a file throws': [`throw new Error('cannot load');`, /Error: cannot load/],
-  'a test throws after its end': [
-    `it('a', () => { setTimeout(() => { throw new Error('too late'); }, 50); });`,
-    /Error: too late/,
-  ],
   'a test never ends': [
     `it('a', () => new Promise(() => setInterval(() => {}, 100)));`,
     /timed out/,
@@ -74,14 +70,22 @@ const FAILURES: Readonly<Record<string, readonly [source: string, expected: RegE
     'await new Promise(() => setInterval(() => {}, 100));',
     /hangs before its first test/,
   ],
-  'a test leaks a server': [
-    `it('a', () => { createServer().listen(0, '127.0.0.1'); });`,
-    /leaks.*TCPServer/,
-  ],
   'a test leaks a process that shares its output': [
     `it('a', () => { spawn('/bin/sleep', ['600'], { stdio: 'inherit' }); });`,
     /leaks.*Process/,
   ],
+};
+
+/** Each source is the body of a test that ends the process of its group. */
+const DEATHS: Readonly<Record<string, readonly [source: string, expected: RegExp]>> = {
+  crashes: [`process.kill(process.pid, 'SIGSEGV');`, /with SIGSEGV\n.*example.test.ts > first\n/],
+  'is killed': [`process.kill(process.pid, 'SIGKILL');`, /with SIGKILL\n/],
+  exits: ['process.exit(1);', /with exit code 1\n.*example.test.ts > first\n/],
+  'has an uncaught error after a test': [
+    `setTimeout(() => { throw new Error('too late'); }, 50);`,
+    /with exit code 1\n.*Error: too late/s,
+  ],
+  leaks: [`createServer().listen(0, '127.0.0.1');`, /with exit code 1\n.*leaks.*TCPServer/s],
 };
 
 const NEEDS_REDIS = `
@@ -107,6 +111,27 @@ describe('npm test', { concurrency: 2 }, () => {
       assert.match(output, expected);
       assert.match(failedTests, expected);
       assert.match(output, /ℹ tests \d/);
+    });
+  }
+
+  for (const [name, [source, expected]] of Object.entries(DEATHS)) {
+    it(`ends with the name, the cause and the last output of a group that ${name}`, async () => {
+      const { status, output, failedTests } = await run(`
+        it('first', () => {});
+        it('second', async () => {
+          await new Promise((resolve) => setImmediate(resolve));
+          console.log('on stdout');
+          console.error('on stderr');
+          ${source}
+        });
+      `);
+      assert.equal(status, 1, output);
+      assert.match(failedTests, /^✖ the group test has ended with /);
+      assert.match(failedTests, expected);
+      assert.match(failedTests, /on stdout/);
+      assert.match(failedTests, /on stderr/);
+      assert.match(output, /ℹ tests \d/);
+      assert.ok(output.endsWith(failedTests), output);
     });
   }
 
@@ -184,7 +209,7 @@ describe('npm test', { concurrency: 2 }, () => {
 
   it('suggests Homebrew on macOS', async () => {
     const { output } = await run(`
-      import { installHint } from './support/servers.ts';
+      import { installHint } from './support/servers/servers.ts';
       Object.defineProperty(process, 'platform', { value: 'darwin' });
       console.log(installHint(['redis-server', 'redis-cli', 'openssl', 'etcd', 'etcdctl']));
     `);
@@ -205,7 +230,7 @@ describe('npm test', { concurrency: 2 }, () => {
 
   it('requires h2spec on GitHub, but not with CI alone', async () => {
     const source = `
-      import { mayBeMissing } from './support/servers.ts';
+      import { mayBeMissing } from './support/servers/servers.ts';
       console.log('optional: ' + ['h2spec', 'llama-server'].filter(mayBeMissing).join());
     `;
     const elsewhere = await run(source, { CI: 'true' });

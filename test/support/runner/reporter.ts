@@ -1,5 +1,6 @@
 /**
- * The output of the test scripts: Node's reporter `spec`, followed by the reasons for skips.
+ * The output of the test scripts: Node's reporter `spec`, followed by the reasons for skips, and
+ * by the last output of each process that has died.
  *
  * `npm test` gets a line for each finished folder instead of the tests that pass or are skipped.
  * Node's reporter `dot` has no summary, and hides what a file prints, such as why it has crashed.
@@ -7,18 +8,24 @@
 import { Readable } from 'node:stream';
 import type { TestEvent } from 'node:test/reporters';
 import { spec } from 'node:test/reporters';
+import { Deaths, formatFailure } from './deaths.ts';
 import { GROUPS } from './groups.ts';
 import { Skips } from './skips.ts';
 
 // biome-ignore lint/style/noDefaultExport: `--test-reporter` requires it.
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
   const skips = new Skips();
-  const all = Readable.from(trackSkips(events, skips));
+  const deaths = new Deaths();
+  const all = Readable.from(trackSkips(events, skips)).map((event: TestEvent) => {
+    deaths.add(event);
+    return event;
+  });
   const runsGroups = process.argv.some((argument) => argument.startsWith(GROUPS));
   const shown = runsGroups ? all.map(showProgress).filter(needsAttention) : all;
 
   yield* shown.compose(new spec());
   yield* skips.lines();
+  yield* deaths.failures.map(formatFailure);
 }
 
 /** Adds skipped tests to `skips`, and marks a suite as skipped if none of its tests has run. */
