@@ -15,25 +15,15 @@ import { readSections } from './markdown.ts';
 
 const SHARD_PORT = /\b700[123]\b/g;
 
-/** Returns the blocks of the section, with free ports for the shards and for their cluster bus. */
+/** Returns the blocks of the section, with free ports for the shards. */
 async function readCommands(): Promise<readonly string[]> {
   const sections = readSections('docs/guides/set-up-redis.md');
   const blocks = sections.find(({ title }) => title === 'Local Cluster')?.blocks ?? [];
   const ports = new Map<string, number>();
-  let busPorts = '';
   for (const inGuide of new Set(blocks[0]?.text.match(SHARD_PORT))) {
-    const port = await freePort();
-    ports.set(inGuide, port);
-    busPorts += `bus_${port}=${await freePort()}\n`;
+    ports.set(inGuide, await freePort());
   }
-
-  // The default port of the bus is 10,000 higher, where another test may listen.
-  return blocks.map(({ text }) =>
-    text
-      .replaceAll(SHARD_PORT, (port) => String(ports.get(port)))
-      .replace(/^for /, `${busPorts}for `)
-      .replace('--cluster-enabled yes', '--cluster-port $((bus_$port)) --cluster-enabled yes'),
-  );
+  return blocks.map(({ text }) => text.replaceAll(SHARD_PORT, (port) => String(ports.get(port))));
 }
 
 it('the guide starts a local Cluster, in which Sluice counts, and stops it', async (t) => {

@@ -7,6 +7,7 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
+import { freePort } from '../support/machine/free-port.ts';
 import {
   exchange,
   parseResponse,
@@ -26,7 +27,8 @@ describe('lifecycle', { concurrency: true }, () => {
   test('draining ends requests with Connection: close, and refuses new connections', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
-    const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
+    const port = await freePort();
+    const { gateway } = await startGateway(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await until(() => waiting.length === 1, 'the request');
@@ -43,7 +45,8 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('an idle connection accepts another request early in the shutdown', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
+    const port = await freePort();
+    const { gateway } = await startGateway(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));

@@ -9,6 +9,7 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
 import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
+import { freePort } from '../support/machine/free-port.ts';
 import type { GatewayOptions, RunningGateway } from './helpers.ts';
 import { DENIED, limitSet, startGateway, until } from './helpers.ts';
 
@@ -289,7 +290,8 @@ const service: EchoService = {
 };
 
 test('no gRPC call fails while servers restart one after the other', async (t) => {
-  const servers = [await startGrpcServer(service), await startGrpcServer(service)];
+  const ports = [await freePort(), await freePort()];
+  const servers = await Promise.all(ports.map((port) => startGrpcServer(service, port)));
   t.after(() => servers.map(({ server }) => server.forceShutdown()));
   const gateway = await startGateway(t, {
     servers: servers.map(({ port }) => `http://127.0.0.1:${port}`),
@@ -316,7 +318,8 @@ test('no gRPC call fails while one of two instances shuts down', async (t) => {
     // Connections are checked four times as often.
     server: { headersTimeoutMs: 200 },
   };
-  const [first, second] = [await startGateway(t, options), await startGateway(t, options)];
+  const first = await startGateway(t, { ...options, port: await freePort() });
+  const second = await startGateway(t, options);
   const client = new EchoClient(first.port, second.port);
   t.after(() => client.close());
   const stop = keepCalling(client);

@@ -111,6 +111,8 @@ export function route(
 }
 
 export interface GatewayOptions {
+  /** A port from `freePort`, for a test that needs the port to stay closed after a drain. */
+  port?: number;
   servers?: readonly string[];
   routes?: readonly Route[];
   limits?: LimitSet;
@@ -173,7 +175,7 @@ export async function startGateway(
     connectionBytes: options.connectionBytes ?? 100_000_000,
     gauge: options.gauge,
   });
-  const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 });
+  const { port } = await gateway.listen({ host: '127.0.0.1', port: options.port ?? 0 });
   t.after(() => gateway.drain(0));
   return {
     gateway,

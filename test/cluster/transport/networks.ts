@@ -7,6 +7,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { Network } from '../../conformance/transport.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 
 /** False in many containers. */
 export const HAS_IPV6 = Object.values(networkInterfaces()).some((each) =>
@@ -41,17 +42,13 @@ export function network(
   const text = ip.includes(':') ? `[${ip}]` : ip;
   return {
     create: async (address) => {
-      let port = address === undefined ? 0 : Number(/\d+$/.exec(address)?.[0]);
+      // A test may restart an instance on its port, or expect that the port stays closed.
+      const port = address === undefined ? await freePort() : Number(/\d+$/.exec(address)?.[0]);
       const transport = makeTransport(
         name,
         { listen: { host: ip, port }, clock: systemClock, ...options },
         rejections,
       );
-      const start = transport.start.bind(transport);
-      transport.start = async () => {
-        port = await start();
-        return port;
-      };
       return { transport, address: () => `${text}:${port}` };
     },
   };

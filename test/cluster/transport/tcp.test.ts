@@ -8,6 +8,7 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import type { PeerRejection } from '../../../src/core/vocabulary/telemetry.ts';
 import type { TestInstance } from '../../conformance/transport.ts';
 import { deliver, startInstance, transportConformance } from '../../conformance/transport.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { HAS_IPV6, network } from './networks.ts';
 
@@ -30,10 +31,9 @@ describe('messages over TCP', () => {
       socket.on('error', () => {});
       accepted.push(socket.pause());
     });
-    peer.listen(0, '127.0.0.1');
-    await once(peer, 'listening');
-    const bound = peer.address();
-    address = `127.0.0.1:${bound !== null && typeof bound === 'object' ? bound.port : 0}`;
+    const port = await freePort();
+    await once(peer.listen(port, '127.0.0.1'), 'listening');
+    address = `127.0.0.1:${port}`;
   });
   afterEach(async () => {
     await instance.transport.stop();

@@ -87,8 +87,7 @@ async function startServer(form: 'url' | 'cluster', args: readonly string[] = []
   if (form === 'url') return startRedis({ args });
 
   const cluster = ['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1'];
-  const busPort = ['--cluster-port', String(await freePort())];
-  const redis = await startRedis({ args: [...cluster, ...busPort, ...args] });
+  const redis = await startRedis({ args: [...cluster, ...args] });
   await addSlots(redis, 0, 16_383);
   await eventually('the cluster is whole', async () =>
     (await redis.cli('CLUSTER', 'INFO')).includes('cluster_state:ok'),

@@ -8,6 +8,7 @@ import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -17,7 +18,7 @@ const HOSTS = [`${NET}.1`, `${NET}.2`, `${NET}.3`] as const;
 
 /** The same service at each of the addresses, on one port. It responds with its address. */
 async function startGrpcServers(t: TestContext): Promise<number> {
-  let port = 0;
+  const port = await freePort();
   for (const host of HOSTS) {
     const started = await startGrpcServer(
       { unary: (_call, reply) => reply(null, host) },
@@ -25,13 +26,12 @@ async function startGrpcServers(t: TestContext): Promise<number> {
       host,
     );
     t.after(() => started.server.forceShutdown());
-    port = started.port;
   }
   return port;
 }
 
 async function startHttpServers(t: TestContext): Promise<number> {
-  let port = 0;
+  const port = await freePort();
   for (const host of HOSTS) {
     const server = createServer(
       { keepAliveTimeout: 60_000 },
@@ -39,7 +39,6 @@ async function startHttpServers(t: TestContext): Promise<number> {
     ).listen(port, host);
     await once(server, 'listening');
     t.after(() => server.close().closeAllConnections());
-    port = (server.address() as AddressInfo).port;
   }
   return port;
 }

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, get } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -15,14 +15,13 @@ const HOSTS = [`${NET}.1`, `${NET}.2`, `${NET}.3`] as const;
 
 /** Starts servers on one port, which respond with their address and close the connection. */
 async function startServers(t: TestContext): Promise<number> {
-  let port = 0;
+  const port = await freePort();
   for (const host of HOSTS) {
     const server = createServer((_request, response) => {
       response.setHeader('connection', 'close').end(host);
     }).listen(port, host);
     await once(server, 'listening');
     t.after(() => server.close());
-    port = (server.address() as AddressInfo).port;
   }
   return port;
 }

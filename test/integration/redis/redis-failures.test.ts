@@ -10,18 +10,12 @@ import { logLines, startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import type { Redis } from '../../support/servers/redis.ts';
-import { addSlots, REDIS_SERVER, startRedis } from '../../support/servers/redis.ts';
+import { addSlots, startRedis } from '../../support/servers/redis.ts';
 import { startDelayProxy } from '../../support/stand-ins/delay-proxy.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 import { count, startFleet } from '../fleet.ts';
-
-/**
- * By default, a node of a cluster also listens on its port plus 10,000, which may belong to another
- * test file. Redis 6.2 lacks the setting, but only serial tests use that version.
- */
-const BUS_PORT = REDIS_SERVER === 'redis-6.2' ? [] : ['--cluster-port', String(await freePort())];
 
 interface LogLine {
   readonly level: string;
@@ -100,7 +94,7 @@ const FAILURES: readonly Failure[] = [
   },
   {
     name: 'a node of an incomplete cluster',
-    args: ['--cluster-enabled', 'yes', ...BUS_PORT],
+    args: ['--cluster-enabled', 'yes'],
     setUp: (redis) => addSlots(redis, 0, 99),
     reason: /CLUSTERDOWN/,
   },

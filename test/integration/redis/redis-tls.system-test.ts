@@ -198,8 +198,7 @@ describe('Redis over TLS', () => {
   });
 
   it('names TLS as a cause if the address of a cluster lacks it', async () => {
-    const clusterArgs = ['--cluster-enabled', 'yes', '--cluster-port', String(await freePort())];
-    const { redis, tlsPort } = await startTlsRedis(...clusterArgs);
+    const { redis, tlsPort } = await startTlsRedis('--cluster-enabled', 'yes');
     await using _ = redis;
     await using gateway = await start({ cluster: [`redis://127.0.0.1:${tlsPort}`] });
     await eventually('the log names the fix', () =>
@@ -217,8 +216,6 @@ describe('Redis over TLS', () => {
       'yes',
       '--cluster-announce-ip',
       '127.0.0.1',
-      '--cluster-port',
-      String(await freePort()),
     );
     await using _ = redis;
     await redis.cli('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');

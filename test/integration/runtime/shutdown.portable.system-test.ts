@@ -10,6 +10,7 @@ import { Connection, formatRequest, request, startUpstream } from '../../support
 import { startApp } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -26,6 +27,9 @@ async function refusesConnections(port: number): Promise<boolean> {
     socket.destroy();
   }
 }
+
+/** No other test takes this port after the instance has closed it. */
+const onOwnPort = async (): Promise<object> => ({ listen: `127.0.0.1:${await freePort()}` });
 
 const isReady = async ({ adminPort }: Pick<Gateway, 'adminPort'>): Promise<boolean> =>
   (await request({ port: adminPort, path: '/readyz' })).status === 200;
@@ -63,7 +67,7 @@ describe('an instance that stops', () => {
   });
 
   it('on SIGTERM finishes requests, accepts no new connections, and exits with 0', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startGateway({ config: config(await onOwnPort()) });
     const running = request({ port: gateway.port, path: '/slow' });
     await eventually('the request is in flight', () => slow > 0);
     gateway.signal('SIGTERM');
@@ -96,7 +100,7 @@ describe('an instance that stops', () => {
   });
 
   it('responds to one more request on an open connection', async () => {
-    await using gateway = await startApp(config());
+    await using gateway = await startApp(config(await onOwnPort()));
     await using connection = await Connection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);
@@ -109,7 +113,7 @@ describe('an instance that stops', () => {
   });
 
   it('responds to a request that arrives while it gets no CPU time', async () => {
-    await using gateway = await startApp(config());
+    await using gateway = await startApp(config(await onOwnPort()));
     await using connection = await Connection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);

@@ -1,9 +1,11 @@
 /** Tests what clients get when an upstream fails, and which requests are sent again. */
 import assert from 'node:assert/strict';
+import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 import {
   exchange,
   parseResponse,
@@ -139,10 +141,12 @@ describe('upstream failures', () => {
   });
 
   test('a refused connection is tried again at the only address, with any method', async (t) => {
-    const { origin, server } = await startUpstream(t, (_req, res) => res.end('alive'));
-    await new Promise((resolve) => server.close(resolve));
+    const serverPort = await freePort();
+    const origin = `http://127.0.0.1:${serverPort}`;
+    const server = createServer((_req, res) => res.end('alive'));
+    t.after(() => server.close().closeAllConnections());
     // As with a Kubernetes Service, the second connection reaches a server and the first does not.
-    const upstreamRetry = (): void => void server.listen(Number(new URL(origin).port), '127.0.0.1');
+    const upstreamRetry = (): void => void server.listen(serverPort, '127.0.0.1');
     const { port } = await startGateway(t, { servers: [origin], telemetry: { upstreamRetry } });
     assert.equal((await exchange(t, port, POST)).body, 'alive');
   });

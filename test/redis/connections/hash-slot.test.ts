@@ -4,7 +4,6 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 
 const ascii = fc.string({ unit: 'binary-ascii', maxLength: 60 });
@@ -12,10 +11,7 @@ const tagged = fc.tuple(ascii, ascii, ascii).map(([a, b, c]) => `${a}{${b}}${c}`
 
 describe('hashSlot', () => {
   it('matches CLUSTER KEYSLOT, with and without hash tags', async () => {
-    const busPort = await freePort();
-    await using server = await startRedis({
-      args: ['--cluster-enabled', 'yes', '--cluster-port', String(busPort)],
-    });
+    await using server = await startRedis({ args: ['--cluster-enabled', 'yes'] });
     const client = new Redis(server.url);
     try {
       await fc.assert(

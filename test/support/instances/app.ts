@@ -16,6 +16,7 @@ import { loadFromFile } from '../../../src/runtime/config-source.ts';
 import { createLogger } from '../../../src/telemetry/log.ts';
 import { freePort } from '../machine/free-port.ts';
 import type { Gateway } from './gateway-process.ts';
+import { ANY_PORTS } from './gateway-process.ts';
 
 /** Use `startGateway` instead if a test needs signals, a crash, flags or environment variables. */
 export interface RunningApp
@@ -45,10 +46,7 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
   const folder = mkdtempSync(join(tmpdir(), 'sluice-app-'));
   const file = join(folder, 'sluice.yaml');
   const logFile = join(folder, 'log');
-  writeFileSync(
-    file,
-    JSON.stringify({ listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, ...config }),
-  );
+  writeFileSync(file, JSON.stringify({ ...ANY_PORTS, ...config }));
   const loaded = loadFromFile(file, {});
   if (!('config' in loaded)) throw new Error(loaded.errors.map(formatConfigError).join('\n'));
   // The clock of the log stands still. Its timer would start writes in the background, whose lines

@@ -24,8 +24,11 @@ const GREETING = /^sluice \S+ listening on .*, admin on .*\n/m;
 /** The lines that follow the greeting if Sluice runs without an upstream. */
 const DEMO_HINT = /^demo: .*\n.*\nTo protect your own service: .*\n/m;
 
+/** Keeps an instance off the default ports, on which two tests would collide. */
+export const ANY_PORTS = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
+
 export interface GatewayOptions {
-  /** YAML text, or an object. It is written to a temporary file. */
+  /** YAML text, or an object that is added to {@link ANY_PORTS}. It goes into a temporary file. */
   readonly config?: string | object;
   /** Arguments after `run`, instead of or in addition to `config`. */
   readonly args?: readonly string[];
@@ -83,7 +86,9 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     const config = options.config;
     writeFileSync(
       configFile,
-      typeof config === 'string' ? config : JSON.stringify(config, undefined, 2),
+      typeof config === 'string'
+        ? config
+        : JSON.stringify({ ...ANY_PORTS, ...config }, undefined, 2),
     );
   }
   const args = [

@@ -1,49 +1,54 @@
 /**
- * Gives each test process its own block of ports, so that a server finds its port free again after
- * a restart. A process holds its block by listening on the first port, which also keeps separate
- * runs apart. NODE_TEST_WORKER_ID cannot select the block, because files that run at the same time
- * can share an ID.
+ * Gives each test process its own blocks of ports, so that a server finds its port free again after
+ * a restart, and a closed port stays closed. A process holds a block by listening on its first port,
+ * which also keeps separate runs apart. NODE_TEST_WORKER_ID cannot select the block, because files
+ * that run at the same time can share an ID.
+ *
+ * A node of Redis Cluster also listens on its port plus 10,000, for the cluster bus. That second
+ * port comes with every port: the blocks span only 10,000 ports, and nothing else uses the next
+ * 10,000, which still lie below the ephemeral ports of Linux.
  */
 import { once } from 'node:events';
 import type { Server } from 'node:net';
 import { createServer } from 'node:net';
 
-/** The blocks lie below the ephemeral ports of Linux, which start at 32,768. */
-const FIRST_PORT = 15_000;
-const BLOCKS = 68;
+const BLOCKS = 40;
 const BLOCK_SIZE = 250;
+const BUS_OFFSET = 10_000;
 
-let block: Promise<number> | undefined;
-let portsTried = 0;
+export const FIRST_PORT = 12_000;
+export const LAST_PORT = FIRST_PORT + BLOCKS * BLOCK_SIZE - 1;
 
-/** Returns a free TCP port of 127.0.0.1 that no other test file uses. */
+const ports = unusedPorts();
+
+/** Returns a free port of 127.0.0.1, which no other call and no other test process gets. */
 export async function freePort(): Promise<number> {
-  block ??= claimBlock();
-  const heldPort = await block;
-
-  for (let attempt = 1; attempt < BLOCK_SIZE; attempt++) {
-    const port = heldPort + 1 + (portsTried++ % (BLOCK_SIZE - 1));
-    const probe = await listenIfFree(port);
-    if (probe === undefined) continue;
-
-    await once(probe.close(), 'close');
-    return port;
-  }
-  throw new Error(`all ${BLOCK_SIZE} ports from ${heldPort} are in use`);
+  const { done, value } = await ports.next();
+  if (done) throw new Error(`all ports from ${FIRST_PORT} to ${LAST_PORT} are taken`);
+  return value;
 }
 
-/** Returns the first port of a block, which this process holds until it ends. */
-async function claimBlock(): Promise<number> {
+/** Claims one block after the other, and holds each until the process ends. */
+async function* unusedPorts(): AsyncGenerator<number, void> {
   for (let attempt = 0; attempt < BLOCKS; attempt++) {
     // The process ID spreads the claims: the ports of a file that has just ended may be busy.
-    const port = FIRST_PORT + ((process.pid + attempt) % BLOCKS) * BLOCK_SIZE;
-    const holder = await listenIfFree(port);
+    const heldPort = FIRST_PORT + ((process.pid + attempt) % BLOCKS) * BLOCK_SIZE;
+    const holder = await listenIfFree(heldPort);
     if (holder === undefined) continue;
 
     holder.unref();
-    return port;
+    for (let port = heldPort + 1; port < heldPort + BLOCK_SIZE; port++) {
+      if ((await isFree(port)) && (await isFree(port + BUS_OFFSET))) yield port;
+    }
   }
-  throw new Error(`other processes hold all ${BLOCKS} blocks of ports from ${FIRST_PORT}`);
+}
+
+async function isFree(port: number): Promise<boolean> {
+  const probe = await listenIfFree(port);
+  if (probe === undefined) return false;
+
+  await once(probe.close(), 'close');
+  return true;
 }
 
 async function listenIfFree(port: number): Promise<Server | undefined> {

@@ -2,10 +2,9 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
-import { freePort } from '../machine/free-port.ts';
 import { eventually } from '../time/eventually.ts';
 import type { Redis } from './redis.ts';
-import { addSlots, REDIS_SERVER, startRedis } from './redis.ts';
+import { addSlots, startRedis } from './redis.ts';
 
 export interface RedisClusterOptions {
   /** Default 3. */
@@ -45,14 +44,8 @@ export interface RedisCluster extends AsyncDisposable {
 }
 
 const SLOTS = 16_384;
-const MAX_ATTEMPTS = 10;
 /** Each poll of a node starts a redis-cli, which costs much CPU time in a large process. */
 const POLL_MS = 200;
-
-interface StartedNode {
-  readonly redis: Redis;
-  readonly busPort: number;
-}
 
 /**
  * Starts a cluster, by default of three primaries with a replica each. If a shard fails, the others
@@ -65,16 +58,13 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
   const replicas = options.replicas ?? 1;
   const count = primaries * (1 + replicas) + (options.empty ?? 0);
   const results = await Promise.allSettled(Array.from({ length: count }, () => startNode(options)));
-  const started = results.flatMap((result) =>
-    result.status === 'fulfilled' ? [result.value] : [],
-  );
-  const nodes = started.map(({ redis }) => redis);
+  const nodes = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
   const stop = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.stop()));
   };
   try {
     for (const result of results) if (result.status === 'rejected') throw result.reason;
-    await joinNodes(started, primaries, signal);
+    await joinNodes(nodes, primaries, signal);
     if (replicas > 0) await replicate(nodes, primaries, primaries * (1 + replicas), signal);
     await untilHealthy(nodes, signal);
     return clusterOf(nodes, stop);
@@ -84,42 +74,29 @@ export async function startRedisCluster(options: RedisClusterOptions = {}): Prom
   }
 }
 
-/** Redis 6.2 has no option for the port of the cluster bus. */
-const BUS_PORT_OFFSET = 10_000;
-
-async function startNode(options: RedisClusterOptions): Promise<StartedNode> {
-  for (let attempt = 1; ; attempt++) {
-    const port = await freePort();
-    const hasFixedBus = REDIS_SERVER === 'redis-6.2';
-    const busPort = hasFixedBus ? port + BUS_PORT_OFFSET : await freePort();
-    const bus = hasFixedBus ? [] : ['--cluster-port', String(busPort)];
-    const cluster = ['--cluster-enabled', 'yes', ...bus];
-    const nodeTimeoutMs = options.nodeTimeoutMs ?? (options.replicas === 0 ? 15_000 : 1_500);
-    const timeout = ['--cluster-node-timeout', String(nodeTimeoutMs)];
-    const quickFailover = [
-      '--cluster-replica-validity-factor',
-      '0',
-      '--repl-diskless-sync-delay',
-      '0',
-    ];
-    const coverage = ['--cluster-require-full-coverage', 'no'];
-    try {
-      const args = [...cluster, ...timeout, ...quickFailover, ...coverage, ...(options.args ?? [])];
-      return { redis: await startRedis({ port, args }), busPort };
-    } catch (error) {
-      if (attempt === MAX_ATTEMPTS) throw error;
-    }
-  }
+function startNode(options: RedisClusterOptions): Promise<Redis> {
+  const cluster = ['--cluster-enabled', 'yes'];
+  const nodeTimeoutMs = options.nodeTimeoutMs ?? (options.replicas === 0 ? 15_000 : 1_500);
+  const timeout = ['--cluster-node-timeout', String(nodeTimeoutMs)];
+  const quickFailover = [
+    '--cluster-replica-validity-factor',
+    '0',
+    '--repl-diskless-sync-delay',
+    '0',
+  ];
+  const coverage = ['--cluster-require-full-coverage', 'no'];
+  const args = [...cluster, ...timeout, ...quickFailover, ...coverage, ...(options.args ?? [])];
+  return startRedis({ args });
 }
 
 /** Assigns the slots to the primaries and joins all nodes to one cluster. */
 async function joinNodes(
-  started: readonly StartedNode[],
+  nodes: readonly Redis[],
   primaries: number,
   signal?: AbortSignal,
 ): Promise<void> {
   await Promise.all(
-    started.map(async ({ redis }, i) => {
+    nodes.map(async (redis, i) => {
       await redis.cli('CLUSTER', 'SET-CONFIG-EPOCH', String(i + 1));
       if (i >= primaries) return;
       const from = Math.ceil((i * SLOTS) / primaries);
@@ -129,20 +106,20 @@ async function joinNodes(
   );
   // Each pair, because nodes that hear of each other from a third one take seconds to connect.
   await Promise.all(
-    started.map(async (node, i) => {
-      for (const { redis, busPort } of started.slice(i + 1)) {
-        await node.redis.cli('CLUSTER', 'MEET', '127.0.0.1', String(redis.port), String(busPort));
+    nodes.map(async (node, i) => {
+      for (const { port } of nodes.slice(i + 1)) {
+        await node.cli('CLUSTER', 'MEET', '127.0.0.1', String(port));
       }
     }),
   );
   await Promise.all(
-    started.map(({ redis }) =>
+    nodes.map((redis) =>
       eventually(
         'all nodes have joined',
         async () => {
           const lines = await nodeLines(redis);
           return (
-            lines.length === started.length &&
+            lines.length === nodes.length &&
             lines.every((line) => !line.flags.includes('handshake'))
           );
         },
@@ -300,7 +277,7 @@ async function nodeLines(node: Redis): Promise<readonly NodeLine[]> {
 
 /** Starts a cluster whose only node serves all slots, and waits until it does. */
 export async function startClusterNode(): Promise<Redis> {
-  const { redis: node } = await startNode({ args: ['--cluster-announce-ip', '127.0.0.1'] });
+  const node = await startNode({ args: ['--cluster-announce-ip', '127.0.0.1'] });
   await addSlots(node, 0, SLOTS - 1);
   await eventually('the cluster is whole', async () =>
     (await node.cli('CLUSTER', 'INFO')).includes('cluster_state:ok'),
