@@ -273,16 +273,22 @@ describe('a gRPC stream', { concurrency: true }, () => {
   });
 });
 
-/** Calls the service until the returned function is called, which rejects if a call has failed. */
-function keepCalling(client: EchoClient): () => Promise<void> {
+/**
+ * Calls the service during `steps`, and then rejects if a call has failed. An earlier rejection would
+ * end the test while its steps still wait and start servers, which nobody would stop.
+ */
+async function callDuring(client: EchoClient, steps: () => Promise<void>): Promise<void> {
   let isOver = false;
   const callers = Array.from({ length: 8 }, async () => {
     while (!isOver) assert.equal(await client.unary('hello'), 'hello');
   });
-  return async () => {
+  const stepping = steps().finally(() => {
     isOver = true;
-    await Promise.all(callers);
-  };
+  });
+
+  for (const result of await Promise.allSettled([...callers, stepping])) {
+    if (result.status === 'rejected') throw result.reason;
+  }
 }
 
 const service: EchoService = {
@@ -299,14 +305,14 @@ test('no gRPC call fails while servers restart one after the other', async (t) =
   });
   const client = new EchoClient(gateway.port);
   t.after(() => client.close());
-  const stop = keepCalling(client);
-  for (const [i, { server, port }] of servers.entries()) {
-    const served = gateway.events.length;
-    await until(() => gateway.events.length > served + 20, 'some calls');
-    await promisify(server.tryShutdown.bind(server))();
-    servers[i] = await startGrpcServer(service, port);
-  }
-  await stop();
+  await callDuring(client, async () => {
+    for (const [i, { server, port }] of servers.entries()) {
+      const served = gateway.events.length;
+      await until(() => gateway.events.length > served + 20, 'some calls');
+      await promisify(server.tryShutdown.bind(server))();
+      servers[i] = await startGrpcServer(service, port);
+    }
+  });
 });
 
 test('no gRPC call fails while one of two instances shuts down', async (t) => {
@@ -322,10 +328,10 @@ test('no gRPC call fails while one of two instances shuts down', async (t) => {
   const second = await startGateway(t, options);
   const client = new EchoClient(first.port, second.port);
   t.after(() => client.close());
-  const stop = keepCalling(client);
-  await until(() => first.events.length > 20, 'some calls');
-  assert.equal(await first.gateway.drain(10_000), true);
-  const served = second.events.length;
-  await until(() => second.events.length > served + 20, 'more calls');
-  await stop();
+  await callDuring(client, async () => {
+    await until(() => first.events.length > 20, 'some calls');
+    assert.equal(await first.gateway.drain(10_000), true);
+    const served = second.events.length;
+    await until(() => second.events.length > served + 20, 'more calls');
+  });
 });
