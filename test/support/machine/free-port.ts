@@ -1,8 +1,8 @@
 /**
  * Gives each test process its own blocks of ports, so that a server finds its port free again after
- * a restart, and a closed port stays closed. A process holds a block by listening on its first port,
- * which also keeps separate runs apart. NODE_TEST_WORKER_ID cannot select the block, because files
- * that run at the same time can share an ID.
+ * a restart, and a closed port stays closed. A process holds a block by listening on its first
+ * port, which also keeps separate runs apart. NODE_TEST_WORKER_ID cannot select the block, because
+ * files that run at the same time can share an ID.
  *
  * A node of Redis Cluster also listens on its port plus 10,000, for the cluster bus. That second
  * port comes with every port: the blocks span only 10,000 ports, and nothing else uses the next

@@ -73,7 +73,7 @@ export function linesOf(text: string): string[] {
   return text.split('\n').filter((line) => line.trim() !== '');
 }
 
-/** Names a generated file after its group. The process may have died before it reported the name. */
+/** Names a generated file after its group. A process can crash before it reports the name. */
 function nameOf(path: string): string {
   if (!path.startsWith(GROUPS)) return path;
 

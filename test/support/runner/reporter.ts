@@ -1,6 +1,6 @@
 /**
  * The output of the test scripts: Node's reporter `spec`, followed by the reasons for skips, and
- * by the last output of each process that has died.
+ * by the last output of each process that has crashed or leaked.
  *
  * `npm test` gets a line for each finished folder instead of the tests that pass or are skipped.
  * Node's reporter `dot` has no summary, and hides what a file prints, such as why it has crashed.
