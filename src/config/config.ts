@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { LimitNumbers } from '../algorithms/roles/configuring.ts';
 import type { AddressFilePaths } from '../core/network/address-files.ts';
-import type { Priority } from '../core/vocabulary/limit-types.ts';
+import type { Priority } from '../core/vocabulary/limit-options.ts';
 import type { Rate } from '../core/vocabulary/rates.ts';
 import { withCalendar } from '../core/vocabulary/rates.ts';
 import type { SharingName } from '../core/vocabulary/sharings.ts';

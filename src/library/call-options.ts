@@ -2,8 +2,8 @@
 import { MAX_WAIT_MS } from '../config/schema/limits.ts';
 import { didYouMean } from '../core/text/suggest.ts';
 import { formatDuration, parseDuration } from '../core/units.ts';
-import type { Priority } from '../core/vocabulary/limit-types.ts';
-import { PRIORITIES } from '../core/vocabulary/limit-types.ts';
+import type { Priority } from '../core/vocabulary/limit-options.ts';
+import { PRIORITIES } from '../core/vocabulary/limit-options.ts';
 import type { KeyCost } from '../limiter/demands/demands.ts';
 import { MAX_COST } from '../limiter/demands/request-cost.ts';
 import type { CallWaiting } from '../limiter/key-limits.ts';

@@ -28,9 +28,9 @@ import { dataPortOf } from '../sharing/data-status.ts';
 import type { InstanceSharingOptions } from '../sharing/instance-sharing.ts';
 import { InstanceSharing, loadSharingModules } from '../sharing/instance-sharing.ts';
 import type { Strategy } from '../sharing/strategy.ts';
-import { usageUnitOf } from './compiling/usage-periods.ts';
 import type { CompiledLimits, Limiter } from './limiter.ts';
 import { createLimiter } from './limiter.ts';
+import { usageUnitOf } from './plans/usage-periods.ts';
 import type { WaitingRoom } from './waiting/waiting-room.ts';
 
 type OverviewExtras = Pick<TopSummary, 'crowd' | 'traffic'>;

@@ -7,7 +7,7 @@
  */
 import type { ErrorLog } from '../core/logger.ts';
 import type { Caller } from '../customers/callers.ts';
-import type { Outcome } from '../limiter/deciding/limit-set.ts';
+import type { Outcome } from '../limiter/limit-set.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 
 /** The only reference from a promise of the limiter to the steps that follow it. */

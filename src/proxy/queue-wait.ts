@@ -10,7 +10,7 @@ import type { Duplex } from 'node:stream';
 import type { ServerConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { COLLECT_BYTES } from '../http/http-message.ts';
-import type { LimitSet, Waiting } from '../limiter/deciding/limit-set.ts';
+import type { LimitSet, Waiting } from '../limiter/limit-set.ts';
 import type { ConnectionMemory } from '../overload/connection-memory.ts';
 import { MAX_READ_BYTES } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';

@@ -19,7 +19,7 @@ import type { Ordered } from '../core/text/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../core/text/pattern-index.ts';
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../core/text/patterns.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
-import type { LimitSet } from '../limiter/deciding/limit-set.ts';
+import type { LimitSet } from '../limiter/limit-set.ts';
 import type { DotReadings, NormalPath } from '../request/normalize-path.ts';
 import { normalizePath, normalizeReading } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';

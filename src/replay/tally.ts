@@ -5,7 +5,7 @@
  */
 import type { Config } from '../config/config.ts';
 import { withAlternatives } from '../config/config.ts';
-import type { Mode } from '../core/vocabulary/limit-types.ts';
+import type { Mode } from '../core/vocabulary/limit-options.ts';
 import { SpaceSaving } from '../diagnosis/counting/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 

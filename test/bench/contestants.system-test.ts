@@ -13,7 +13,7 @@ import { startTraefik } from '../../tools/bench/contestants/traefik.ts';
 import { statusOf } from '../../tools/bench/process.ts';
 import { API_REQUEST, BROWSER_REQUEST, formatTemplate } from '../../tools/bench/request-shapes.ts';
 import { Connection } from '../support/clients/http.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { ServerName } from '../support/servers/servers.ts';
 import { requireServer } from '../support/servers/servers.ts';

@@ -11,10 +11,10 @@ import { fileURLToPath } from 'node:url';
 import { WebSocket } from 'ws';
 import { startDemoUpstream } from '../../src/cli/demo-upstream.ts';
 import { request } from '../support/clients/http.ts';
+import type { Certificates } from '../support/inputs/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
-import type { Certificates } from '../support/servers/certificates.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];

@@ -6,8 +6,8 @@ import { after, before, describe, it, test } from 'node:test';
 import type { RedisConfig } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import type { Certificates } from '../support/servers/certificates.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import type { Certificates } from '../support/inputs/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import { SMALL } from './fixtures.ts';
 
 function load(redis: object, file = 'f.yaml') {

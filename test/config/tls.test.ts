@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { LoadResult } from '../../src/config/load-config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import type { Certificates } from '../support/servers/certificates.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import type { Certificates } from '../support/inputs/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 
 describe('the certificates for clients', () => {
   let files: Certificates;

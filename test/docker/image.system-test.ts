@@ -24,7 +24,7 @@ import { fileURLToPath } from 'node:url';
 import { request, startUpstream } from '../support/clients/http.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import { copyLibraries } from '../support/servers/libraries.ts';
+import { copyLibraries } from '../support/machine/libraries.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import type { RateLimitService } from '../support/servers/rate-limit-service.ts';
 import { SLUICE, startRateLimitService } from '../support/servers/rate-limit-service.ts';
 import { startRedis } from '../support/servers/redis.ts';

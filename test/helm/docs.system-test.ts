@@ -9,8 +9,8 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { allPages } from '../docs/markdown.ts';
 import { completed } from '../docs/partial-config.ts';
-import type { Certificates } from '../support/servers/certificates.ts';
-import { createCertificates, withFiles } from '../support/servers/certificates.ts';
+import type { Certificates } from '../support/inputs/certificates.ts';
+import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
 import { ciFiles, configOf, helm, render } from './chart.ts';
 
 const ENV = {

@@ -15,7 +15,7 @@ import { ClientRequest, RequestHead } from '../../src/http/http-message.ts';
 import { Http1Response } from '../../src/http/http1/http1-response.ts';
 import { SHARED_READ_BUFFER } from '../../src/http/read-buffer.ts';
 import { startGateway, startUpstream, until } from '../proxy/helpers.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 
 const MIB = 1_048_576;
 /** More than the socket buffers of the operating system. */

@@ -9,8 +9,8 @@ import { systemClock } from '../../src/core/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
 import { echo, startUpstream } from '../proxy/helpers.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const CONNECT_TIMEOUT_MS = 20;

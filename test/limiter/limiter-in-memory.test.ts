@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../src/config/config.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
-import type { LimitSet } from '../../src/limiter/deciding/limit-set.ts';
+import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { bench, concurrency, facts, field, limit } from './setup.ts';
 

@@ -4,7 +4,7 @@ import { runAtOnce } from '../../src/core/steps.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { Telemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
-import type { LimitSet } from '../../src/limiter/deciding/limit-set.ts';
+import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import { readFields } from '../../src/request/body/request-fields.ts';

@@ -16,9 +16,9 @@ import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-queue.ts';
 import type { GatewayOptions } from '../proxy/helpers.ts';
 import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
+import type { Certificates } from '../support/inputs/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
-import type { Certificates } from '../support/servers/certificates.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
 
 describe('HandshakeQueue', () => {
   function createQueue(clock: Clock): HandshakeQueue {

@@ -35,7 +35,7 @@ import {
   RawHttp2Client,
 } from '../http/http2/raw-client.ts';
 import { limitSet, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 

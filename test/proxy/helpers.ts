@@ -18,9 +18,9 @@ import type { RequestEvent, Telemetry } from '../../src/core/vocabulary/telemetr
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
 import { LimitComposition } from '../../src/limiter/compiling/limit-composition.ts';
-import type { LimitSet } from '../../src/limiter/deciding/limit-set.ts';
 import type { RequestDecision, Stopped } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
+import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import type { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import type { Route } from '../../src/proxy/router.ts';

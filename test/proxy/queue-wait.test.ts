@@ -4,9 +4,9 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
-import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/deciding/limit-set.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
+import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { isWhole, noLimits, RawClient, startGateway, startUpstream, until } from './helpers.ts';
 

@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
-import type { CounterReset } from '../../src/core/vocabulary/limit-types.ts';
+import type { CounterReset } from '../../src/core/vocabulary/counter-name.ts';
 import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';

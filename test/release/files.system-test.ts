@@ -22,7 +22,7 @@ import { parse } from 'yaml';
 import { parsePage } from '../docs/markdown.ts';
 import { request } from '../support/clients/http.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
-import { copyLibraries } from '../support/servers/libraries.ts';
+import { copyLibraries } from '../support/machine/libraries.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
 

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { connect } from 'node:tls';
 import { TICKET_KEY_ROTATION_MS } from '../../src/http/tls/ticket-keys.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
-import { createCertificates } from '../support/servers/certificates.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const files = await createCertificates();

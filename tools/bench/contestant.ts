@@ -1,5 +1,5 @@
 /** The interface of a proxy under test. */
-import type { KeyPair } from '../../test/support/servers/certificates.ts';
+import type { KeyPair } from '../../test/support/inputs/certificates.ts';
 
 /** What the proxy must do, and with which servers. */
 export interface Setting {

@@ -1,7 +1,7 @@
 /** Measures proxies under load. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { KeyPair } from '../../test/support/servers/certificates.ts';
+import type { KeyPair } from '../../test/support/inputs/certificates.ts';
 import type { Redis } from '../../test/support/servers/redis.ts';
 import type { StartProxy, Upstream } from './contestant.ts';
 import { assertNegotiated } from './negotiation.ts';

@@ -9,7 +9,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Command } from 'commander';
-import { createCertificates } from '../../test/support/servers/certificates.ts';
+import { createCertificates } from '../../test/support/inputs/certificates.ts';
 import { startRedis } from '../../test/support/servers/redis.ts';
 import { findServer } from '../../test/support/servers/servers.ts';
 import { wholeNumberFrom } from '../whole-number.ts';

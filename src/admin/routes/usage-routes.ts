@@ -18,7 +18,7 @@ import type { KeyUsage } from '../../customers/usage/usage-counts.ts';
 import { NO_MODEL, NO_USAGE } from '../../customers/usage/usage-counts.ts';
 import type { UsageGrouping } from '../../customers/usage/usage-tables.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
-import { totalName, usageUnitOf } from '../../limiter/compiling/usage-periods.ts';
+import { totalName, usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { csvLine } from '../csv.ts';

@@ -1,5 +1,5 @@
 /** The events that all parts of Sluice report for metrics, logs and traces. */
-import type { FailurePolicy, Mode } from './limit-types.ts';
+import type { FailurePolicy, Mode } from './limit-options.ts';
 import type { LeaderSharingName, ReplicatedSharing, SharingName } from './sharings.ts';
 
 /** Why a charge in a store may be wrong. docs/concepts/guarantees.md explains each reason. */

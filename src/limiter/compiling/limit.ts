@@ -1,7 +1,7 @@
 /** Compiles the configuration of a limit into the form that decisions use. */
 import type { CostConfig, KeySource, LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
-import type { FailurePolicy, Priority, Unmetered } from '../../core/vocabulary/limit-types.ts';
+import type { FailurePolicy, Priority, Unmetered } from '../../core/vocabulary/limit-options.ts';
 import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import { SHARINGS } from '../../core/vocabulary/sharings.ts';
 import type { CredentialNames } from '../../http/credential-names.ts';

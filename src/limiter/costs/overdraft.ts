@@ -5,7 +5,7 @@
  * LLM call therefore reserves at least a fixed part of the output that it allows. This needs no
  * state, so it holds over all instances. It does not bound the last call, which need not fit.
  */
-import type { PlannedRate } from '../plans/plan.ts';
+import type { PlannedRate } from '../compiling/plan.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 
 /**

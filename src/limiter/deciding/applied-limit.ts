@@ -1,10 +1,10 @@
 /** A demand during its evaluation: one check for each rate, and what the decisions on them mean. */
-import type { FailurePolicy } from '../../core/vocabulary/limit-types.ts';
+import type { FailurePolicy } from '../../core/vocabulary/limit-options.ts';
 import type { Check, Decision, KeyBreadth, Strategy } from '../../sharing/strategy.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Ban } from '../bans/ban.ts';
+import type { PlannedRate } from '../compiling/plan.ts';
 import type { Demand } from '../demands/demands.ts';
-import type { PlannedRate } from '../plans/plan.ts';
 
 /** The retry time if units can return at any moment, because requests in flight hold them. */
 const RETRY_SOON_MS = 1_000;

@@ -1,6 +1,6 @@
-/** The answers that entry points get from the limits of a route (`limit-set.ts`). */
+/** The answers that entry points get from the limits of a route (`../limit-set.ts`). */
 
-import type { FailurePolicy, Mode, Priority } from '../../core/vocabulary/limit-types.ts';
+import type { FailurePolicy, Mode, Priority } from '../../core/vocabulary/limit-options.ts';
 import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import type { BilledUnits, DeniedKey } from '../../core/vocabulary/telemetry.ts';
 import type { Sender } from '../../diagnosis/leading-clients/upstream-work.ts';

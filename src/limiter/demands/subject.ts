@@ -5,8 +5,8 @@ import { escapeValue } from '../../request/keys/key-text.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { isSharedSource } from '../compiling/client-rank.ts';
 import type { Limit } from '../compiling/limit.ts';
+import type { Plan, PlannedRate } from '../compiling/plan.ts';
 import type { GivenSender } from '../deciding/request-decision.ts';
-import type { Plan, PlannedRate } from '../plans/plan.ts';
 
 /** A request together with what is known about its sender. */
 export interface Subject extends GivenSender {

@@ -4,6 +4,7 @@ import { readableName } from '../../request/keys/key-names.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { applicableBan } from '../bans/ban-check.ts';
 import type { Limit } from '../compiling/limit.ts';
+import type { Plan, PlannedRate, PlanOrigin } from '../compiling/plan.ts';
 import type { Deny } from '../deciding/deny.ts';
 import { refusalKindOf } from '../deciding/deny.ts';
 import type { LimitExplanation } from '../deciding/request-decision.ts';
@@ -13,7 +14,6 @@ import { isPreflight } from '../demands/preflight.ts';
 import { readCost, sourceOf } from '../demands/request-cost.ts';
 import type { Subject } from '../demands/subject.ts';
 import { findPlan, preflightRatesOf } from '../demands/subject.ts';
-import type { Plan, PlannedRate, PlanOrigin } from '../plans/plan.ts';
 import { MAX_GAP_MS } from '../waiting/pacing.ts';
 import type { WaitingRoom } from '../waiting/waiting-room.ts';
 

@@ -11,7 +11,7 @@ import type { Check, CounterView } from '../../sharing/strategy.ts';
 import type { Ban } from '../bans/ban.ts';
 import { banCheckOf } from '../bans/ban-check.ts';
 import type { Limit } from '../compiling/limit.ts';
-import type { Plan, PlannedRate } from '../plans/plan.ts';
+import type { Plan, PlannedRate } from '../compiling/plan.ts';
 import type { PlanOrOverride } from '../plans/plan-selector.ts';
 
 /** Matches `ip=` in the text of a key. The `=` is encoded if the part needs no tag. */

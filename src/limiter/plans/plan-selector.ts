@@ -22,11 +22,11 @@ import { HASHED, hasHash, hashLong } from '../../request/keys/key-hash.ts';
 import { claimsFor, readerOf } from '../../request/keys/key-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
-import { usageUnitOf } from '../compiling/usage-periods.ts';
+import type { Plan, PlanAt, PlannedRate } from '../compiling/plan.ts';
+import { compilePlan } from '../compiling/plan.ts';
 import type { OverrideLookup } from './overrides.ts';
 import { overrideLookup } from './overrides.ts';
-import type { Plan, PlanAt, PlannedRate } from './plan.ts';
-import { compilePlan } from './plan.ts';
+import { usageUnitOf } from './usage-periods.ts';
 
 /** What the plans of all limits of a configuration share. */
 export interface PlanDeps {

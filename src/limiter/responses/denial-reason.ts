@@ -1,8 +1,8 @@
 /** Explains the denial of a limit to the operator, for the access log. */
 import type { DenialReason } from '../../core/vocabulary/telemetry.ts';
+import type { Plan } from '../compiling/plan.ts';
 import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
 import { isCounted } from '../deciding/applied-limit.ts';
-import type { Plan } from '../plans/plan.ts';
 
 /** What is known about a limit that has denied a request. */
 interface Denial extends Pick<AppliedLimit, 'rates' | 'isBanned' | 'isPaused'> {

@@ -1,13 +1,13 @@
 /** Describes an HTTP request to the waiting room. */
 
-import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { Priority } from '../../core/vocabulary/limit-options.ts';
 import type { DecisionTrace } from '../../core/vocabulary/telemetry.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import type { Limit } from '../compiling/limit.ts';
 import type { LimitComposition } from '../compiling/limit-composition.ts';
-import type { Waiting } from '../deciding/limit-set.ts';
 import type { RequestDemands } from '../demands/request-demands.ts';
 import type { Subject } from '../demands/subject.ts';
+import type { Waiting } from '../limit-set.ts';
 import type { PreparedDemands, WaitOptions } from './wait-options.ts';
 
 /** The limits of a route, as far as a waiting request needs them. */

@@ -3,10 +3,10 @@
  * cannot protect those: units that a batch has used return only when their window has passed.
  */
 import { highestOf } from '../../config/priorities.ts';
-import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { Priority } from '../../core/vocabulary/limit-options.ts';
 import { needsOf } from '../../sharing/strategy.ts';
+import type { PlannedRate } from '../compiling/plan.ts';
 import type { Demand } from '../demands/demands.ts';
-import type { PlannedRate } from '../plans/plan.ts';
 import { stepsBelow } from './flow.ts';
 
 /** Each step below the highest priority leaves this part of the permits or units free. */

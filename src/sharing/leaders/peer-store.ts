@@ -7,7 +7,7 @@ import type { StoreError } from '../../core/errors.ts';
 import { reasonOf, WireError } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import type { CounterReset } from '../../core/vocabulary/limit-types.ts';
+import type { CounterReset } from '../../core/vocabulary/counter-name.ts';
 import {
   RedirectedError,
   RedirectedNotExecutedError,

@@ -1,7 +1,7 @@
 /** The spans of one sampled request, and their attributes. */
 
 import { cutIfLong } from '../../core/text/long-text.ts';
-import type { FailurePolicy } from '../../core/vocabulary/limit-types.ts';
+import type { FailurePolicy } from '../../core/vocabulary/limit-options.ts';
 import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import type {
   LimitDecision,

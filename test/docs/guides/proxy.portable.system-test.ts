@@ -9,11 +9,11 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
 import type { Reply } from '../../support/clients/http.ts';
 import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Certificates } from '../../support/inputs/certificates.ts';
+import { createCertificates, withFiles } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
-import type { Certificates } from '../../support/servers/certificates.ts';
-import { createCertificates, withFiles } from '../../support/servers/certificates.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { readPage, readRecipe } from '../markdown.ts';
 

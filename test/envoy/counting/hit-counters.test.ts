@@ -4,7 +4,7 @@ import type { Clock } from '../../../src/core/clock.ts';
 import { StoreError } from '../../../src/core/errors.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import type { FailurePolicy } from '../../../src/core/vocabulary/limit-types.ts';
+import type { FailurePolicy } from '../../../src/core/vocabulary/limit-options.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { ExactCounters } from '../../../src/envoy/counting/exact-counters.ts';
 import type { HitCounter, Hits } from '../../../src/envoy/counting/hit-counters.ts';

@@ -23,9 +23,9 @@ import {
 import { RawClient, startGateway, stoppedClock, until } from '../../proxy/helpers.ts';
 import { EchoClient } from '../../support/clients/grpc.ts';
 import { request } from '../../support/clients/http.ts';
+import type { KeyPair } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import { withoutLinux } from '../../support/machine/machine.ts';
-import type { KeyPair } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const PATH = '/test.Echo/Unary';

@@ -22,8 +22,8 @@ import type {
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { respondWith, SERVER, startRawUpstream, UPSTREAM, until } from '../../proxy/helpers.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -31,9 +31,9 @@ import {
   values,
 } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import { freePort } from '../../support/machine/free-port.ts';
-import type { Certificates, KeyPair } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
 let files: Certificates;

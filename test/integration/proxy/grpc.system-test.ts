@@ -4,9 +4,9 @@ import { createInterface } from 'node:readline';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { end, spawnOwned } from '../../support/machine/child.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
 /** A script that is both a gRPC server and its client. */

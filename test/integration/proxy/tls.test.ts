@@ -9,10 +9,10 @@ import { after, before, describe, it } from 'node:test';
 import { connect } from 'node:tls';
 import { startUpstream } from '../../support/clients/http.ts';
 import { destroySession } from '../../support/clients/node-http2.ts';
+import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
-import type { Certificates, KeyPair } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('certificates in files', () => {

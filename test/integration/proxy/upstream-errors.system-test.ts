@@ -12,10 +12,10 @@ import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
 import { request } from '../../support/clients/http.ts';
+import type { Certificates } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
-import type { Certificates } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Report {

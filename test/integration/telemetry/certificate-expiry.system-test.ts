@@ -4,10 +4,10 @@ import { X509Certificate } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import type { KeyPair } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
-import type { KeyPair } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

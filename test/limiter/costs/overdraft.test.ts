@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
-import type { LimitSet } from '../../../src/limiter/deciding/limit-set.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
+import type { LimitSet } from '../../../src/limiter/limit-set.ts';
 import { bench, limit, post } from '../setup.ts';
 
 const QUOTA = 50_000;

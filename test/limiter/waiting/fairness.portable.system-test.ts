@@ -6,7 +6,7 @@ import type { LimitConfig } from '../../../src/config/config.ts';
 import { sleep } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
-import type { Priority } from '../../../src/core/vocabulary/limit-types.ts';
+import type { Priority } from '../../../src/core/vocabulary/limit-options.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import type { CompiledLimits } from '../../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';

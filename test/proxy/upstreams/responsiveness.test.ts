@@ -4,8 +4,8 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { ratesBetween } from '../../../src/admin/rates.ts';
 import type { RequestEvent } from '../../../src/core/vocabulary/telemetry.ts';
-import type { DecideOptions, LimitSet } from '../../../src/limiter/deciding/limit-set.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import type { DecideOptions, LimitSet } from '../../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import {

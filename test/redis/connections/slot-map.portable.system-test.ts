@@ -16,8 +16,8 @@ import {
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { HAS_IPV6 } from '../../cluster/transport/networks.ts';
-import type { Certificates } from '../../support/servers/certificates.ts';
-import { createCertificates } from '../../support/servers/certificates.ts';
+import type { Certificates } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { REDIS_SERVER } from '../../support/servers/redis.ts';
 import type { RedisClusterOptions } from '../../support/servers/redis-cluster.ts';

@@ -6,7 +6,7 @@ import { systemClock } from '../../../src/core/clock.ts';
 import { hash, mix } from '../../../src/core/hash.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { systemRandom } from '../../../src/core/random.ts';
-import type { FailurePolicy } from '../../../src/core/vocabulary/limit-types.ts';
+import type { FailurePolicy } from '../../../src/core/vocabulary/limit-options.ts';
 import type { Telemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { CounterMemory } from '../../../src/sharing/counter-map.ts';

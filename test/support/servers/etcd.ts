@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import type { Certificates } from '../inputs/certificates.ts';
 import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
-import type { Certificates } from './certificates.ts';
 import { requireServer } from './servers.ts';
 
 export interface EtcdOptions {

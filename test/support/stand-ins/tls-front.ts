@@ -5,7 +5,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { createServer as createTlsServer } from 'node:tls';
-import type { KeyPair } from '../servers/certificates.ts';
+import type { KeyPair } from '../inputs/certificates.ts';
 
 /** The replies are those of the server, after the TLS handshake. */
 export type Step = 'accept' | 'handshake' | 'first reply' | 'second reply';

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { readMessage, writeMessage } from '../clients/protobuf.ts';
-import type { Certificates } from '../servers/certificates.ts';
+import type { Certificates } from '../inputs/certificates.ts';
 import type { Unit } from '../servers/rate-limit-service.ts';
 import { UNITS } from '../servers/rate-limit-service.ts';
 import { eventually } from '../time/eventually.ts';

@@ -13,11 +13,11 @@ import type { PlanShape } from '../../config/schema/shapes.ts';
 import type { Period } from '../../core/calendar.ts';
 import { periodAt } from '../../core/calendar.ts';
 import type { Clock } from '../../core/clock.ts';
-import type { Priority } from '../../core/vocabulary/limit-types.ts';
+import type { Priority } from '../../core/vocabulary/limit-options.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
-import { totalName, usageUnitOf } from '../compiling/usage-periods.ts';
 import { PREFLIGHT_SHARE_FACTOR, preflightPolicy } from '../demands/preflight.ts';
+import { totalName, usageUnitOf } from '../plans/usage-periods.ts';
 import type { PolicyItem } from '../responses/rate-limit-headers.ts';
 import { asMoneyItem, policyItem } from '../responses/rate-limit-headers.ts';
 

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { requireServer } from '../servers/servers.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
-import { requireServer } from './servers.ts';
 
 export interface Certificates {
   readonly dir: string;

@@ -1,14 +1,18 @@
 /** The interface between the limiter and the entry points that ask it about HTTP requests. */
-import type { RouteConfig } from '../../config/config.ts';
-import type { Priority } from '../../core/vocabulary/limit-types.ts';
-import type { DecisionTrace } from '../../core/vocabulary/telemetry.ts';
-import type { Caller } from '../../customers/callers.ts';
-import type { CredentialNames } from '../../http/credential-names.ts';
-import type { ProblemResponse } from '../../http/problems/problem-response.ts';
-import type { NeededBody } from '../../request/body/request-fields.ts';
-import type { LimitedRequest } from '../../request/limited-request.ts';
-import type { LimitComposition } from '../compiling/limit-composition.ts';
-import type { GivenSender, LimitExplanation, RequestDecision } from './request-decision.ts';
+import type { RouteConfig } from '../config/config.ts';
+import type { Priority } from '../core/vocabulary/limit-options.ts';
+import type { DecisionTrace } from '../core/vocabulary/telemetry.ts';
+import type { Caller } from '../customers/callers.ts';
+import type { CredentialNames } from '../http/credential-names.ts';
+import type { ProblemResponse } from '../http/problems/problem-response.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
+import type { LimitedRequest } from '../request/limited-request.ts';
+import type { LimitComposition } from './compiling/limit-composition.ts';
+import type {
+  GivenSender,
+  LimitExplanation,
+  RequestDecision,
+} from './deciding/request-decision.ts';
 
 /** The limits of one route. `route-limits.ts` implements them. */
 export interface LimitSet {

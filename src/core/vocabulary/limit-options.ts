@@ -1,4 +1,4 @@
-/** The basic types of limits, which the configuration and all layers above it share. */
+/** The values of options of a limit, such as `onFailure` and `mode`, which many layers share. */
 
 /** What applies to requests while the shared counters are unreachable. */
 export type FailurePolicy = 'allow' | 'deny' | 'local';
@@ -13,9 +13,3 @@ export type Priority = (typeof PRIORITIES)[number];
 /** The kinds of requests to LLM APIs whose tokens no response reports in a readable form. */
 export const UNMETERED = ['background', 'batches', 'binary-streams', 'websockets'] as const;
 export type Unmetered = (typeof UNMETERED)[number];
-
-/** Says that a counter was reset at a time of its store, in Unix milliseconds. */
-export interface CounterReset {
-  readonly counter: string;
-  readonly at: number;
-}
