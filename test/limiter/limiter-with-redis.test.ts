@@ -5,7 +5,6 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import { silentLogger } from '../../src/core/logger.ts';
-import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import type { SharingName } from '../../src/core/vocabulary/sharings.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
@@ -19,17 +18,11 @@ import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { ENDLESS_MS } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { ManualClock } from '../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 import { concurrency, facts, field, limit } from './setup.ts';
 
 const TIMEOUT_MS = 500;
-
-/** Time passes only on request, but turns end by themselves, because checks are sent then. */
-class ManualClock extends VirtualClock {
-  override endOfTurn(fn: () => void): void {
-    systemClock.endOfTurn(fn);
-  }
-}
 
 describe('with a real Redis', () => {
   let redis: Redis;

@@ -60,6 +60,8 @@ export interface TestGateway extends AsyncDisposable {
 export interface GatewayOptions {
   /** Of the strategy. By default, it is a real clock that stands still during the start. */
   readonly clock?: Clock;
+  /** The clock of the connection, which is real by default. */
+  readonly connectionClock?: Clock;
   /** Default 250, as in production. */
   readonly timeoutMs?: number;
   readonly access?: ServerAccess;
@@ -87,7 +89,8 @@ export async function gatewayOn(
     void logs.push(`${text} ${JSON.stringify(fields)}`);
   const logger: Logger = { debug: () => {}, info: log, warn: log, error: log };
   const fleet = { random: systemRandom, liveInstances: () => options.instances ?? 1 };
-  const common = { access, timeoutMs, clientName: 'test', clock: systemClock, logger, fleet };
+  const { connectionClock = systemClock } = options;
+  const common = { access, timeoutMs, clientName: 'test', clock: connectionClock, logger, fleet };
   const connection =
     'length' in where
       ? new RedisClusterConnection({ nodes: where, ...common })

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import {
@@ -14,6 +14,7 @@ import {
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { ManualClock } from '../../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const ONE = checkOf('one', forever(1_000));
@@ -84,26 +85,34 @@ describe('the connection to Redis', () => {
 
   it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
     await using redis = await startRedis();
+    const connectionClock = new ManualClock();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },
-      { timeoutMs: 50 },
+      { timeoutMs: 50, connectionClock },
     );
+    const pass = async (ms: number): Promise<void> => {
+      for (let passedMs = 0; passedMs < ms; passedMs += 100) {
+        connectionClock.advance(100);
+        await nextTurn();
+      }
+    };
     const idOf = async (): Promise<string | undefined> =>
       /^id=(\d+) .* name=test /m.exec(await redis.cli('CLIENT', 'LIST'))?.[1];
     const before = await idOf();
     assert.ok(before !== undefined);
     redis.freeze();
-    const started = performance.now();
     const isClosed = (): boolean => gateway.logs.some((line) => line.includes('connection failed'));
     assert.notEqual((await gateway.strategy.reserve([ONE])).failure, undefined);
     assert.equal(isClosed(), false, 'the decision does not wait for the connection to fail');
-    await eventually('the connection is closed', isClosed, { within: 15_000 });
-    assert.ok(performance.now() - started >= 5_000);
+    await pass(4_900);
+    assert.equal(isClosed(), false, 'a shorter silence is tolerated');
+    await pass(1_100);
+    await eventually('the connection is closed', isClosed);
     redis.thaw();
-    await eventually(
-      'it counts again',
-      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
-    );
+    await eventually('it counts again', async () => {
+      await pass(100);
+      return (await gateway.strategy.reserve([ONE])).failure === undefined;
+    });
     assert.notEqual(await idOf(), before);
   });
 });
