@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { seededRandom, systemRandom } from '../../../src/core/random.ts';
+import { seededRandom } from '../../../src/core/random.ts';
 import { request, startUpstream } from '../../support/clients/http.ts';
+import { chosenSeed } from '../../support/inputs/random-runs.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -104,12 +105,31 @@ class Fleet implements AsyncDisposable {
     );
   }
 
+  /** Resolves when the clients together have had at least this many requests allowed. */
+  async allows(clients: readonly string[], least: number): Promise<void> {
+    await eventually(`${least} requests are allowed`, () => {
+      assert.ok(this.total(clients) >= least, `only ${this.total(clients)} requests allowed`);
+      return true;
+    });
+  }
+
+  /** Deletes all data without an outage, and resolves when every instance has noticed the loss. */
+  async flush(): Promise<void> {
+    const losses = () => this.#metricOfEach(/^sluice_store_rollbacks_total/);
+    const before = await losses();
+    await this.redis.cli('FLUSHALL');
+    await eventually('every instance has noticed the loss', async () => {
+      return (await losses()).every((count, i) => count > (before[i] ?? 0));
+    });
+  }
+
+  #metricOfEach(series: RegExp): Promise<number[]> {
+    return Promise.all(this.#apps.map(({ adminUrl }) => metric(adminUrl, series)));
+  }
+
   /** Resolves when Redis decides again for every instance. */
   async recovered(): Promise<void> {
-    const roundTrips = (): Promise<number[]> =>
-      Promise.all(
-        this.#apps.map(({ adminUrl }) => metric(adminUrl, /^sluice_store_roundtrip_seconds_count/)),
-      );
+    const roundTrips = () => this.#metricOfEach(/^sluice_store_roundtrip_seconds_count/);
     const before = await roundTrips();
     await eventually('Redis decides again', async () => {
       // New clients, because denials are cached.
@@ -143,11 +163,11 @@ describe('three instances on a Redis that restarts without its data', { concurre
     await fleet.denies(clients);
     await fleet.redis.restart();
     await fleet.recovered();
-    // The instances notice the loss within a second.
+    await fleet.allows(clients, clients.length * LIMIT * 0.9);
+    // An instance that had missed the loss would allow too much in this time.
     await sleep(1_500);
     const total = fleet.total(clients);
     assert.ok(total <= clients.length * LIMIT * 1.05, `${total} requests allowed`);
-    assert.ok(total >= clients.length * LIMIT * 0.9, `only ${total} requests allowed`);
   });
 
   it('allow one client at most 10% more than its limit, even after three restarts', async () => {
@@ -159,9 +179,9 @@ describe('three instances on a Redis that restarts without its data', { concurre
       await fleet.recovered();
       await sleep(1_500);
     }
+    await fleet.allows(['client'], LIMIT * 0.9);
     const total = fleet.total(['client']);
     assert.ok(total <= LIMIT * 1.1, `${total} requests allowed`);
-    assert.ok(total >= LIMIT * 0.9, `only ${total} requests allowed`);
   });
 
   it('restore the quota of clients that change to another instance', async () => {
@@ -170,16 +190,14 @@ describe('three instances on a Redis that restarts without its data', { concurre
     for (const client of clients) for (let i = 0; i < LIMIT; i++) await fleet.send(client, 0);
     await fleet.redis.restart();
     await fleet.recovered();
-    // The instances notice a loss without an outage within a second.
-    await fleet.redis.cli('FLUSHALL');
-    await sleep(3_000);
+    await fleet.flush();
+    await fleet.recovered();
     for (const client of clients) for (let i = 0; i < 5; i++) await fleet.send(client, 1);
     assert.equal(fleet.total(clients), clients.length * LIMIT);
   });
 
   it('keep the limits through a random schedule of failures', async () => {
-    const seed = Number(process.env['SEED'] ?? systemRandom.below(1e9));
-    const random = seededRandom(seed);
+    const random = seededRandom(chosenSeed);
     await using fleet = await Fleet.start();
     const clients = Array.from({ length: 10 }, (_, i) => `client-${i}`);
     // The fewer requests, the more failures happen before the limits are reached.
@@ -213,7 +231,7 @@ describe('three instances on a Redis that restarts without its data', { concurre
     const most = Math.max(...clients.map((client) => fleet.total([client])));
     assert.ok(
       most <= LIMIT + excess,
-      `SEED=${seed} (${schedule.join(', ')}): ${most} requests allowed`,
+      `SLUICE_SEED=${chosenSeed} (${schedule.join(', ')}): ${most} requests allowed`,
     );
   });
 });
