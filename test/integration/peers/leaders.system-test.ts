@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { request, startUpstream } from '../../support/clients/http.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -121,8 +120,13 @@ describe('limits on which leaders decide', { concurrency: false, timeout: 180_00
     await leadTogether(fleet.instances);
     const keys = Array.from({ length: 12 }, (_, i) => `key-${i}`);
     for (const key of keys) assert.equal(await allowedOf(fleet.instances, key, 6), 6);
-    // The leader sends its changes every 100 ms.
-    await sleep(200);
+    // A leader sends all its changes together, so backups that have later keys are up to date.
+    const laterKeys = Array.from({ length: 20 }, (_, i) => `later-${i}`);
+    for (const key of laterKeys) await allowedOf(fleet.instances, key, 1);
+    await eventually('each counter is on its leader and on its backup', async () => {
+      const counters = await sumOf(fleet.instances, /^sluice_counters /);
+      return counters === 2 * (keys.length + laterKeys.length);
+    });
     const [crashed, ...others] = fleet.instances as [PeerInstance, ...PeerInstance[]];
     await crashed.gateway.kill9();
     await eventually('all keys have a leader', async () => {
