@@ -25,7 +25,7 @@ routes:
       - { limit: calm, otherwise: { upstream: challenge, limits: [challenged] } }
 limits:
   per-tenant: { key: param:tenant, rate: 100/5m }
-  per-client: { key: ip, rate: 300/5m, ban: { for: 10m, after: 50 } }
+  per-client: { key: ip, rate: 300/5m, ban: { for: 2h, after: 50 } }
   bots:
     match: { header:user-agent: ["*bot*", "python-*"] }
     except: { ip: [66.249.64.0/19] }
@@ -126,7 +126,8 @@ ${RULES}`;
     for (const turn of instances.keys()) {
       await eventually('the instance knows the ban', async () => {
         const seconds = Number((await send(turn, offender)).header('retry-after'));
-        return seconds > 500 && seconds <= 600;
+        // Only the ban lasts longer than the window of `calm`, whose quota is also used up.
+        return seconds > 7_000 && seconds <= 7_200;
       });
     }
     assert.equal((await send(0, { from: '203.0.113.8' })).status, 200);
