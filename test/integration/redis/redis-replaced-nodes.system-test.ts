@@ -36,6 +36,8 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
   await eventually(
     'it is the primary',
     async () => {
+      // The previous attempt may have succeeded late, and a primary refuses the command.
+      if (await isPrimary()) return true;
       await replica.cli('CLUSTER', 'FAILOVER');
       return eventually('it has taken over', isPrimary, { within: 2_000, every: 20 });
     },
