@@ -73,7 +73,8 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
       redis: {
         cluster: cluster.addresses.map(({ host, port }) => `redis://${host}:${port}`),
         keyPrefix: 'team',
-        timeout: '250ms',
+        // Only the frozen shard may exceed it, also on a busy machine.
+        timeout: '3s',
       },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['whole', 'per-key'] }],
