@@ -54,7 +54,7 @@ export async function startApp(config: object, clock: Clock = systemClock): Prom
   const { level } = loaded.config.log;
   const logs = createLogger({ level, destination: logFile, clock: new VirtualClock() });
   // A real process has one log, which it flushes at its exit. A test process can have dozens at
-  // once, and Node.js warns above ten listeners. Nobody reads these logs after the exit.
+  // once, and Node.js warns above ten listeners. No test reads these logs after the exit.
   process.off('exit', logs.flush);
   const app = await App.create({
     config: loaded.config,

@@ -22,8 +22,8 @@ export function unreachableNodes({ nodes }) {
 }
 
 /**
- * Whether what Redis has reported about the fleet is outdated. The circuit breaker alone does not
- * tell, because it opens only after several checks have failed, which can take long.
+ * Whether what Redis has reported about the fleet is outdated. The state of the circuit breaker is
+ * not enough, because it opens only after several checks have failed, which can take long.
  * @param {Store} store
  */
 export function isRedisDown(store) {
