@@ -9,7 +9,7 @@ import { requireServer } from '../../support/servers/servers.ts';
 
 const SERVERS = ['redis-6.2', 'valkey'] as const;
 const FILES = [
-  'redis-failures.test.ts',
+  'redis-failures.portable.system-test.ts',
   'redis-demoted.system-test.ts',
   'redis-frozen.serial-test.ts',
 ];
