@@ -1,6 +1,7 @@
 /** Says which instances each section covers, and lets the user choose between all and this one. */
 import { byId, setText } from './dom.js';
 import { count, plural } from './format.js';
+import { isRedisDown } from './shards.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -72,8 +73,10 @@ export function unresponsiveOf({ fleet, peersLeftOut }) {
  * @param {Snapshot} snapshot
  */
 export function fleetNoun({ store, peers }) {
-  const isFromPeers = store?.circuit !== 'closed' && peers.peers.length > 0;
-  return store?.hasWorkers && !isFromPeers ? 'worker' : 'instance';
+  if (store === undefined) return 'instance';
+
+  const isFromPeers = isRedisDown(store) && peers.peers.length > 0;
+  return store.hasWorkers && !isFromPeers ? 'worker' : 'instance';
 }
 
 /**
