@@ -149,9 +149,6 @@ class Fleet implements AsyncDisposable {
   }
 }
 
-// The log writer of each instance listens for the exit of the process.
-process.setMaxListeners(20);
-
 describe('three instances on a Redis that restarts without its data', { concurrency: true }, () => {
   it('allow twenty clients at most 5% more than their limit', async () => {
     await using fleet = await Fleet.start();
@@ -180,6 +177,7 @@ describe('three instances on a Redis that restarts without its data', { concurre
       await sleep(1_500);
     }
     await fleet.allows(['client'], LIMIT * 0.9);
+    await fleet.denies(['client']);
     const total = fleet.total(['client']);
     assert.ok(total <= LIMIT * 1.1, `${total} requests allowed`);
   });
