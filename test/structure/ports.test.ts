@@ -35,7 +35,19 @@ describe('the code in test/', () => {
   });
 
   it('computes no port from another port', () => {
-    assert.deepEqual(filesWith(/(\bport|Port(\(\)\))?) [+-] [\dA-Z]/), []);
+    assert.deepEqual(filesWith(/(\bport|Port(\(\)\))?) [+-] \w/), []);
+  });
+
+  it('gives no literal port of this machine to Sluice or Redis', () => {
+    const starters = new Set(filesWith(/\bstart(App|Gateway|Redis)\(/));
+    const withLiteral = [
+      ...filesWith(/(listen|admin)['":, ]+(127\.0\.0\.1|0\.0\.0\.0|localhost):\d{4}/),
+      ...filesWith(/'--port', '[1-9]|startRedis\(\{ port: [1-9]/),
+    ];
+    assert.deepEqual(
+      withLiteral.filter((path) => starters.has(path)),
+      [],
+    );
   });
 
   it('listens on no literal port', () => {
