@@ -99,6 +99,7 @@ describe('three processes on a Redis Cluster', () => {
       return (await shardsUp()) === INSTANCES * (shards - 1);
     });
 
+    // By default (`onFailure: local`), each instance allows a third of the limit on its own.
     assert.equal(await countAllowed(affected), LIMIT, 'each instance allows its share');
     assert.equal(await countAllowed(unaffected), LIMIT, 'the other shards stay exact');
   });
