@@ -275,7 +275,7 @@ describe('a gRPC stream', { concurrency: true }, () => {
 
 /**
  * Calls the service during `steps`, and then rejects if a call has failed. An earlier rejection
- * would end the test while its steps still wait and start servers, which nobody would stop.
+ * would end the test while its steps still wait and start servers, which would then keep running.
  */
 async function callDuring(client: EchoClient, steps: () => Promise<void>): Promise<void> {
   let isOver = false;

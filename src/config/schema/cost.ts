@@ -77,7 +77,7 @@ const llmPriceSettings = section(
   },
 );
 
-/** Declares a `cost` with the options and the description of its place. */
+/** Declares a `cost`. A limit and a route give it different defaults and descriptions. */
 export const costSettings = <U extends string = never>(options: Options<U>, description: string) =>
   section({ ...options, short: 'request' }, description, {
     request: value(

@@ -22,8 +22,8 @@ export function unreachableNodes({ nodes }) {
 }
 
 /**
- * Whether what Redis has reported about the fleet is outdated. The state of the circuit breaker is
- * not enough, because it opens only after several checks have failed, which can take long.
+ * Whether Redis is unreachable, so that its reports about the fleet are outdated. The circuit
+ * breaker alone would show this too late, because it opens only after several checks have failed.
  * @param {Store} store
  */
 export function isRedisDown(store) {
