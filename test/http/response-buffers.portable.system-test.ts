@@ -165,7 +165,11 @@ test('data in the shared read buffer is copied if the client reads it later', as
     heldWrites: new HeldWrites(systemClock),
     httpDate: () => '',
   };
-  const owner = { endsAfter: () => false, responseEnded: () => socket.end() };
+  const owner = {
+    endsAfter: () => false,
+    responseEnded: () => socket.end(),
+    cutOff: () => socket.destroy(),
+  };
   const response = new Http1Response(socket, request, context, false, owner);
   response.begin({
     status: 200,

@@ -17,6 +17,7 @@ import type { FloodLog } from '../http2/flood-log.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { rawErrorResponse } from '../problems/http-errors.ts';
 import type { ReadingLimits } from './arrival-timer.ts';
+import { resetConnection } from './reset-connection.ts';
 
 /** Memory of a TLS session, measured with OpenSSL 3.5. */
 const TLS_BYTES = 40_000;
@@ -43,12 +44,15 @@ export class ClientConnection {
   readonly expiresAt: number;
   /** Input waits unread, because the address has caused enough work for this turn. */
   awaitsTurn = false;
+  /** The TCP or Unix socket, which is the same as `socket` unless the connection uses TLS. */
+  readonly #transport: Socket;
   #isTrusted = false;
   #trustedIn: CidrSet | undefined = undefined;
   #abandonWait: (() => void) | undefined = undefined;
 
   constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>, expiresAt: number) {
     this.socket = socket;
+    this.#transport = socket;
     this.expiresAt = expiresAt;
     // A connection that is already closed has no address. Its requests end before they are counted.
     this.peer =
@@ -100,6 +104,11 @@ export class ClientConnection {
   /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
   evict(excess: number): void {
     this.protocol?.evict(excess);
+  }
+
+  /** Closes the connection immediately, with a TCP reset unless it is a Unix socket. */
+  reset(): void {
+    resetConnection(this.socket, this.#transport);
   }
 
   /**

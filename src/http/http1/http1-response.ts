@@ -35,6 +35,8 @@ export interface ResponseOwner {
   endsAfter(status: number): boolean;
   /** The whole response has been written to the socket, but not necessarily flushed. */
   responseEnded(response: Http1Response): void;
+  /** Closes the connection immediately, so that the client sees an incomplete response. */
+  cutOff(): void;
 }
 
 /**
@@ -52,6 +54,8 @@ export class Http1Response implements ClientResponse {
   awaitsContinue: boolean;
   started = false;
   ended = false;
+  /** The body ends when the connection is closed. Final once the header is written. */
+  isCloseDelimited = false;
   /** The header while it is held back, so that it can be sent with the start of the body. */
   #head: ResponseHead | undefined = undefined;
   /** The first chunk that is held back. Most bodies have no other chunk, and need no array. */
@@ -59,8 +63,6 @@ export class Http1Response implements ClientResponse {
   /** All chunks that are held back, including the first, if there are several. */
   #allChunks: Buffer[] | undefined = undefined;
   #isChunked = false;
-  /** The body ends when the connection is closed. */
-  #isCloseDelimited = false;
   /** Whether the socket has kept a chunk without a copy since the last {@link takesBuffer}. */
   #takesBuffer = false;
   #bufferBytes = 0;
@@ -150,10 +152,7 @@ export class Http1Response implements ClientResponse {
   destroy(): void {
     // A complete response is still delivered, even if its write is held.
     if (this.ended && this.#socket.writableCorked > 0) this.#socket.destroySoon();
-    // Closing the connection normally would mark a close-delimited body as complete, so reset it
-    // instead.
-    else if (this.#isCloseDelimited) this.#socket.resetAndDestroy();
-    else this.#socket.destroy();
+    else this.#owner.cutOff();
   }
 
   takesBuffer(): boolean {
@@ -235,12 +234,12 @@ export class Http1Response implements ClientResponse {
     if (length !== undefined) text += `Content-Length: ${length}\r\n`;
     else if (!this.#hasNoBody(head.status)) {
       this.#isChunked = mayChunk && version !== '1.0';
-      this.#isCloseDelimited = !this.#isChunked;
+      this.isCloseDelimited = !this.#isChunked;
       if (this.#isChunked && head.trailer !== undefined) text += `Trailer: ${head.trailer}\r\n`;
       if (this.#isChunked) text += 'Transfer-Encoding: chunked\r\n';
     }
 
-    if (!complete || this.#isCloseDelimited || (version === '1.0' && length === undefined))
+    if (!complete || this.isCloseDelimited || (version === '1.0' && length === undefined))
       this.shouldKeepAlive = false;
     if (!head.hasDate) text += `Date: ${this.#context.httpDate()}\r\n`;
     return text + this.#commitHeader(head.status);

@@ -99,11 +99,12 @@ export class Http1ServerConnection
     if (this.#input?.buffer === SHARED_READ_BUFFER.buffer) this.#input = ownCopy(this.#input);
   };
 
-  /** Handles the end of the client's input. A response in progress is still sent. */
+  /** Handles the end of the client's input. What has been written of a response is still sent. */
   readonly #finished = (): void => {
     if (this.client.awaitsTurn) this.#hasEndWaiting = true;
     else if (this.#request !== undefined) this.#socket.destroy();
     else if (this.#response === undefined) this.#socket.destroySoon();
+    else if (this.#response.isCloseDelimited && !this.#response.ended) this.cutOff();
     else this.#socket.end();
   };
 
@@ -130,7 +131,7 @@ export class Http1ServerConnection
     if (!quiet) this.#break(HTTP_ERRORS.memory);
     // Without a request, there is nothing to respond to. With unflushed data, an error response
     // would only use more memory.
-    if (quiet || this.#socket.writableLength > 0) this.#socket.destroy();
+    if (quiet || this.#socket.writableLength > 0) this.cutOff();
   }
 
   beginExchange(user: CarrierUser): void {
@@ -144,8 +145,13 @@ export class Http1ServerConnection
     if (!this.client.awaitsTurn) this.client.registration.end();
   }
 
+  /**
+   * Closes the connection immediately. A normal close would tell the client that a close-delimited
+   * body is complete, so such a connection is reset.
+   */
   cutOff(): void {
-    this.#socket.destroy();
+    if (this.#response?.isCloseDelimited) this.client.reset();
+    else this.#socket.destroy();
   }
 
   close(): void {
