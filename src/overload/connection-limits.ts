@@ -22,6 +22,8 @@ type ReachedLimit = 'client_limit' | 'total_limit';
 
 /** The minimum time between two warnings about the same limit. */
 const LOG_INTERVAL_MS = 10_000;
+/** The number of connections over a limit that may be open, so that they can get a 503. */
+export const MAX_OVER_LIMIT = 64;
 
 /** One open connection, as counted by `ConnectionLimits`. A new connection is idle. */
 export class OpenConnection {
@@ -30,20 +32,26 @@ export class OpenConnection {
   readonly client: string | undefined;
   readonly close: () => void;
   /**
-   * The limit was reached, and no connection was idle. The first request gets a 503, and the
-   * connection is closed.
+   * A limit was reached, and no connection was idle. The first request gets a 503, and the
+   * connection is closed. It never joins the list of idle connections.
    */
-  isOverLimit = false;
+  readonly isOverLimit: boolean;
   /** The neighbors in the list of idle connections, which is ordered by the start of idleness. */
   previous: OpenConnection | undefined = undefined;
   next: OpenConnection | undefined = undefined;
   idle = false;
   open = true;
 
-  constructor(limits: ConnectionLimits, client: string | undefined, close: () => void) {
+  constructor(
+    limits: ConnectionLimits,
+    client: string | undefined,
+    close: () => void,
+    isOverLimit: boolean,
+  ) {
     this.#limits = limits;
     this.client = client;
     this.close = close;
+    this.isOverLimit = isOverLimit;
   }
 
   /** Marks the connection as busy with a request, so that it is not closed to make room. */
@@ -53,7 +61,7 @@ export class OpenConnection {
 
   /** Marks the connection as idle, because its request is over. */
   end(): void {
-    if (!this.idle && this.open) this.#limits.markIdle(this);
+    if (!this.idle && this.open && !this.isOverLimit) this.#limits.markIdle(this);
   }
 
   /** Stops counting the connection, because it is closed. Further calls do nothing. */
@@ -69,6 +77,12 @@ export class OpenConnection {
  *
  * Refusing the new connection would not do, because the idle connections of an attacker look like
  * any others, and could fill the listener.
+ *
+ * If no connection is idle, the new one is over the limit, and stays open only to get a 503. Its
+ * client decides how long that takes: with HTTP/2, it can refuse to accept the response. If such
+ * connections counted toward the limits, one client could fill the listener with them. They
+ * therefore have {@link MAX_OVER_LIMIT} places of their own, in which a new connection replaces the
+ * oldest, whether that is idle or not.
  */
 export class ConnectionLimits {
   readonly #options: ConnectionLimitsOptions;
@@ -76,7 +90,10 @@ export class ConnectionLimits {
   /** Ends of the list of idle connections. */
   #longestIdle: OpenConnection | undefined = undefined;
   #latestIdle: OpenConnection | undefined = undefined;
+  /** The number of connections within the limits. */
   #size = 0;
+  /** The connections over a limit, oldest first. */
+  readonly #overLimit = new Set<OpenConnection>();
   readonly #loggedAt: Record<ReachedLimit, number> = {
     client_limit: Number.NEGATIVE_INFINITY,
     total_limit: Number.NEGATIVE_INFINITY,
@@ -92,14 +109,11 @@ export class ConnectionLimits {
    * @param client the address of the client. Without it, only the total limit applies
    */
   add(client: string | undefined, close: () => void): OpenConnection {
-    const { maxConnections, maxConnectionsPerClient } = this.#options;
-    const connection = new OpenConnection(this, client, close);
-    const clientCount = client === undefined ? 0 : (this.#countByClient.get(client) ?? 0);
-    if (clientCount >= maxConnectionsPerClient)
-      connection.isOverLimit = !this.#makeRoom('client_limit', client);
-    else if (this.#size >= maxConnections)
-      connection.isOverLimit = !this.#makeRoom('total_limit', undefined);
+    const limit = this.#reachedLimit(client);
+    if (limit !== undefined && !this.#makeRoom(limit, client))
+      return this.#addOverLimit(limit, client, close);
 
+    const connection = new OpenConnection(this, client, close, false);
     this.#size++;
     if (client !== undefined)
       this.#countByClient.set(client, (this.#countByClient.get(client) ?? 0) + 1);
@@ -132,6 +146,11 @@ export class ConnectionLimits {
   remove(connection: OpenConnection): void {
     if (!connection.open) return;
     connection.open = false;
+    if (connection.isOverLimit) {
+      this.#overLimit.delete(connection);
+      return;
+    }
+
     if (connection.idle) this.markBusy(connection);
     this.#size--;
     const { client } = connection;
@@ -143,21 +162,48 @@ export class ConnectionLimits {
     else this.#countByClient.set(client, count - 1);
   }
 
+  /** Returns the limit that an additional connection of `client` would exceed, if there is one. */
+  #reachedLimit(client: string | undefined): ReachedLimit | undefined {
+    const { maxConnections, maxConnectionsPerClient } = this.#options;
+    const clientCount = client === undefined ? 0 : (this.#countByClient.get(client) ?? 0);
+    if (clientCount >= maxConnectionsPerClient) return 'client_limit';
+    return this.#size >= maxConnections ? 'total_limit' : undefined;
+  }
+
   /**
-   * Closes the connection that has been idle the longest, among the connections of `client` if a
-   * client is given. Returns false if no such connection is idle.
+   * Closes the connection that has been idle the longest. At the limit of a client, that must be a
+   * connection of `newcomer`. Returns false if no such connection is idle.
    */
-  #makeRoom(limit: ReachedLimit, client: string | undefined): boolean {
+  #makeRoom(limit: ReachedLimit, newcomer: string | undefined): boolean {
+    const client = limit === 'client_limit' ? newcomer : undefined;
     let connection = this.#longestIdle;
     while (connection !== undefined && client !== undefined && connection.client !== client)
       connection = connection.next;
     this.#log(limit, client, connection !== undefined);
     if (connection === undefined) return false;
 
+    this.#close(connection, limit);
+    return true;
+  }
+
+  /** Adds a connection that exceeds `limit`, and closes the oldest such connection if necessary. */
+  #addOverLimit(
+    limit: ReachedLimit,
+    client: string | undefined,
+    close: () => void,
+  ): OpenConnection {
+    const [oldest] = this.#overLimit;
+    if (oldest !== undefined && this.#overLimit.size >= MAX_OVER_LIMIT) this.#close(oldest, limit);
+
+    const connection = new OpenConnection(this, client, close, true);
+    this.#overLimit.add(connection);
+    return connection;
+  }
+
+  #close(connection: OpenConnection, limit: ReachedLimit): void {
     connection.remove();
     connection.close();
     this.#options.closed(limit);
-    return true;
   }
 
   #log(limit: ReachedLimit, client: string | undefined, hasRoom: boolean): void {
