@@ -30,7 +30,7 @@ export interface AdminDeps {
   readonly version: string;
   /** Name of this instance, unique among those that share limits. */
   readonly instance: string;
-  readonly metrics: Pick<Metrics, 'totals' | 'render'>;
+  readonly metrics: Pick<Metrics, 'totals' | 'render' | 'internalError'>;
   readonly history: History;
   /** A second path for `/metrics`. */
   readonly metricsPath?: string | undefined;

@@ -23,6 +23,7 @@ import { countedAddress } from '../core/network/counted-address.ts';
 import { STATUS_CODES } from '../core/network/http.ts';
 import { canonicalIp } from '../core/network/ip-address.ts';
 import { stopReading } from '../http/connections/stop-reading.ts';
+import { guardOf, guardSocket, runGuarded } from '../http/guard.ts';
 import type { Problem } from '../http/problems/problem-error.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../http/problems/problem-error.ts';
 import type { OpenConnection } from '../overload/connection-limits.ts';
@@ -93,11 +94,14 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     // Compiling a serializer for each response would take a fifth of the start time of an instance.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     rewriteUrl: ({ url = '/' }) => (url.split('?', 1)[0] === deps.metricsPath ? '/metrics' : url),
-    clientErrorHandler: sendMalformed,
+    clientErrorHandler: (error, socket) =>
+      runGuarded(guardOf(socket), () => sendMalformed(error, socket)),
     frameworkErrors: (error, _request, reply) =>
       sendProblem(reply, { status: 400, detail: reasonOf(error) }),
   }).withTypeProvider<TypeBoxProvider>();
 
+  const errors = new ErrorLog(deps.clock, deps.logger, () => deps.metrics.internalError());
+  containBugs(app.server, errors);
   limitConnections(app.server, deps);
   limitPipelining(app);
   readOncePerTurn(app.server, deps);
@@ -106,7 +110,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   });
   guard(app, deps);
   acceptOnlyJson(app);
-  handleErrors(app, deps);
+  handleErrors(app, errors);
   await describeWithOpenApi(app, deps.version);
   return app;
 }
@@ -123,11 +127,10 @@ function acceptOnlyJson(app: AdminApp): void {
 }
 
 /** Responds to errors, unknown paths and wrong methods with problem details. */
-function handleErrors(app: AdminApp, deps: AdminDeps): void {
+function handleErrors(app: AdminApp, errors: ErrorLog): void {
   app.addSchema(ProblemSchema);
   const methods = new MethodTable();
   app.addHook('onRoute', (route) => methods.add(route.url, route.method));
-  const errors = new ErrorLog(deps.clock, deps.logger);
   app.setErrorHandler((error: FastifyError, request, reply) =>
     sendError(error, request, reply, errors),
   );
@@ -182,6 +185,18 @@ function securityOf(config: FastifyContextConfig): Record<string, readonly strin
     scopesOf(config).map((scope) => ({ [scheme]: [scope] })),
   );
   return [...withToken, {}];
+}
+
+/** Lets a bug in a listener of a socket close that connection, instead of ending the process. */
+function containBugs(server: Server, errors: ErrorLog): void {
+  server.prependListener('connection', (socket) => {
+    guardSocket(socket, {
+      onBug(error) {
+        errors.report('admin connection', error);
+        socket.destroy();
+      },
+    });
+  });
 }
 
 /** Closes idle connections if there are too many, so that health probes can still connect. */

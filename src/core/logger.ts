@@ -89,9 +89,12 @@ const FRAME_OF_DEPENDENCY = /node_modules(?!.*sluice-gateway)/;
 export class ErrorLog {
   readonly #logger: Logger;
   readonly #throttle: LogThrottle;
+  readonly #onReported: (() => void) | undefined;
 
-  constructor(clock: Clock, logger: Logger) {
+  /** @param onReported is called for each error, also if its line is left out of the log */
+  constructor(clock: Clock, logger: Logger, onReported?: () => void) {
     this.#logger = logger;
+    this.#onReported = onReported;
     this.#throttle = new LogThrottle(clock, {
       intervalMs: REPEAT_AFTER_MS,
       maxSubjects: MAX_PLACES,
@@ -106,6 +109,7 @@ export class ErrorLog {
    */
   report(where: string, error: unknown, fields: object = {}): void {
     if (error instanceof StoreError) return;
+    this.#onReported?.();
 
     const frames = framesOf(error);
     const type = error instanceof Error ? error.name : typeof error;

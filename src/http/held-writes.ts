@@ -1,6 +1,7 @@
 /** Combines the writes of one turn of the event loop, to save system calls. */
 import type { Socket } from 'node:net';
 import type { Clock } from '../core/clock.ts';
+import { guardOf } from './guard.ts';
 
 /**
  * Holds back the writes to some sockets until the end of this turn of the event loop, in their
@@ -29,7 +30,7 @@ export class HeldWrites {
 
   /**
    * Runs `callback` at the end of this turn, after the writes that are held now. This costs less
-   * than a task of the event loop for each request.
+   * than a task of the event loop for each request. The callback must not throw.
    */
   afterRelease(callback: () => void): void {
     if (this.#sockets.length === 0) this.#clock.endOfTurn(callback);
@@ -43,7 +44,13 @@ export class HeldWrites {
     this.#callbacks = [];
     this.released++;
 
-    for (const socket of sockets) socket.uncork();
+    for (const socket of sockets) {
+      try {
+        socket.uncork();
+      } catch (error) {
+        guardOf(socket).onBug(error);
+      }
+    }
     for (const callback of callbacks) callback();
   };
 }

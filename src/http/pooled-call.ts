@@ -6,6 +6,8 @@
  * a carrier, to which it passes the body. The handler receives the response.
  */
 import type { Buffer } from 'node:buffer';
+import type { Guard } from './guard.ts';
+import { runGuarded } from './guard.ts';
 import type {
   FailureKind,
   StreamRefusal,
@@ -32,7 +34,7 @@ export interface CallOwner {
 }
 
 /** What carries a request to the server: an HTTP/1.1 connection, or a stream of HTTP/2. */
-export interface CallCarrier {
+export interface CallCarrier extends Guard {
   readonly buffered: number;
   writeBody(chunk: Buffer): boolean;
   endBody(trailers: readonly string[]): void;
@@ -72,7 +74,12 @@ const NO_REQUEST: UpstreamRequest = {
 /** An upgrade can hold more slots than other requests, and has to return as many. */
 const NO_UPGRADE: UpstreamRequest = { ...NO_REQUEST, upgrade: '' };
 
-/** One request that has a slot or waits for one. After it has ended, its methods have no effect. */
+/**
+ * One request that has a slot or waits for one. After it has ended, its methods have no effect.
+ *
+ * A bug in the carrier does not reach the caller, which works for a client connection. It closes
+ * the connection to the server, and the call then fails as after an error of the network.
+ */
 export class PooledCall implements UpstreamCall {
   request: UpstreamRequest;
   handler: UpstreamHandler;
@@ -116,19 +123,28 @@ export class PooledCall implements UpstreamCall {
   }
 
   write(chunk: Buffer): boolean {
-    return this.over ? true : (this.carrier?.writeBody(chunk) ?? true);
+    let hasRoom = true;
+    this.#withCarrier((carrier) => {
+      hasRoom = carrier.writeBody(chunk);
+    });
+    return hasRoom;
   }
 
   end(trailers: readonly string[]): void {
-    if (!this.over) this.carrier?.endBody(trailers);
+    this.#withCarrier((carrier) => carrier.endBody(trailers));
   }
 
   pause(): void {
-    if (!this.over) this.carrier?.pause();
+    this.#withCarrier((carrier) => carrier.pause());
   }
 
   resume(): void {
-    if (!this.over) this.carrier?.resume();
+    this.#withCarrier((carrier) => carrier.resume());
+  }
+
+  #withCarrier(step: (carrier: CallCarrier) => void): void {
+    const { carrier } = this;
+    if (!this.over && carrier !== undefined) runGuarded(carrier, () => step(carrier));
   }
 
   beginStream(): StreamRefusal | undefined {
@@ -142,8 +158,9 @@ export class PooledCall implements UpstreamCall {
   abort(): void {
     if (this.over) return;
     this.over = true;
-    if (this.carrier === undefined) this.#owner.forget(this);
-    else this.carrier.abandon();
+    const { carrier } = this;
+    if (carrier === undefined) this.#owner.forget(this);
+    else runGuarded(carrier, () => carrier.abandon());
     if (!this.isSent) this.#forgetRequest();
   }
 

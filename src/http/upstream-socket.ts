@@ -5,8 +5,10 @@ import { connect as connectTcp } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
 import { serverNameOf, socketPath } from '../config/addresses.ts';
 import type { Clock } from '../core/clock.ts';
-import { framesOf, reasonOf } from '../core/errors.ts';
+import { reasonOf } from '../core/errors.ts';
+import type { ErrorLog } from '../core/logger.ts';
 import { formatDuration } from '../core/units.ts';
+import { guardOf, guardSocket, runGuarded } from './guard.ts';
 import type { UpstreamClientOptions } from './upstream-client.ts';
 
 /**
@@ -17,6 +19,12 @@ const TCP_KEEP_ALIVE_MS = 15_000;
 
 /** The address of an upstream server, with the options of its sockets. */
 export type Origin = ReturnType<typeof originOf>;
+
+/** The pool that opens a socket. */
+export interface SocketOwner {
+  readonly clock: Clock;
+  readonly errors: ErrorLog;
+}
 
 /** An error of a connection, in one line. */
 export interface SocketError {
@@ -60,14 +68,16 @@ export function originOf({
 }
 
 /**
- * Opens a TCP or TLS connection, and gives up after the timeout of the origin.
+ * Opens a TCP or TLS connection, and gives up after the timeout of the origin. The socket has a
+ * guard, which treats a bug like an error of the network: it calls `failed`, and closes the socket.
+ *
  * @param changes options that replace those of the origin
  * @param failed is called with the reason, if there is one, before the socket is closed
  */
 export function openSocket(
   { isSecure, timeoutMs, options }: Origin,
   changes: object,
-  clock: Clock,
+  { clock, errors }: SocketOwner,
   established: () => void,
   failed: (error: SocketError) => void,
 ): Socket {
@@ -75,13 +85,23 @@ export function openSocket(
   const socket = isSecure ? connectTls(all) : connectTcp(all);
   let isEstablished = false;
 
+  guardSocket(socket, {
+    onBug(error) {
+      errors.report('upstream connection', error);
+      failed(internalError(error));
+      socket.destroy();
+    },
+  });
+
   const giveUp = (): void => {
     if (isEstablished || socket.destroyed) return;
     failed({ cause: `no connection within ${formatDuration(timeoutMs)}`, code: 'connect_timeout' });
     socket.destroy();
   };
   // If the event loop was blocked, the server may have accepted the connection in the meantime.
-  const timer = clock.after(timeoutMs, () => clock.endOfTurn(giveUp));
+  const timer = clock.after(timeoutMs, () =>
+    clock.endOfTurn(() => runGuarded(guardOf(socket), giveUp)),
+  );
 
   socket.once(isSecure ? 'secureConnect' : 'connect', () => {
     isEstablished = true;
@@ -98,12 +118,9 @@ export function openSocket(
   return socket;
 }
 
-/**
- * Describes a bug, such as a failed assertion, that has ended a connection. The requests on the
- * connection fail with this cause, which brings the stack frames into the log.
- */
+/** Describes a bug that has ended a connection, as the cause with which its requests fail. */
 export function internalError(error: unknown): SocketError {
-  return { cause: ['bug in Sluice:', reasonOf(error), ...framesOf(error)].join(' '), code: '' };
+  return { cause: `bug in Sluice: ${reasonOf(error)}`, code: 'bug' };
 }
 
 /** Describes an error of a socket in one line. */

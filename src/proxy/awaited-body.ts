@@ -11,6 +11,7 @@ import type { Clock } from '../core/clock.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
 import type { Steps } from '../core/steps.ts';
 import { runAtOnce, STEP_BYTES } from '../core/steps.ts';
+import { runGuarded } from '../http/guard.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
@@ -99,9 +100,10 @@ export class AwaitedBody implements BodyReader {
   /** Begins to collect the body. */
   start(body: RequestBody): void {
     // Most bodies are small and arrive in this turn. Their requests need only one check.
-    this.#context.clock.endOfTurn(() => {
+    const checkEarly = (): void => {
       if (this.#isAwaited()) this.#earlyCheck = this.#checkWithoutBody();
-    });
+    };
+    this.#context.clock.endOfTurn(() => runGuarded(this.#handler, checkEarly));
     body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
   }
 
@@ -182,7 +184,7 @@ export class AwaitedBody implements BodyReader {
       if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
     };
     // Two checks at the same time would count a denial twice.
-    if (this.#earlyCheck === undefined) this.#handler.resume(decide);
+    if (this.#earlyCheck === undefined) runGuarded(this.#handler, decide);
     else void this.#handler.resumeAfter(this.#earlyCheck, decide);
   }
 }

@@ -9,6 +9,7 @@ import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { ServerConfig } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
+import { guardOf, runGuarded } from '../http/guard.ts';
 import { COLLECT_BYTES } from '../http/http-message.ts';
 import type { LimitSet, Waiting } from '../limiter/limit-set.ts';
 import type { ConnectionMemory } from '../overload/connection-memory.ts';
@@ -93,7 +94,9 @@ export class QueueWait implements Waiting, BodyReader {
       memory.added(WAIT_BYTES);
       if (this.#waiter !== undefined) this.#keepReading(this.#waiter.downstream);
     };
-    clock.endOfTurn(() => this.#waiter?.handler.resume(beginWait));
+    clock.endOfTurn(() => {
+      if (this.#waiter !== undefined) runGuarded(this.#waiter.handler, beginWait);
+    });
   };
 
   /** Returns the limits of the request after a reload, unless the request has to start again. */
@@ -160,9 +163,10 @@ function watch(socket: Duplex): () => void {
   const close = (): void => void socket.destroy();
   socket.on('data', keep).on('end', close).resume();
 
-  return () => {
+  const stop = (): void => {
     socket.pause().off('data', keep).off('end', close);
     if (socket.destroyed) return;
     for (const chunk of chunks.toReversed()) socket.unshift(chunk);
   };
+  return () => runGuarded(guardOf(socket), stop);
 }

@@ -1,12 +1,11 @@
 /** How the steps of an exchange continue after a wait, when no caller can catch their errors. */
+import type { Guard } from '../http/guard.ts';
 
 /**
- * Runs the next step of a request. If the step has a bug, the stack is logged, the request gets a
- * 500, and its charges are settled. The process and all other requests go on.
+ * The guard of a request. If a step has a bug, the stack is logged, the request gets a 500, and its
+ * charges are settled. The process and all other requests go on.
  */
-export interface Resumer {
-  /** Runs a step now, from a timer or another callback. Never throws. */
-  resume(step: () => void): void;
+export interface Resumer extends Guard {
   /**
    * Runs a step when `waited` has resolved. A rejection is a bug, too. Never rejects. If the
    * request ends before it is forwarded, the step is dropped, and the promise never resolves.

@@ -32,7 +32,8 @@ export type PendingRequest = Pick<CarrierUser, 'buffered' | 'requestFailed'> &
 const PENDING_BYTES = 3_000;
 
 /**
- * Sends the complete response of a service.
+ * Sends the complete response of a service. A bug closes the connection if the response has begun.
+ * Otherwise it is thrown, so that the service can choose the status that its caller gets.
  *
  * @param fields names and values in turn, without Content-Length
  * @param body the bytes of the body, as Latin-1 text
@@ -71,8 +72,13 @@ export function serveWith(
   return (carrier, request, response) => {
     const respond: Respond = (status, fields, body, trailers) => {
       const all = [...fields, 'Content-Length', String(body.length)];
-      if (!response.started && !response.destroyed) response.send(status, all, body, trailers);
-      carrier.endExchange(user);
+      try {
+        if (!response.started && !response.destroyed) response.send(status, all, body, trailers);
+        carrier.endExchange(user);
+      } catch (error) {
+        if (!response.started) throw error;
+        carrier.client.onBug(error);
+      }
     };
     const user = new ServedRequest(carrier, request, respond);
     carrier.beginExchange(user);

@@ -3,6 +3,7 @@ import type { Server } from 'node:net';
 import type { Clock } from '../core/clock.ts';
 import { sleep } from '../core/clock.ts';
 import type { ClientConnection } from '../http/connections/client-connection.ts';
+import { runGuarded } from '../http/guard.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { ActiveList } from './active-list.ts';
 import type { Exchange } from './exchange.ts';
@@ -45,16 +46,17 @@ export async function shutDown(
   let isClean = true;
   active.each((exchange) => {
     isClean &&= exchange.isOver;
-    exchange.abort();
+    runGuarded(exchange, () => exchange.abort());
   });
-  for (const connection of connections) connection.socket.destroy();
+  for (const connection of connections) connection.destroy();
 
   await poll(clock, BILLING_MS, () => active.size === 0);
   return isClean;
 }
 
 function closeIdle(connections: ReadonlySet<ClientConnection>): void {
-  for (const connection of connections) if (connection.idle) connection.protocol?.close();
+  for (const connection of connections)
+    if (connection.idle) runGuarded(connection, () => connection.protocol?.close());
 }
 
 /**
@@ -65,7 +67,7 @@ function answerWaiting(active: ActiveList<Exchange>): boolean {
   let hasAnswered = false;
   active.each((exchange) => {
     if (!exchange.isWaiting) return;
-    exchange.respondWithError(HTTP_ERRORS.drained);
+    runGuarded(exchange, () => exchange.respondWithError(HTTP_ERRORS.drained));
     hasAnswered = true;
   });
   return hasAnswered;

@@ -103,6 +103,7 @@ export async function startAdmin({
     metrics: {
       render: () => metrics.render(),
       totals: () => metrics.totals(),
+      internalError: () => metrics.internalError(),
     },
     keys: {
       peek: async () => [],

@@ -8,12 +8,13 @@ import { createServer } from 'node:tls';
 import { systemClock } from '../../src/core/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
-import { echo, startUpstream } from '../proxy/helpers.ts';
+import { echo, failOnBug, startUpstream } from '../proxy/helpers.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const CONNECT_TIMEOUT_MS = 20;
+const OWNER = { clock: systemClock, errors: failOnBug };
 
 function originAt(origin: string, connectTimeoutMs: number) {
   return originOf({
@@ -33,7 +34,7 @@ test('keepalive notices a dead host while requests may be repeated', {
 }, async (t) => {
   const upstream = await startUpstream(t, echo);
   const ignore = (): void => {};
-  const socket = openSocket(originAt(upstream.origin, 60_000), {}, systemClock, ignore, ignore);
+  const socket = openSocket(originAt(upstream.origin, 60_000), {}, OWNER, ignore, ignore);
   t.after(() => socket.destroy());
   await once(socket, 'connect');
 
@@ -58,7 +59,7 @@ test('a connection accepted while the event loop was blocked does not time out',
 
   // After this phase of the event loop, timers run before sockets are read.
   await setImmediate();
-  const socket = openSocket(origin, {}, systemClock, () => {}, failed);
+  const socket = openSocket(origin, {}, OWNER, () => {}, failed);
   t.after(() => socket.destroy());
   await once(socket, 'connectionAttempt');
   await new Promise((resolve) => process.nextTick(resolve));
@@ -87,7 +88,7 @@ test('an invalid TLS record of the server closes the connection', async (t) => {
   const socket = openSocket(
     origin,
     { ca: readFileSync(files.ca) },
-    systemClock,
+    OWNER,
     () => socket.resume().write('request'),
     (error) => errors.push(error),
   );

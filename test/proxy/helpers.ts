@@ -12,7 +12,7 @@ import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
 import type { Logger } from '../../src/core/logger.ts';
-import { silentLogger } from '../../src/core/logger.ts';
+import { ErrorLog, silentLogger } from '../../src/core/logger.ts';
 import { seededRandom } from '../../src/core/random.ts';
 import type { RequestEvent, Telemetry } from '../../src/core/vocabulary/telemetry.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
@@ -49,6 +49,12 @@ export const UPSTREAM = {
   bodyTimeoutMs: 30_000,
   maxConnections: 64,
 };
+
+/** The error log for connections without a gateway. It lets a bug fail the test. */
+export const failOnBug = new ErrorLog(systemClock, {
+  ...silentLogger,
+  error: (fields) => assert.fail(JSON.stringify(fields)),
+});
 
 /** A limiter that returns the decisions of `decide`. */
 export function limitSet(

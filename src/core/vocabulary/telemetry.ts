@@ -104,6 +104,8 @@ export interface Telemetry {
   /** A node of Redis has lost data, or may have lost data in a restart or a failover. */
   storeRollback(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
+  /** A bug has ended a connection or a request, instead of the process. */
+  internalError(): void;
   /** This many requests were refused, or connections evicted, because memory was nearly full. */
   loadShed(action: ShedAction, count: number): void;
   /** A failing server was taken out of rotation. */
@@ -147,6 +149,7 @@ export const silentTelemetry: Telemetry = {
   uncertainCharges() {},
   storeRollback() {},
   connectionClosed() {},
+  internalError() {},
   loadShed() {},
   upstreamEjected() {},
   upstreamRetry() {},

@@ -12,6 +12,8 @@ import type { OpenConnection } from '../../overload/connection-limits.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 import type { HandshakeQueue } from '../../overload/handshake-queue.ts';
 import type { ReadTurns } from '../../overload/read-turns.ts';
+import type { Guard } from '../guard.ts';
+import { guardSocket, runGuarded } from '../guard.ts';
 import type { ClientRequest, ClientResponse, ResponseContext } from '../http-message.ts';
 import type { FloodLog } from '../http2/flood-log.ts';
 import type { HttpError } from '../problems/http-errors.ts';
@@ -22,8 +24,8 @@ import { resetConnection } from './reset-connection.ts';
 /** Memory of a TLS session, measured with OpenSSL 3.5. */
 const TLS_BYTES = 40_000;
 
-/** One connection of a client, whatever protocol it speaks. */
-export class ClientConnection {
+/** One connection of a client, whatever protocol it speaks. It guards the work of that protocol. */
+export class ClientConnection implements Guard {
   /** Where requests are read from: the connection itself, or its content as decrypted by TLS. */
   socket: Socket;
   /** Address of the client or of the proxy in front, in canonical form, or `UNIX_PEER`. */
@@ -46,12 +48,21 @@ export class ClientConnection {
   awaitsTurn = false;
   /** The TCP or Unix socket, which is the same as `socket` unless the connection uses TLS. */
   readonly #transport: Socket;
+  /** Whether Sluice has closed the connection because of a bug, so the client is not to blame. */
+  hasMetBug = false;
+  readonly #errors: ErrorLog;
   #isTrusted = false;
   #trustedIn: CidrSet | undefined = undefined;
   #abandonWait: (() => void) | undefined = undefined;
 
-  constructor(socket: Socket, owner: Pick<ConnectionOwner, 'register'>, expiresAt: number) {
+  constructor(
+    socket: Socket,
+    owner: Pick<ConnectionOwner, 'register' | 'errors'>,
+    expiresAt: number,
+  ) {
     this.socket = socket;
+    this.#errors = owner.errors;
+    guardSocket(socket, this);
     this.#transport = socket;
     this.expiresAt = expiresAt;
     // A connection that is already closed has no address. Its requests end before they are counted.
@@ -64,7 +75,8 @@ export class ClientConnection {
     socket.on('close', () => {
       this.registration.remove();
       this.#abandonWait?.();
-      this.protocol?.closed();
+      // The other listeners of this event have to run even after a bug, because they clean up, too.
+      runGuarded(this, () => this.protocol?.closed());
     });
   }
 
@@ -90,7 +102,7 @@ export class ClientConnection {
       this.awaitsTurn = false;
       this.#abandonWait = undefined;
       if (this.socket.destroyed) return;
-      resume(owner.clock.monotonic() - since);
+      runGuarded(this, () => resume(owner.clock.monotonic() - since));
       if (this.idle) this.registration.end();
     });
   }
@@ -98,12 +110,17 @@ export class ClientConnection {
   /** Bytes held for its requests and responses, and for TLS. */
   get buffered(): number {
     if (this.socket.destroyed) return 0;
-    return (this.protocol?.buffered ?? 0) + (this.scheme === 'https' ? TLS_BYTES : 0);
+    try {
+      return (this.protocol?.buffered ?? 0) + (this.scheme === 'https' ? TLS_BYTES : 0);
+    } catch (error) {
+      this.onBug(error);
+      return 0;
+    }
   }
 
   /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
   evict(excess: number): void {
-    this.protocol?.evict(excess);
+    runGuarded(this, () => this.protocol?.evict(excess));
   }
 
   /** Closes the connection immediately, with a TCP reset unless it is a Unix socket. */
@@ -136,9 +153,27 @@ export class ClientConnection {
     socket.destroySoon();
   }
 
+  /** Closes the connection immediately. Never throws, so other connections can call it. */
+  destroy(): void {
+    runGuarded(this, () => this.socket.destroy());
+  }
+
   /** Logs a bug, such as a failed assertion, and ends this connection instead of the process. */
-  crashed(error: unknown, owner: ConnectionOwner): void {
-    owner.errors.report('client connection', error);
+  onBug(error: unknown): void {
+    this.#errors.report('client connection', error);
+    this.closeAfterBug();
+  }
+
+  /** Closes the connection, because a bug has left its state in doubt. Never throws. */
+  closeAfterBug(): void {
+    if (this.socket.destroyed) return;
+
+    this.hasMetBug = true;
+    try {
+      this.protocol?.onAborted?.();
+    } catch (error) {
+      this.#errors.report('client connection', error);
+    }
     this.socket.destroy();
   }
 
@@ -149,6 +184,7 @@ export class ClientConnection {
   encrypt(socket: TLSSocket): void {
     this.socket = socket;
     this.scheme = 'https';
+    guardSocket(socket, this);
   }
 
   /** Whether the peer is a trusted proxy; cached for each set that cannot change. */
@@ -181,6 +217,8 @@ export interface ConnectionProtocol {
   close(): void;
   /** The connection is closed. */
   closed(): void;
+  /** The connection is about to be destroyed because of a bug. */
+  onAborted?(): void;
   /**
    * Ends what has exceeded its time limit. `now` is in monotonic milliseconds.
    * @param slackMs how much too early the recorded times may be

@@ -1,6 +1,7 @@
 /** Reads client sockets without allocating a buffer for each read. */
 import type { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
+import { guardOf } from '../guard.ts';
 import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
 
 /** A socket of Node.js keeps its option `onread` under these private symbols. */
@@ -34,7 +35,11 @@ export function readDirectly(socket: Socket, received: (chunk: Buffer) => void):
   const read = (size: number): boolean => {
     const chunk = SHARED_READ_BUFFER.subarray(0, size);
     if (!isDirect) return socket.push(ownCopy(chunk));
-    received(chunk);
+    try {
+      received(chunk);
+    } catch (error) {
+      guardOf(socket).onBug(error);
+    }
     return true;
   };
 

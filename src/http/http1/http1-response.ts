@@ -3,6 +3,7 @@
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { lastChunkText } from '../chunked.ts';
+import { guardOf, runGuarded } from '../guard.ts';
 import type {
   ClientRequest,
   ClientResponse,
@@ -181,7 +182,7 @@ export class Http1Response implements ClientResponse {
       return;
     }
     this.#socket.write('', (error) => {
-      if (error === undefined || error === null) callback();
+      if (error === undefined || error === null) runGuarded(guardOf(this.#socket), callback);
     });
   }
 

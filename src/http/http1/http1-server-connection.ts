@@ -162,6 +162,13 @@ export class Http1ServerConnection
     this.#user?.clientDisconnected();
   }
 
+  /** Parses no more input, and keeps the client from taking a part of a response for the whole. */
+  onAborted(): void {
+    this.#isReadClosed = true;
+    this.#input = undefined;
+    this.#response?.destroy();
+  }
+
   /** Ends what has exceeded its time limit. Recorded times may be up to `slackMs` too early. */
   checkTimeouts(now: number, slackMs: number): void {
     if (this.client.awaitsTurn) return;
@@ -265,20 +272,18 @@ export class Http1ServerConnection
     if (this.#input !== undefined) this.#read();
   }
 
-  /** Processes as much input as possible. A bug ends the connection, not the process. */
+  /** Processes as much input as possible. Never throws, because requests call it, too. */
   #read(): void {
     if (this.#reading) return;
 
     this.#reading = true;
     try {
       this.#parseInput();
+      this.#reading = false;
+      this.#limitInput();
     } catch (error) {
-      this.#isReadClosed = true;
-      this.client.crashed(error, this.#owner);
+      this.client.onBug(error);
     }
-    this.#reading = false;
-
-    this.#limitInput();
   }
 
   #parseInput(): void {

@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import type { Clock } from '../../core/clock.ts';
+import { guardOf } from '../guard.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { DATA, END_STREAM, frameHeader, MAX_FRAME_BYTES } from './frames.ts';
 import { HpackEncoder } from './hpack.ts';
@@ -89,15 +90,26 @@ export class FrameWriter {
   readonly #flushScheduled = (): void => {
     this.#isScheduled = false;
     this.flush();
-    this.#onTurnEnd();
+    try {
+      this.#onTurnEnd();
+    } catch (error) {
+      guardOf(this.#socket).onBug(error);
+    }
   };
 
-  /** Writes the collected frames now. */
+  /**
+   * Writes the collected frames now. They belong to many streams, so a bug closes the connection,
+   * instead of ending only the request that has called this method.
+   */
   flush(): void {
     const output = this.#output;
     if (output === '') return;
     this.#output = '';
-    if (!this.#socket.destroyed) this.#socket.write(output, 'latin1');
+    try {
+      if (!this.#socket.destroyed) this.#socket.write(output, 'latin1');
+    } catch (error) {
+      guardOf(this.#socket).onBug(error);
+    }
   }
 
   /** Writes the collected frames now, followed by the last frame of the connection. */

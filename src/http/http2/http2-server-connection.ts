@@ -118,6 +118,11 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     for (const request of this.#requests) request.reset();
   }
 
+  /** Starts no more requests, even if their frames have already been received. */
+  onAborted(): void {
+    this.#session.stopReading();
+  }
+
   checkTimeouts(now: number, slackMs: number): void {
     if (this.#closedAt !== undefined) {
       if (now - this.#closedAt > LINGER_MS + slackMs) this.client.socket.destroy();
@@ -223,10 +228,6 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
       this.owner.floods.closed(this.client.peer, reason);
     } else this.owner.invalidRequest(this.client, HTTP_ERRORS.malformed, '');
     this.#close(error);
-  }
-
-  crashed(error: unknown): void {
-    this.client.crashed(error, this.owner);
   }
 
   /** Counts a request whose exchange has begun. */

@@ -5,6 +5,7 @@ import type {
   ConnectionOwner,
   ConnectionProtocol,
 } from '../connections/client-connection.ts';
+import { runGuarded } from '../guard.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ClientHello } from './client-hello.ts';
 
@@ -101,12 +102,10 @@ export class PendingHello implements ConnectionProtocol {
     const { socket } = this.#client;
     if (!socket.writable) return;
 
-    socket.off('readable', this.#readable);
-    socket.unshift(this.#hello.bytes);
-    try {
+    runGuarded(this.#client, () => {
+      socket.off('readable', this.#readable);
+      socket.unshift(this.#hello.bytes);
       this.#beginHandshake();
-    } catch (error) {
-      this.#client.crashed(error, this.#owner);
-    }
+    });
   };
 }

@@ -1,7 +1,7 @@
 /** Terminates TLS for client connections. */
 import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
-import type { SecureContext, Server, TLSSocket } from 'node:tls';
+import type { SecureContext, Server, TLSSocket, TlsOptions } from 'node:tls';
 import { createSecureContext, createServer } from 'node:tls';
 import type { ListenerTls } from '../../config/config.ts';
 import type { Clock } from '../../core/clock.ts';
@@ -12,6 +12,7 @@ import type {
   ConnectionOwner,
   ConnectionProtocol,
 } from '../connections/client-connection.ts';
+import { guardOf, runGuarded } from '../guard.ts';
 import { HeldBytes } from '../held-bytes.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { PendingHello } from './pending-hello.ts';
@@ -62,17 +63,33 @@ export class TlsAcceptor {
       rejectUnauthorized: false,
       ALPNProtocols: ['h2', 'http/1.1'],
       ticketKeys,
-      ...(tls.certificates.length > 1 && { SNICallback: chooseContext(tls) }),
+      ...(tls.certificates.length > 1 && { SNICallback: this.#sniCallback(tls) }),
     });
 
     const requiresCertificate = clientCa !== undefined && clientAuth === 'required';
     server.on('secureConnection', (socket) =>
-      this.#handshakes.get(addressesOf(socket))?.succeeded(socket, requiresCertificate),
+      this.#continue(socket, (handshake) => handshake.succeeded(socket, requiresCertificate)),
     );
     server.on('tlsClientError', (error, socket) =>
-      this.#handshakes.get(addressesOf(socket))?.failed(error),
+      this.#continue(socket, (handshake) => handshake.failed(error)),
     );
     this.#server = server;
+  }
+
+  /** Runs a step of the handshake on `socket`, which has no guard of its own until it succeeds. */
+  #continue(socket: TLSSocket, step: (handshake: TlsHandshake) => void): void {
+    const handshake = this.#handshakes.get(addressesOf(socket));
+    if (handshake !== undefined) runGuarded(handshake.client, () => step(handshake));
+  }
+
+  /** Returns the callback with which Node.js asks for the certificate of a host. */
+  #sniCallback(tls: ListenerTls): TlsOptions['SNICallback'] {
+    const contextFor = contextChooser(tls);
+    const acceptor = this;
+    // Node.js passes the socket only as `this`.
+    return function choose(this: TLSSocket, servername, onChosen) {
+      acceptor.#continue(this, () => onChosen(null, contextFor(servername)));
+    };
   }
 
   /** Issues and accepts only session tickets that are encrypted with these 48 bytes. */
@@ -142,41 +159,35 @@ function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
 }
 
 /**
- * Chooses the certificate for the host that a client names. Creates contexts on demand, because
- * each takes about 1 ms.
+ * Returns a function that chooses the certificate for the host that a client names, or `undefined`
+ * for the default certificate. It creates contexts on demand, because each takes about 1 ms.
  */
-function chooseContext({ certificates, clientCa }: ListenerTls) {
+function contextChooser({ certificates, clientCa }: ListenerTls) {
   const byHost = new Map<string, Certificate>();
   for (const certificate of certificates) {
     for (const host of certificate.hosts) if (!byHost.has(host)) byHost.set(host, certificate);
   }
 
   const contexts = new Map<Certificate, SecureContext>();
-  return (
-    servername: string,
-    choose: (error: Error | null, context?: SecureContext) => void,
-  ): void => {
+  return (servername: string): SecureContext | undefined => {
     const host = servername.toLowerCase();
     // A wildcard stands for exactly one label.
     const certificate = byHost.get(host) ?? byHost.get(`*${host.slice(host.indexOf('.'))}`);
-    if (certificate === undefined) {
-      choose(null);
-      return;
-    }
+    if (certificate === undefined) return undefined;
 
     let context = contexts.get(certificate);
     if (context === undefined) {
       context = createSecureContext(contextOptions(certificate, clientCa));
       contexts.set(certificate, context);
     }
-    choose(null, context);
+    return context;
   };
 }
 
 /** The stage of a connection in which OpenSSL performs the handshake. */
 class TlsHandshake implements ConnectionProtocol {
   readonly idle = true;
-  readonly #client: ClientConnection;
+  readonly client: ClientConnection;
   readonly #owner: ConnectionOwner;
   readonly #startHttp1: (client: ClientConnection) => void;
   readonly #timer: ArrivalTimer;
@@ -189,7 +200,7 @@ class TlsHandshake implements ConnectionProtocol {
     startHttp1: (client: ClientConnection) => void,
     ended: () => void,
   ) {
-    this.#client = client;
+    this.client = client;
     this.#owner = owner;
     this.#startHttp1 = startHttp1;
     this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
@@ -198,17 +209,17 @@ class TlsHandshake implements ConnectionProtocol {
 
   /** OpenSSL keeps each message of the client until it is complete, which can take 128 KiB. */
   get buffered(): number {
-    return HANDSHAKE_BYTES + this.#client.socket.bytesRead;
+    return HANDSHAKE_BYTES + this.client.socket.bytesRead;
   }
 
   /** Continues the encrypted connection with the version of HTTP that the client has chosen. */
   succeeded(socket: TLSSocket, requiresCertificate: boolean): void {
-    const client = this.#client;
+    const { client } = this;
     this.closed();
+    client.encrypt(socket);
     socket.allowHalfOpen = true;
     closeOnMisuse(socket, client, this.#owner);
     joinRecords(socket, this.#owner.clock);
-    client.encrypt(socket);
 
     client.certificate = certificateOf(socket);
     if (requiresCertificate && client.certificate === undefined)
@@ -236,7 +247,7 @@ class TlsHandshake implements ConnectionProtocol {
   }
 
   close(): void {
-    this.#client.socket.destroy();
+    this.client.socket.destroy();
   }
 }
 
@@ -299,7 +310,7 @@ function joinRecords(socket: TLSSocket, clock: Clock): void {
   };
   const turnEnded = (): void => {
     recordsInTurn = 0;
-    release();
+    runGuarded(guardOf(socket), release);
   };
 
   socket.push = (chunk: Buffer | null): boolean => {

@@ -1,6 +1,7 @@
 /** Carries a connection that has switched from HTTP to another protocol, such as WebSocket. */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
+import { guardOf, runGuarded } from '../../http/guard.ts';
 import { HeldBytes } from '../../http/held-bytes.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 
@@ -70,7 +71,7 @@ export class Tunnel {
     upstream.on('end', () => client.end());
     upstream.on('drain', () => client.resume());
     upstream.on('error', () => this.destroy());
-    upstream.on('close', () => this.#upstreamClosed());
+    upstream.on('close', () => runGuarded(guardOf(client), () => this.#upstreamClosed()));
 
     if (this.#early.size > 0) upstream.write(this.#early.takeAll());
     if (head.length > 0) this.#fromUpstream(head);

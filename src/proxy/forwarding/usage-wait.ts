@@ -8,6 +8,9 @@
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { Clock, Timer } from '../../core/clock.ts';
+import type { ErrorLog } from '../../core/logger.ts';
+import type { Guard } from '../../http/guard.ts';
+import { runGuarded } from '../../http/guard.ts';
 import { READ_BYTES } from '../../http/read-buffer.ts';
 import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
 import type { Meter } from '../../limiter/deciding/request-decision.ts';
@@ -16,6 +19,7 @@ import type { Downstream } from '../downstream.ts';
 /** What all waits of a gateway share. */
 export interface UsageWaitContext {
   readonly clock: Clock;
+  readonly errors: ErrorLog;
   /** The waits in progress. Each wait adds and removes itself. */
   readonly usageWaits: Set<UsageWait>;
 }
@@ -29,7 +33,7 @@ export interface UsageWaitContext {
  * for it stay charged. Nothing is retried, and nothing counts against the health of the server,
  * because a client chooses when a wait begins.
  */
-export class UsageWait implements UpstreamHandler {
+export class UsageWait implements UpstreamHandler, Guard {
   readonly #downstream: Downstream;
   readonly #context: UsageWaitContext;
   readonly #call: UpstreamCall;
@@ -83,7 +87,13 @@ export class UsageWait implements UpstreamHandler {
 
     this.#deadline?.cancel();
     this.#call.abort();
-    this.#onOver?.();
+    runGuarded(this, () => this.#onOver?.());
+  }
+
+  /** Ends the wait, because the meter has failed. The request is settled with the usage so far. */
+  onBug(error: unknown): void {
+    this.#context.errors.report('usage wait', error);
+    this.end();
   }
 
   /**
@@ -100,11 +110,11 @@ export class UsageWait implements UpstreamHandler {
   }
 
   onHead(status: number, fields: readonly string[]): void {
-    this.#meter.begin(status, fields);
+    runGuarded(this, () => this.#meter.begin(status, fields));
   }
 
   onData(chunk: Buffer): void {
-    this.#meter.data(chunk);
+    runGuarded(this, () => this.#meter.data(chunk));
   }
 
   /**
@@ -116,7 +126,7 @@ export class UsageWait implements UpstreamHandler {
   }
 
   onEnd(): void {
-    this.#meter.end();
+    runGuarded(this, () => this.#meter.end());
     this.end();
   }
 

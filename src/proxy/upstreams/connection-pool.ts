@@ -1,5 +1,6 @@
 /** Opens, reuses and expires the HTTP/1.1 connections to one server of an upstream. */
 import type { Clock, Timer } from '../../core/clock.ts';
+import type { ErrorLog } from '../../core/logger.ts';
 import { HeldWrites } from '../../http/held-writes.ts';
 import { IDEMPOTENT } from '../../http/http-syntax.ts';
 import type { Http1ConnectionOwner, LastHead } from '../../http/http1/http1-client-connection.ts';
@@ -35,6 +36,7 @@ const SWEEP_MS = 500;
  */
 export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly clock: Clock;
+  readonly errors: ErrorLog;
   readonly lastHead: LastHead = { text: '', head: undefined };
   readonly heldWrites: HeldWrites;
   readonly #origin: Origin;
@@ -50,6 +52,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   /** @param shares the slots of another pool, which then calls `start` for some of its requests */
   constructor(options: UpstreamClientOptions, deps: PoolDeps, shares?: FairShares) {
     this.clock = deps.clock;
+    this.errors = deps.errors;
     this.heldWrites = new HeldWrites(deps.clock);
     this.#origin = originOf(options);
     this.#options = options;

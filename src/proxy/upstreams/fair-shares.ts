@@ -2,7 +2,7 @@
  * Keeps one client from occupying all connections to a server. A fixed quota for each client would
  * either waste a small pool on one client, or let a few clients fill a large one.
  */
-import type { Clock, Timer } from '../../core/clock.ts';
+import type { Timer } from '../../core/clock.ts';
 import { formatDuration } from '../../core/units.ts';
 import type { CallOwner, ClientShare } from '../../http/pooled-call.ts';
 import { PooledCall } from '../../http/pooled-call.ts';
@@ -13,14 +13,15 @@ import type {
   UpstreamHandler,
   UpstreamRequest,
 } from '../../http/upstream-client.ts';
+import type { SocketOwner } from '../../http/upstream-socket.ts';
+import { internalError } from '../../http/upstream-socket.ts';
 import type { StreamLimits } from './stream-limits.ts';
 
 /** The connections to a server for ordinary requests, if `maxConnections` is not set. */
 const DEFAULT_MAX_CONNECTIONS = 1_024;
 
 /** What the pool of a server needs from its gateway. */
-export interface PoolDeps {
-  readonly clock: Clock;
+export interface PoolDeps extends SocketOwner {
   readonly streams: StreamLimits;
   /** Called for each request that has to wait because of a `maxConnections` that is set. */
   readonly onFull: () => void;
@@ -191,7 +192,21 @@ export class FairShares implements CallOwner {
     call.share.held += slots;
     this.#held += slots;
     if (call.request.upgrade !== undefined) this.#upgrades++;
-    this.#start(call);
+    // This may run for another request, which has just freed the slot and must not get the bug.
+    try {
+      this.#start(call);
+    } catch (error) {
+      if (call.carrier === undefined) this.#failToConnect(call, error);
+      else call.carrier.onBug(error);
+    }
+  }
+
+  /** Fails a call whose connection could not be created, and which nothing else would release. */
+  #failToConnect(call: PooledCall, error: unknown): void {
+    this.#deps.errors.report('upstream connection', error);
+    this.release(call);
+    const { cause, code } = internalError(error);
+    call.fail('connect', false, cause, code);
   }
 
   #free(call: PooledCall): void {

@@ -5,6 +5,8 @@
  * in time, so the test would close the connection and abort the request that the server works on.
  */
 import type { Clock } from '../../core/clock.ts';
+import type { ErrorLog } from '../../core/logger.ts';
+import { runGuarded } from '../../http/guard.ts';
 import type { Http2ConnectionOwner } from '../../http/http2/http2-client-connection.ts';
 import { Http2ClientConnection } from '../../http/http2/http2-client-connection.ts';
 import type { PooledCall } from '../../http/pooled-call.ts';
@@ -37,6 +39,7 @@ const CONNECTIONS_PER_NAME = 4;
  */
 export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   readonly clock: Clock;
+  readonly errors: ErrorLog;
   readonly #options: UpstreamClientOptions;
   readonly #origin: Origin;
   readonly #shares: FairShares;
@@ -50,6 +53,7 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
 
   constructor(options: UpstreamClientOptions, deps: PoolDeps) {
     this.clock = deps.clock;
+    this.errors = deps.errors;
     this.#options = options;
     this.#origin = originOf(options);
     const slot = { unit: 'stream', perConnection: STREAMS_PER_CONNECTION } as const;
@@ -135,7 +139,9 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
 
   #add(connection: Http2ClientConnection): Http2ClientConnection {
     this.#connections.push(connection);
-    connection.age = this.clock.every(this.#options.maxAgeMs(), () => this.#replace(connection));
+    connection.age = this.clock.every(this.#options.maxAgeMs(), () =>
+      runGuarded(connection, () => this.#replace(connection)),
+    );
     return connection;
   }
 

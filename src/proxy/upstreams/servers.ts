@@ -228,13 +228,13 @@ export class UpstreamServer {
     const maxAgeMs = (): number =>
       MIN_CONNECTION_AGE_MS + deps.random.below(CONNECTION_AGE_JITTER_MS);
     const clientOptions = { ...options, origin, address, addresses, maxAgeMs };
-    const { clock, streams, logger } = deps;
+    const { clock, errors, streams, logger } = deps;
     const warnings = new LogThrottle(clock, { intervalMs: WARNING_INTERVAL_MS });
     const onFull = (): void => {
       if (warnings.tryAcquire(origin)) this.#warnOfLimit(options, logger);
     };
     const onSilentCloses = (): void => this.#logSilentCloses(options, logger);
-    const poolDeps = { clock, streams, onFull, onSilentCloses };
+    const poolDeps = { clock, errors, streams, onFull, onSilentCloses };
     this.client = options.http2
       ? new Http2Pool(clientOptions, poolDeps)
       : new ConnectionPool(clientOptions, poolDeps);

@@ -1,6 +1,6 @@
 /** The dependencies that an upstream passes on to its servers and their health checks. */
 import type { Clock } from '../../core/clock.ts';
-import type { Logger } from '../../core/logger.ts';
+import type { ErrorLog, Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import type { StreamLimits } from './stream-limits.ts';
 
@@ -9,5 +9,7 @@ export interface UpstreamDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  /** Logs and counts the bugs of connections. */
+  readonly errors: ErrorLog;
   readonly streams: StreamLimits;
 }

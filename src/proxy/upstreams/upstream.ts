@@ -1,6 +1,5 @@
 /** Balances the requests to one upstream among its servers. */
 import type { UpstreamConfig } from '../../config/config.ts';
-import { ErrorLog } from '../../core/logger.ts';
 import type { UpstreamState } from '../../core/vocabulary/telemetry.ts';
 import { Responsiveness } from './responsiveness.ts';
 import type { UpstreamServer } from './servers.ts';
@@ -41,7 +40,7 @@ export class Upstream {
     );
     const { weights, sticky } = options;
     this.#turns = weights === undefined ? this.entries : weightedTurns(this.entries, weights);
-    const errors = new ErrorLog(deps.clock, deps.logger);
+    const { errors } = deps;
     this.sticky = sticky && new StickyServers(sticky, ipv6Prefix, this.entries, errors, weights);
     // Start at random, so that instances do not all send their first requests to the same server.
     this.#turn = deps.random.below(this.#turns.length);

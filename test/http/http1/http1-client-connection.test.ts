@@ -21,7 +21,14 @@ import type {
 } from '../../../src/http/upstream-client.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { respondWith, SERVER, startRawUpstream, UPSTREAM, until } from '../../proxy/helpers.ts';
+import {
+  failOnBug,
+  respondWith,
+  SERVER,
+  startRawUpstream,
+  UPSTREAM,
+  until,
+} from '../../proxy/helpers.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
@@ -498,7 +505,13 @@ function poolOf(
   const options = { ...UPSTREAM, maxConnections: 1, connectTimeoutMs: 5_000, origin };
   return new ConnectionPool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes },
-    { clock, streams: new StreamLimits(SERVER), onFull: () => {}, onSilentCloses: () => {} },
+    {
+      clock,
+      errors: failOnBug,
+      streams: new StreamLimits(SERVER),
+      onFull: () => {},
+      onSilentCloses: () => {},
+    },
   );
 }
 

@@ -12,6 +12,7 @@ import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import {
   exchange,
+  failOnBug,
   limitSet,
   SERVER,
   startGateway,
@@ -75,7 +76,7 @@ function openPool(t: TestContext, origin: string): Http2Pool {
   const streams = new StreamLimits(SERVER);
   const pool = new Http2Pool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1 },
-    { clock: systemClock, streams, onFull: () => {}, onSilentCloses: () => {} },
+    { clock: systemClock, errors: failOnBug, streams, onFull: () => {}, onSilentCloses: () => {} },
   );
   t.after(() => pool.close());
   return pool;

@@ -13,6 +13,7 @@ import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
 import type { GatewayOptions } from '../helpers.ts';
 import {
   exchange,
+  failOnBug,
   parseResponse,
   RawClient,
   SERVER,
@@ -204,7 +205,13 @@ describe('sticky', { concurrency: true }, () => {
     const servers = ['http://127.0.0.1:1', 'http://127.0.0.1:2'];
     const options = { ...UPSTREAM, name: 'main', servers, weights: [3, 1], sticky: HEADER };
     const streams = new StreamLimits(SERVER);
-    const deps = { clock: systemClock, random: seededRandom(1), logger: silentLogger, streams };
+    const deps = {
+      clock: systemClock,
+      random: seededRandom(1),
+      logger: silentLogger,
+      errors: failOnBug,
+      streams,
+    };
     const upstream = new Upstream(options, 56, deps, undefined);
     const picked = Array.from(
       { length: 4_000 },
