@@ -228,7 +228,8 @@ describe('sticky', { concurrency: true }, () => {
     const names = new Set<string>();
     for (let i = 0; i < 16; i++) names.add(await send(`X-Forwarded-For: 2001:db8:0:${i}::1\r\n`));
     assert.equal(names.size, 1);
-    for (let i = 0; i < 16; i++) names.add(await send(`X-Forwarded-For: 2001:db8:${i}::1\r\n`));
+    // The hash includes the random ports of the servers. 16 blocks would miss one in 0.5% of runs.
+    for (let i = 0; i < 64; i++) names.add(await send(`X-Forwarded-For: 2001:db8:${i}::1\r\n`));
     assert.equal(names.size, 3);
   });
 });
