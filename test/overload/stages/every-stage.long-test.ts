@@ -5,13 +5,14 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
 import type { Bounds, FloodResult } from './flood-target.ts';
 import { FloodTarget } from './flood-target.ts';
 import { cpuMs } from './proc.ts';
 import { Scene } from './scene.ts';
 import type { FloodCell } from './sockets.ts';
-import { DEAD_CELLS, FLOOD_CELLS } from './sockets.ts';
+import { BREAK_OFF_CELLS, DEAD_CELLS, FLOOD_CELLS } from './sockets.ts';
 
 const skip = withoutLinux || withoutSecondLoopback;
 
@@ -63,6 +64,18 @@ describe('a flood is bounded', { skip }, () => {
     });
   }
 });
+
+for (const [setup, cells] of Map.groupBy(BREAK_OFF_CELLS, ({ socket }) => socket.setup)) {
+  describe(`a client learns of a failed upstream with the setup "${setup}"`, { skip }, () => {
+    let scene: Scene;
+    before(async () => {
+      scene = await Scene.start(setup);
+    });
+    after(() => scene?.[Symbol.asyncDispose]());
+
+    for (const cell of cells) it(cell.name, () => expectCleanBreakOff(scene, cell));
+  });
+}
 
 describe('dead connections are released', { skip, concurrency: true }, () => {
   for (const [setup, cells] of Map.groupBy(DEAD_CELLS, ({ socket }) => socket.setup)) {

@@ -5,13 +5,14 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';
 import { heldSockets } from './proc.ts';
 import { Scene } from './scene.ts';
 import type { Cell } from './sockets.ts';
-import { DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';
+import { BREAK_OFF_CELLS, DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';
 
 const skip = withoutLinux || withoutSecondLoopback;
 
@@ -36,6 +37,15 @@ const EXPENSIVE_MESSAGES = [
 
 /** No further timeout of Node.js watches a connection that has timed out. */
 const TIMEOUTS = ['admin / before a request / silence', 'admin / in a header / silence'];
+
+/**
+ * Sluice resets the connection when it cuts off a response to HTTP/1.0. Node.js throws for a reset
+ * of a TLS socket or a Unix socket. The client, the upstream or a timeout can cause the cut.
+ */
+const CUT_OFF_STAGES = [
+  'proxy with TLS / TLSv1.3, HTTP/1.0 in a response',
+  'proxy on a Unix socket / HTTP/1.0 in a response',
+];
 
 const MEMORY_ONLY: Bounds = { inputMiB: 256, growthMiB: 96, stallMs: Infinity };
 
@@ -90,6 +100,29 @@ it('releases admin connections that have timed out', { skip }, async () => {
     TIMEOUTS.map((name) => cellNamed(DEAD_CELLS, name)),
   );
 });
+
+for (const stage of CUT_OFF_STAGES) {
+  describe(`cuts off ${stage}`, { skip }, () => {
+    it('if the client sends too much', async () => {
+      const cell = cellNamed(FLOOD_CELLS, `${stage} / requests`);
+      await using target = await FloodTarget.start(cell.socket.setup);
+      const { outcome, summary } = await target.flood(cell, MEMORY_ONLY);
+      assert.equal(outcome, 'closed', summary);
+    });
+
+    it('if the upstream breaks off', async () => {
+      const cell = cellNamed(BREAK_OFF_CELLS, `${stage} / the upstream breaks off`);
+      await using scene = await Scene.start(cell.socket.setup);
+      await expectCleanBreakOff(scene, cell);
+    });
+
+    it('after a timeout', async () => {
+      const cell = cellNamed(DEAD_CELLS, `${stage} / silence`);
+      await using scene = await Scene.start(cell.socket.setup, '3s');
+      await expectRelease(scene, [cell]);
+    });
+  });
+}
 
 // Sluice would close every flood whose records are wrongly encrypted, and the tests would pass.
 it('serves an honest client that writes its records as the floods do', { skip }, async () => {

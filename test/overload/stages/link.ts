@@ -10,6 +10,7 @@ import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
+import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { farEndOf } from './proc.ts';
 import type { Transcript } from './record-writer.ts';
@@ -36,6 +37,7 @@ export interface HandshakeOptions {
 const TURNS_TO_FLUSH = 4;
 
 export class Link {
+  /** The TCP socket, or the Unix socket that takes its place. */
   readonly tcp: Socket;
   /** The name of Sluice's end among the results of `heldSockets`. */
   readonly farEnd: string;
@@ -47,12 +49,15 @@ export class Link {
   #tls: { readonly version: TlsVersion; readonly transcript: Transcript } | undefined;
   #writer: Tls12Writer | Tls13Writer | undefined;
 
-  /** Takes a connected socket. With `serverIdentity`, this end is the server of a handshake. */
-  constructor(tcp: Socket, serverIdentity?: Identity) {
+  /**
+   * Takes a connected socket. With `serverIdentity`, this end is the server of a handshake. A Unix
+   * socket needs `farEnd`, because it has no addresses that identify the other end.
+   */
+  constructor(tcp: Socket, serverIdentity?: Identity, farEnd = farEndOf(tcp)) {
     this.tcp = tcp.setNoDelay();
     this.stream = tcp;
     this.#serverIdentity = serverIdentity;
-    this.farEnd = farEndOf(tcp);
+    this.farEnd = farEnd;
     this.#readFrom(tcp);
   }
 
@@ -121,8 +126,7 @@ export class Link {
 
   /** Resets the connection if possible, so that the kernel discards the rest of a flood. */
   close(): void {
-    if (this.tcp.destroyed || this.tcp.writableEnded) this.tcp.destroy();
-    else this.tcp.resetAndDestroy();
+    resetConnection(this.tcp);
   }
 
   /** Waits for a condition, and rejects if the connection closes first. */

@@ -1,15 +1,17 @@
 /** Runs Sluice with all of its listeners, and the servers to which it connects. */
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer as createHttpServer } from 'node:http';
-import type { Server, Socket } from 'node:net';
+import type { ListenOptions, Server, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { request } from '../../support/clients/http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -17,6 +19,7 @@ import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 import type { Identity } from './link.ts';
 import { Link } from './link.ts';
+import { unixSocketsOf } from './proc.ts';
 import { bytes, requestHead } from './wire.ts';
 
 interface Features {
@@ -24,6 +27,7 @@ interface Features {
   readonly hasClientCa?: boolean;
   readonly hasProxyProtocol?: boolean;
   readonly hasHostileRedis?: boolean;
+  readonly hasUnixListener?: boolean;
 }
 
 /** These configurations exclude each other, so each needs a process of its own. */
@@ -34,6 +38,7 @@ const SETUPS = {
   PROXY: { hasProxyProtocol: true },
   'PROXY and TLS': { hasProxyProtocol: true, hasTls: true },
   'hostile Redis': { hasHostileRedis: true },
+  'Unix socket': { hasUnixListener: true },
 } satisfies Record<string, Features>;
 
 export type Setup = keyof typeof SETUPS;
@@ -44,6 +49,13 @@ const SERVERS = ['app', 'hostileUpstream', 'redis', 'hostileRedis'] as const;
 type Listener = (typeof LISTENERS)[number];
 type Ports = Readonly<Record<Listener | (typeof SERVERS)[number], number>>;
 
+/** The names of the Unix sockets, which are in the directory of the certificates. */
+const PROXY_SOCKET = 'proxy.sock';
+const UPSTREAM_SOCKET = 'upstream.sock';
+
+/** Sluice logs this message for an exception that it has caught, but did not expect. */
+const BUG_MESSAGE = 'unexpected error';
+
 /** The chart sets these flags for 512 MiB. A small young generation keeps little garbage. */
 const HEAP_FLAGS = '--max-old-space-size=256 --max-semi-space-size=1';
 
@@ -51,11 +63,17 @@ export class Scene implements AsyncDisposable {
   readonly ports: Ports;
   readonly identity: Identity;
   readonly hasTls: boolean;
+  /** The Unix socket on which the proxy listens instead of its port, if the setup has one. */
+  readonly proxyPath: string | undefined;
   readonly #resources: AsyncDisposableStack;
   /** The connections of Sluice to the hostile Redis that a real Redis serves. */
   readonly #relayed = new Set<Socket>();
   /** A hostile server passes its next connection to this function, if a cell waits for one. */
   readonly #awaited = new Map<'upstream' | 'redis', (link: Link) => void>();
+  /** The connection on which the honest upstream has received a request since the last `dial`. */
+  #forwardedOn: Duplex | undefined;
+  /** The Unix sockets that Sluice had before the connection that is being opened. */
+  #earlierUnixSockets = new Set<string>();
   #clients = 0;
   #pid = 0;
 
@@ -63,11 +81,13 @@ export class Scene implements AsyncDisposable {
     ports: Ports,
     identity: Identity,
     hasTls: boolean,
+    proxyPath: string | undefined,
     resources: AsyncDisposableStack,
   ) {
     this.ports = ports;
     this.identity = identity;
     this.hasTls = hasTls;
+    this.proxyPath = proxyPath;
     this.#resources = resources;
   }
 
@@ -82,14 +102,17 @@ export class Scene implements AsyncDisposable {
     const resources = new AsyncDisposableStack();
     resources.defer(certificates.remove);
 
-    const scene = new Scene(await freePorts(), identity, features.hasTls ?? false, resources);
+    const hasTls = features.hasTls ?? false;
+    const proxyPath = features.hasUnixListener ? join(certificates.dir, PROXY_SOCKET) : undefined;
+    const scene = new Scene(await freePorts(), identity, hasTls, proxyPath, resources);
     try {
-      await scene.#startServers();
+      await scene.#startServers(join(certificates.dir, UPSTREAM_SOCKET));
       const config = configure(features, scene.ports, certificates, timeout);
       const gateway = await startGateway({ config, env: { NODE_OPTIONS: HEAP_FLAGS } });
       // A graceful shutdown would wait for the hostile connections.
       resources.use(gateway);
       resources.defer(gateway.kill9);
+      resources.defer(() => expectNoBug(gateway));
       scene.#pid = gateway.pid;
       return scene;
     } catch (error) {
@@ -105,16 +128,21 @@ export class Scene implements AsyncDisposable {
 
   /** Connects from a new IP address, so that no cell suffers for an earlier one. */
   async dial(listener: Listener): Promise<Link> {
+    this.#forwardedOn = undefined;
     const client = this.#clients++;
     const address = `127.1.${client >> 7}.${1 + (client & 127)}`;
-    const link = await Link.dial(this.ports[listener], address);
+    const link =
+      listener === 'proxy' && this.proxyPath !== undefined
+        ? await this.#dialUnix(this.proxyPath)
+        : await Link.dial(this.ports[listener], address);
     this.#resources.defer(() => link.close());
     return link;
   }
 
   /** Makes Sluice connect to the hostile upstream, for a client that reads nothing. */
-  async acceptAsUpstream(upstream: 'plain' | 'tls' | 'h2'): Promise<Link> {
+  async acceptAsUpstream(upstream: 'plain' | 'tls' | 'h2' | 'unix'): Promise<Link> {
     const client = await this.dial('proxy');
+    this.#earlierUnixSockets = unixSocketsOf(this.#pid);
     client.tcp.pause().write(requestHead(`GET /${upstream}`));
     const link = await this.#accept('upstream');
     link.tcp.once('close', () => client.close());
@@ -137,13 +165,35 @@ export class Scene implements AsyncDisposable {
     return redis;
   }
 
+  /** Makes the honest upstream close the connection that carries the latest link's request. */
+  async breakOffUpstream(): Promise<void> {
+    const isForwarded = (): Duplex | undefined => this.#forwardedOn;
+    const socket = await eventually('the upstream gets the request', isForwarded, { every: 2 });
+    socket.destroy();
+  }
+
   /** Waits until Sluice has had turns to see what has happened on its other connections. */
   async catchUp(): Promise<void> {
     await request({ port: this.ports.admin, path: '/healthz' });
   }
 
+  /** Stops everything. Rejects if Sluice has logged a bug at any time. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.#resources.disposeAsync();
+  }
+
+  async #dialUnix(path: string): Promise<Link> {
+    this.#earlierUnixSockets = unixSocketsOf(this.#pid);
+    const socket = connect({ path, allowHalfOpen: true });
+    await once(socket, 'connect');
+    const farEnd = await eventually('Sluice accepts', () => this.#newUnixSocket(), { every: 2 });
+    return new Link(socket, undefined, farEnd);
+  }
+
+  /** Returns Sluice's end of the Unix connection that is being opened, if it has one yet. */
+  #newUnixSocket(): string | undefined {
+    const [added] = unixSocketsOf(this.#pid).difference(this.#earlierUnixSockets);
+    return added;
   }
 
   async #accept(server: 'upstream' | 'redis'): Promise<Link> {
@@ -155,24 +205,35 @@ export class Scene implements AsyncDisposable {
     return await eventually(`Sluice connects to the ${server}`, () => accepted, { every: 2 });
   }
 
-  async #startServers(): Promise<void> {
+  async #startServers(upstreamPath: string): Promise<void> {
     const { ports } = this;
     this.#resources.use(await startRedis({ port: ports.redis }));
 
     const app = createHttpServer({ requestTimeout: 0 }, serveApp).on('upgrade', serveUpgrade);
-    await this.#listen(app, ports.app);
+    const onForwarded = ({ socket }: IncomingMessage): void => {
+      this.#forwardedOn = socket;
+    };
+    app.on('request', onForwarded).on('upgrade', onForwarded);
+    await this.#listen(app, onLoopback(ports.app));
 
     const upstream = createServer({ allowHalfOpen: true }, (socket) => {
       const take = this.#awaited.get('upstream') ?? ((link) => link.close());
       take(new Link(socket, this.identity));
     });
-    await this.#listen(upstream, ports.hostileUpstream);
+    await this.#listen(upstream, onLoopback(ports.hostileUpstream));
+
+    const unixUpstream = createServer({ allowHalfOpen: true }, (socket) => {
+      const take = this.#awaited.get('upstream');
+      if (take === undefined) socket.destroy();
+      else take(new Link(socket, this.identity, this.#newUnixSocket()));
+    });
+    await this.#listen(unixUpstream, { path: upstreamPath });
 
     const redis = createServer({ allowHalfOpen: true }, (socket) => {
       const take = this.#awaited.get('redis') ?? ((link) => this.#serveAsRedis(link));
       take(new Link(socket, this.identity));
     });
-    await this.#listen(redis, ports.hostileRedis);
+    await this.#listen(redis, onLoopback(ports.hostileRedis));
   }
 
   /** Between two cells, the hostile Redis behaves well. */
@@ -184,15 +245,35 @@ export class Scene implements AsyncDisposable {
     );
   }
 
-  async #listen(server: Server, port: number): Promise<void> {
+  async #listen(server: Server, address: ListenOptions): Promise<void> {
     const sockets: Socket[] = [];
     server.on('connection', (socket) => sockets.push(socket));
-    await once(server.listen(port, '127.0.0.1'), 'listening');
+    await once(server.listen(address), 'listening');
     this.#resources.defer(() => {
       server.close();
       for (const socket of sockets) socket.destroy();
     });
   }
+}
+
+/**
+ * Sluice survives a bug by closing the connection, which looks like a defense from outside. Only
+ * the log shows the difference. The log is buffered, so this function begins a shutdown, and waits
+ * for the line that announces it.
+ */
+async function expectNoBug(gateway: Gateway): Promise<void> {
+  gateway.signal('SIGTERM');
+  const isComplete = (): boolean =>
+    gateway.stdout().includes('shutting down') || gateway.exit() !== undefined;
+  await eventually('Sluice has written its log', isComplete);
+
+  const lines = gateway.stdout().split('\n');
+  const bugs = lines.filter((line) => line.includes(BUG_MESSAGE));
+  assert.ok(bugs.length === 0, `Sluice has logged a bug:\n${bugs.join('\n')}`);
+}
+
+function onLoopback(port: number): ListenOptions {
+  return { host: '127.0.0.1', port };
 }
 
 async function freePorts(): Promise<Ports> {
@@ -203,9 +284,13 @@ async function freePorts(): Promise<Ports> {
 
 const BLOCK = Buffer.alloc(65_536, 'x');
 
-/** The honest upstream answers `/sink` after the body, `/endless` forever, and `/hang` never. */
+/**
+ * The honest upstream answers `/sink` after the body, `/endless` forever, and `/hang` never. For
+ * `/stream`, it sends the start of a body that has no length, and then pauses.
+ */
 function serveApp(incoming: IncomingMessage, response: ServerResponse): void {
   if (incoming.url === '/sink') incoming.resume().on('end', () => response.end('ok'));
+  if (incoming.url === '/stream') response.write('start of the stream');
   if (incoming.url === '/endless') response.on('drain', () => response.write(BLOCK)).write(BLOCK);
 }
 
@@ -232,7 +317,7 @@ function configure(
   const secureUpstream = { ...upstream(`https://${at('hostileUpstream')}`), tls: { ca } };
 
   return {
-    listen: at('proxy'),
+    listen: features.hasUnixListener ? `unix:${join(dir, PROXY_SOCKET)}` : at('proxy'),
     ...(features.hasTls && { tls: { ...tls, redirect: at('redirect') } }),
     admin: { listen: at('admin') },
     forwardAuth: { listen: at('auth') },
@@ -263,6 +348,7 @@ function configure(
     upstreams: {
       app: upstream(`http://${at('app')}`),
       plain: upstream(`http://${at('hostileUpstream')}`),
+      unix: upstream(`unix:${join(dir, UPSTREAM_SOCKET)}`),
       tls: secureUpstream,
       h2: { ...secureUpstream, http2: true },
     },
@@ -281,6 +367,7 @@ function configure(
       // This route only makes Sluice use its peers and Redis.
       { match: { path: '/shared' }, respond: { status: 200 }, limits: ['mesh', 'redis'] },
       { match: { path: '/plain' }, upstream: 'plain' },
+      { match: { path: '/unix' }, upstream: 'unix' },
       { match: { path: '/tls' }, upstream: 'tls' },
       { match: { path: '/h2' }, upstream: 'h2' },
       { upstream: 'app', limits: ['local'] },

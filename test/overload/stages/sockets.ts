@@ -12,11 +12,14 @@ import {
   bothTlsVersions,
   encrypted,
   forwarded,
+  forwardedHttp2,
+  forwardedHttp10,
   HTTP1_UPSTREAM,
   HTTP2_UPSTREAM,
   handshake,
   http1,
   http2,
+  http10,
   only,
   PEER,
   PROXY_HEADER,
@@ -40,9 +43,24 @@ const AUTH_PATHS = { get: '/', post: '/' };
 const ENVOY_PATHS = { get: '/healthcheck', post: '/json' };
 const ADMIN_PATHS = { get: '/healthz', post: '/v1/explain' };
 
-const PROXY = [...http1(PROXY_PATHS), ...forwarded(PROXY_PATHS), ...http2(PROXY_PATHS)];
-const AUTH = [...http1(AUTH_PATHS), ...http2(AUTH_PATHS, { mayStreamIdle: true })];
-const ENVOY = [...http1(ENVOY_PATHS), ...http2(ENVOY_PATHS, { mayStreamIdle: true })];
+const PROXY = [
+  ...http1(PROXY_PATHS),
+  ...forwarded(PROXY_PATHS),
+  ...http10(PROXY_PATHS),
+  ...forwardedHttp10(PROXY_PATHS),
+  ...http2(PROXY_PATHS),
+  ...forwardedHttp2(),
+];
+const AUTH = [
+  ...http1(AUTH_PATHS),
+  ...http10(AUTH_PATHS),
+  ...http2(AUTH_PATHS, { mayStreamIdle: true }),
+];
+const ENVOY = [
+  ...http1(ENVOY_PATHS),
+  ...http10(ENVOY_PATHS),
+  ...http2(ENVOY_PATHS, { mayStreamIdle: true }),
+];
 
 /** A socket that shares its parsers with an earlier row gets only these stages. */
 const MAIN = ['before a request', 'after a request', 'h2 after the preface'];
@@ -55,13 +73,20 @@ const SOCKETS: readonly SocketRow[] = [
     name: 'admin',
     setup: 'plain',
     connect: (scene) => scene.dial('admin'),
-    stages: http1(ADMIN_PATHS),
+    stages: [...http1(ADMIN_PATHS), ...http10(ADMIN_PATHS)],
   },
   { name: 'peers', setup: 'plain', connect: (scene) => scene.dial('peers'), stages: PEER },
   {
     name: 'upstream',
     setup: 'plain',
     connect: (scene) => scene.acceptAsUpstream('plain'),
+    stages: HTTP1_UPSTREAM,
+    mayStall: true,
+  },
+  {
+    name: 'upstream on a Unix socket',
+    setup: 'plain',
+    connect: (scene) => scene.acceptAsUpstream('unix'),
     stages: HTTP1_UPSTREAM,
     mayStall: true,
   },
@@ -133,6 +158,12 @@ const SOCKETS: readonly SocketRow[] = [
     ]),
   },
   {
+    name: 'proxy on a Unix socket',
+    setup: 'Unix socket',
+    connect: (scene) => scene.dial('proxy'),
+    stages: PROXY,
+  },
+  {
     name: 'Redis with TLS',
     setup: 'hostile Redis',
     connect: (scene) => scene.acceptAsRedis(),
@@ -172,6 +203,13 @@ export const DEAD_CELLS: readonly DeadCell[] = STAGES.flatMap(({ socket, stage }
   return behaviors.map((behavior) => {
     return { name: `${socket.name} / ${stage.name} / ${behavior}`, socket, stage, behavior };
   });
+});
+
+/** In these cells, the client behaves well, and the upstream closes its connection too early. */
+export const BREAK_OFF_CELLS: readonly Cell[] = STAGES.filter(
+  ({ stage }) => stage.afterBreakOff !== undefined,
+).map(({ socket, stage }) => {
+  return { name: `${socket.name} / ${stage.name} / the upstream breaks off`, socket, stage };
 });
 
 /** Returns a new link in the stage of a cell. */

@@ -17,6 +17,7 @@ import {
   streams,
 } from './floods.ts';
 import type { Link, TlsVersion } from './link.ts';
+import { heldSockets } from './proc.ts';
 import type { Scene } from './scene.ts';
 import type { Bytes } from './wire.ts';
 import {
@@ -26,6 +27,7 @@ import {
   frame,
   HANDSHAKE,
   headerBlock,
+  http10Head,
   plainRecord,
   RECORD,
   requestHead,
@@ -41,6 +43,11 @@ export interface Stage {
   readonly floods: Floods;
   /** Whether Sluice may keep a silent connection in this stage. */
   readonly mayIdle?: boolean;
+  /**
+   * Waits until the client learns that the upstream has broken off. Only stages in which the
+   * upstream has an unfinished request have this step.
+   */
+  readonly afterBreakOff?: Step;
 }
 
 /** The paths that a listener serves with GET and with POST. */
@@ -57,9 +64,24 @@ function expect(part: Bytes): Step {
   return (link) => link.expect(part);
 }
 
+/** Reads all that Sluice still sends, and waits until Sluice has closed its socket. */
+async function expectClose(link: Link): Promise<void> {
+  link.tcp.resume();
+  await eventually('Sluice closes the connection', () => !heldSockets().has(link.farEnd));
+}
+
+/** Waits for a FIN. A tunnel passes it on, and stays open for what the client still sends. */
+async function expectEnd(link: Link): Promise<void> {
+  await eventually('Sluice ends its output', () => link.tcp.readableEnded);
+}
+
+const expectBadGateway = expect('HTTP/1.1 502');
+const expectStream = expect('start of the stream');
+
 const CHUNKED = ['Transfer-Encoding: chunked', 'Content-Type: application/json'];
 const UPGRADE = ['Connection: Upgrade', 'Upgrade: websocket'];
 const CLOSE = 'Connection: close';
+const KEEP_ALIVE = 'Connection: keep-alive';
 
 /** Returns the stages of a client of HTTP/1.1. */
 export function http1({ get, post }: Paths): Stage[] {
@@ -95,31 +117,109 @@ export function http1({ get, post }: Paths): Stage[] {
   ];
 }
 
+/** Returns the stages of a client of HTTP/1.0 that differ from the stages of HTTP/1.1. */
+export function http10({ get, post }: Paths): Stage[] {
+  const request = http10Head(`GET ${get}`, KEEP_ALIVE);
+  const upload = http10Head(
+    `POST ${post}`,
+    'Content-Length: 10000',
+    'Content-Type: application/json',
+  );
+  return [
+    { name: 'HTTP/1.0 in a body', steps: [say(upload)], floods: {} },
+    {
+      name: 'HTTP/1.0 after a request',
+      steps: [say(request), expect('HTTP/1.1 ')],
+      floods: { requests: data(request) },
+      mayIdle: true,
+    },
+  ];
+}
+
+/**
+ * Returns the stages of a client of HTTP/1.0 whose request goes to an upstream. HTTP/1.0 has no
+ * chunks, so a response without a length ends when the connection closes.
+ */
+export function forwardedHttp10({ get }: Paths): Stage[] {
+  const requests = data(http10Head(`GET ${get}`, KEEP_ALIVE));
+  return [
+    {
+      name: 'HTTP/1.0 before a response',
+      steps: [say(http10Head('GET /hang', KEEP_ALIVE))],
+      floods: { requests },
+      afterBreakOff: expectBadGateway,
+    },
+    {
+      name: 'HTTP/1.0 in a response',
+      steps: [say(http10Head('GET /stream', KEEP_ALIVE)), expectStream],
+      floods: { requests },
+      afterBreakOff: expectClose,
+    },
+    {
+      name: 'HTTP/1.0 in a last response',
+      steps: [say(http10Head('GET /stream')), expectStream],
+      floods: { requests },
+      afterBreakOff: expectClose,
+    },
+    {
+      name: 'HTTP/1.0 in an unread response',
+      steps: [leaveResponseUnread(http10Head('GET /endless', KEEP_ALIVE))],
+      floods: { requests },
+      afterBreakOff: expectClose,
+    },
+  ];
+}
+
 /** Returns the further stages of a client of HTTP/1.1 whose request goes to an upstream. */
 export function forwarded({ get }: Paths): Stage[] {
   const requests = data(requestHead(`GET ${get}`));
   const emptyWebSocketPing = [0x89, 0x80, 0, 0, 0, 0];
   return [
-    { name: 'before a response', steps: [say(requestHead('GET /hang'))], floods: { requests } },
+    {
+      name: 'before a response',
+      steps: [say(requestHead('GET /hang'))],
+      floods: { requests },
+      afterBreakOff: expectBadGateway,
+    },
     {
       name: 'before a last response',
       steps: [say(requestHead('GET /hang', CLOSE))],
       floods: { requests },
+      afterBreakOff: expectBadGateway,
     },
-    { name: 'in an unread response', steps: [leaveResponseUnread], floods: { requests } },
-    { name: 'before a tunnel', steps: [say(requestHead('GET /hang', ...UPGRADE))], floods: {} },
+    {
+      name: 'in a response',
+      steps: [say(requestHead('GET /stream')), expectStream],
+      floods: { requests },
+      afterBreakOff: expectClose,
+    },
+    {
+      name: 'in an unread response',
+      steps: [leaveResponseUnread(requestHead('GET /endless'))],
+      floods: { requests },
+      afterBreakOff: expectClose,
+    },
+    {
+      name: 'before a tunnel',
+      steps: [say(requestHead('GET /hang', ...UPGRADE))],
+      floods: {},
+      afterBreakOff: expectBadGateway,
+    },
     {
       name: 'in a tunnel',
       steps: [say(requestHead('GET /echo', ...UPGRADE)), expect('HTTP/1.1 101')],
       floods: { pings: data(emptyWebSocketPing) },
+      afterBreakOff: expectEnd,
     },
   ];
 }
 
-async function leaveResponseUnread(link: Link): Promise<void> {
-  link.tcp.pause();
-  await link.say(requestHead('GET /endless'));
-  await eventually('the response begins', () => link.tcp.readableLength > 0);
+function leaveResponseUnread(request: string): Step {
+  return async (link) => {
+    link.tcp.pause();
+    await link.say(request);
+    await eventually('the response begins', () => link.tcp.readableLength > 0);
+  };
 }
 
 const H2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
@@ -132,18 +232,7 @@ const ONE_BYTE_OF_DATA = data(frame(FRAME.data, FLAG.none, 1, ' '));
  * an open stream.
  */
 export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Stage[] {
-  // The client opens its windows wide, so that flow control does not hold responses back.
-  const wide = [127, 0, 0, 0];
-  const initialWindowSize = [0, 4];
-  const preface = [
-    say(
-      H2_PREFACE,
-      frame(FRAME.settings, FLAG.none, 0, [...initialWindowSize, ...wide]),
-      frame(FRAME.windowUpdate, FLAG.none, 0, wide),
-    ),
-    expect(SETTINGS_ACK),
-    say(SETTINGS_ACK),
-  ];
+  const preface = exchangePrefaces();
   const upload = frame(FRAME.headers, FLAG.endHeaders, 1, headerBlock('POST', post));
   const request = (stream: number): Buffer =>
     frame(FRAME.headers, WHOLE_MESSAGE, stream, headerBlock('GET', get));
@@ -181,6 +270,34 @@ export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Sta
       steps: [...preface, say(invalidFrame), expect([FRAME.goAway, FLAG.none, 0, 0, 0, 0])],
       floods: { PING: PINGS },
     },
+  ];
+}
+
+/** Returns the stages of a client of HTTP/2 whose request goes to an upstream. */
+export function forwardedHttp2(): Stage[] {
+  const request = frame(FRAME.headers, WHOLE_MESSAGE, 1, headerBlock('GET', '/stream'));
+  return [
+    {
+      name: 'h2 in a response',
+      steps: [...exchangePrefaces(), say(request), expectStream],
+      floods: { PING: PINGS },
+      afterBreakOff: expect([FRAME.reset, FLAG.none, 0, 0, 0, 1]),
+    },
+  ];
+}
+
+function exchangePrefaces(): Step[] {
+  // The client opens its windows wide, so that flow control does not hold responses back.
+  const wide = [127, 0, 0, 0];
+  const initialWindowSize = [0, 4];
+  return [
+    say(
+      H2_PREFACE,
+      frame(FRAME.settings, FLAG.none, 0, [...initialWindowSize, ...wide]),
+      frame(FRAME.windowUpdate, FLAG.none, 0, wide),
+    ),
+    expect(SETTINGS_ACK),
+    say(SETTINGS_ACK),
   ];
 }
 

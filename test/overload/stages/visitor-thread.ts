@@ -8,8 +8,9 @@ import { requestHead } from './wire.ts';
 
 const PAUSE_MS = 4;
 
-const { pid, port, identity }: VisitorOptions = workerData;
-const address = { host: '127.0.0.1', port, localAddress: '127.9.0.1' };
+const { pid, port, path, identity }: VisitorOptions = workerData;
+const address =
+  path === undefined ? { host: '127.0.0.1', port, localAddress: '127.9.0.1' } : { path };
 const socket =
   identity === undefined
     ? connect(address)

@@ -11,6 +11,8 @@ import type { Scene } from './scene.ts';
 export interface VisitorOptions {
   readonly pid: number;
   readonly port: number;
+  /** The Unix socket to use instead of the port. */
+  readonly path: string | undefined;
   /** The client certificate, or `undefined` for a connection without TLS. */
   readonly identity: Identity | undefined;
 }
@@ -26,10 +28,11 @@ export class Visitor implements AsyncDisposable {
   isServed = true;
   readonly #thread: Worker;
 
-  constructor({ pid, ports, hasTls, identity }: Scene) {
+  constructor({ pid, ports, proxyPath, hasTls, identity }: Scene) {
     const workerData: VisitorOptions = {
       pid,
       port: ports.proxy,
+      path: proxyPath,
       identity: hasTls ? identity : undefined,
     };
     this.#thread = new Worker(new URL('./visitor-thread.ts', import.meta.url), {

@@ -21,6 +21,11 @@ export function requestHead(methodAndPath: string, ...fields: readonly string[])
   return [`${methodAndPath} HTTP/1.1`, 'Host: localhost', ...fields, '', ''].join('\r\n');
 }
 
+/** Returns the head of a request like {@link requestHead}, but for HTTP/1.0. */
+export function http10Head(methodAndPath: string, ...fields: readonly string[]): string {
+  return requestHead(methodAndPath, ...fields).replace('HTTP/1.1', 'HTTP/1.0');
+}
+
 /** The types of HTTP/2 frames (RFC 9113, section 6). */
 export const FRAME = {
   data: 0,

@@ -21,6 +21,7 @@ export const MAIN_FILE = process.env['SLUICE_TEST_BUNDLE'] ?? FROM_SOURCES[1];
 
 /** `sluice 0.1.0 listening on http://127.0.0.1:8080, admin on http://127.0.0.1:9088` */
 const GREETING = /^sluice \S+ listening on .*, admin on .*\n/m;
+const LISTENER_URL = /https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+|unix:[^,]+/g;
 /** The lines that follow the greeting if Sluice runs without an upstream. */
 const DEMO_HINT = /^demo: .*\n.*\nTo protect your own service: .*\n/m;
 
@@ -215,10 +216,7 @@ async function readyUrls(
   for (;;) {
     // `npm run bench -- --before` also starts older versions, which greet on standard output.
     const line = (GREETING.exec(output.stderr) ?? GREETING.exec(output.stdout))?.[0];
-    const urls = [...(line ?? '').matchAll(/https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+/g)].map(
-      (match) => match[0],
-    );
-    const [url, adminUrl] = urls;
+    const [url, adminUrl] = line?.match(LISTENER_URL) ?? [];
     if (url !== undefined && adminUrl !== undefined)
       return { url: reachable(url), adminUrl: reachable(adminUrl) };
     const logs = `stdout: ${output.stdout.trim()}\nstderr: ${output.stderr.trim()}`;
