@@ -39,7 +39,8 @@ export function heldSockets(): Set<string> {
 export function unixSocketsOf(pid: number): Set<string> {
   const directory = `/proc/${pid}/fd`;
   const files = readdirSync(directory).map((fd) => readLink(`${directory}/${fd}`));
-  return allUnixSockets().intersection(new Set(files));
+  const unixSockets = allUnixSockets();
+  return new Set(files.filter((file) => unixSockets.has(file)));
 }
 
 /** Names each socket as the link in /proc/PID/fd does. */

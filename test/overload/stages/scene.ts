@@ -192,8 +192,7 @@ export class Scene implements AsyncDisposable {
 
   /** Returns Sluice's end of the Unix connection that is being opened, if it has one yet. */
   #newUnixSocket(): string | undefined {
-    const [added] = unixSocketsOf(this.#pid).difference(this.#earlierUnixSockets);
-    return added;
+    return [...unixSocketsOf(this.#pid)].find((name) => !this.#earlierUnixSockets.has(name));
   }
 
   async #accept(server: 'upstream' | 'redis'): Promise<Link> {
