@@ -59,12 +59,22 @@ const BUG_MESSAGE = 'unexpected error';
 /** The chart sets these flags for 512 MiB. A small young generation keeps little garbage. */
 const HEAP_FLAGS = '--max-old-space-size=256 --max-semi-space-size=1';
 
+/** Makes a Sluice process smaller than usual. */
+export interface Capacity {
+  /** The program and its first arguments, as for `startGateway`. */
+  readonly program: readonly string[];
+  /** Additional settings in the section `server`. */
+  readonly server: object;
+}
+
 export class Scene implements AsyncDisposable {
   readonly ports: Ports;
   readonly identity: Identity;
   readonly hasTls: boolean;
   /** The Unix socket on which the proxy listens instead of its port, if the setup has one. */
   readonly proxyPath: string | undefined;
+  /** If this is set, `dial` always connects from this IP address. */
+  clientAddress: string | undefined;
   readonly #resources: AsyncDisposableStack;
   /** The connections of Sluice to the hostile Redis that a real Redis serves. */
   readonly #relayed = new Set<Socket>();
@@ -92,7 +102,7 @@ export class Scene implements AsyncDisposable {
   }
 
   /** Starts everything. `timeout` replaces each timeout of Sluice for clients and upstreams. */
-  static async start(setup: Setup, timeout = PATIENCE): Promise<Scene> {
+  static async start(setup: Setup, timeout = PATIENCE, capacity?: Capacity): Promise<Scene> {
     const features: Features = SETUPS[setup];
     const certificates = await createCertificates();
     const identity = {
@@ -107,8 +117,12 @@ export class Scene implements AsyncDisposable {
     const scene = new Scene(await freePorts(), identity, hasTls, proxyPath, resources);
     try {
       await scene.#startServers(join(certificates.dir, UPSTREAM_SOCKET));
-      const config = configure(features, scene.ports, certificates, timeout);
-      const gateway = await startGateway({ config, env: { NODE_OPTIONS: HEAP_FLAGS } });
+      const config = configure(features, scene.ports, certificates, timeout, capacity);
+      const gateway = await startGateway({
+        config,
+        ...(capacity && { program: capacity.program }),
+        env: { NODE_OPTIONS: HEAP_FLAGS },
+      });
       // A graceful shutdown would wait for the hostile connections.
       resources.use(gateway);
       resources.defer(gateway.kill9);
@@ -130,7 +144,7 @@ export class Scene implements AsyncDisposable {
   async dial(listener: Listener): Promise<Link> {
     this.#forwardedOn = undefined;
     const client = this.#clients++;
-    const address = `127.1.${client >> 7}.${1 + (client & 127)}`;
+    const address = this.clientAddress ?? `127.1.${client >> 7}.${1 + (client & 127)}`;
     const link =
       listener === 'proxy' && this.proxyPath !== undefined
         ? await this.#dialUnix(this.proxyPath)
@@ -306,6 +320,7 @@ function configure(
   ports: Ports,
   certificates: Certificates,
   timeout: string,
+  capacity: Capacity | undefined,
 ): object {
   const { ca, cert, key, dir } = certificates;
   const at = (name: keyof Ports): string => `127.0.0.1:${ports[name]}`;
@@ -343,6 +358,7 @@ function configure(
       keepAliveTimeout: timeout,
       streamIdleTimeout: timeout,
       requestTimeout: timeout,
+      ...capacity?.server,
     },
     upstreams: {
       app: upstream(`http://${at('app')}`),

@@ -222,9 +222,9 @@ function leaveResponseUnread(request: string): Step {
   };
 }
 
-const H2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
+export const H2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const SETTINGS_ACK = frame(FRAME.settings, FLAG.ack, 0);
-const WHOLE_MESSAGE = FLAG.endHeaders | FLAG.endStream;
+export const WHOLE_MESSAGE = FLAG.endHeaders | FLAG.endStream;
 const ONE_BYTE_OF_DATA = data(frame(FRAME.data, FLAG.none, 1, ' '));
 
 /**
