@@ -49,8 +49,9 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum number of connections to the upstream that one client may use. Default: a client ' +
-      'may use up to half of the connections that other clients are not using.',
+    'Maximum number of connections to each address of a server that one client may use, ' +
+      'including WebSockets and event streams. Default: a client may use up to half of the ' +
+      'connections that other clients are not using. To allow more, also set `maxConnections`.',
   ),
   http2: flag(
     { default: false },

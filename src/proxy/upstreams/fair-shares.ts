@@ -155,13 +155,9 @@ export class FairShares implements CallOwner {
    * applies to each address of a name. The addresses share the default.
    */
   get #slots(): number {
-    const { maxConnections } = this.#options;
-    if (maxConnections === undefined) return this.#slotsPerAddress(DEFAULT_MAX_CONNECTIONS);
-    return maxConnections * this.#slot.perConnection;
-  }
-
-  #slotsPerAddress(connections: number): number {
-    return Math.ceil(connections / this.#options.addresses()) * this.#slot.perConnection;
+    const { maxConnections, addresses } = this.#options;
+    const connections = maxConnections ?? Math.ceil(DEFAULT_MAX_CONNECTIONS / addresses());
+    return connections * this.#slot.perConnection;
   }
 
   /** An upgrade needs a whole connection, also where other requests share one. */
@@ -175,16 +171,20 @@ export class FairShares implements CallOwner {
 
   #mayHold(share: ClientShare, slots: number): boolean {
     const free = this.#slots - this.#held;
-    if (free < slots) return false;
+    if (free < slots || this.#isAtClientLimit(share)) return false;
 
-    if (this.#options.maxConnectionsPerClient === undefined) return share.held <= free;
-    return !this.#isAtClientLimit(share);
+    // A fixed limit replaces the fair share only if the size of the pool is fixed, too. The default
+    // pool shrinks as a name gets more addresses: with 11 addresses, each has 94 connections, which
+    // one client could fill with a limit of 100.
+    const { maxConnections, maxConnectionsPerClient } = this.#options;
+    if (maxConnections !== undefined && maxConnectionsPerClient !== undefined) return true;
+    return share.held <= free;
   }
 
   /** Whether a client has reached a `maxConnectionsPerClient` that is set, with its streams. */
   #isAtClientLimit({ held, returned }: ClientShare): boolean {
     const { maxConnectionsPerClient: max } = this.#options;
-    return max !== undefined && held + returned >= this.#slotsPerAddress(max);
+    return max !== undefined && held + returned >= max * this.#slot.perConnection;
   }
 
   #hold(call: PooledCall): void {

@@ -49,7 +49,8 @@ export class Upstream {
   /**
    * Selects the next available server that responds; otherwise one that may hang, or `except`. If
    * none is available, it selects one nevertheless, because the request may succeed. If
-   * `maxConnections` is set, a server that responds and has room for the request comes first.
+   * `maxConnections` or `maxConnectionsPerClient` is set, a server that responds and has room for
+   * the request comes first.
    *
    * @param key of a sticky upstream: selects the server of this key instead of the next one
    * @param client identifies the client, which has a share of the connections to each server
@@ -86,7 +87,8 @@ export class Upstream {
     client: string,
     isUpgrade: boolean,
   ): UpstreamServer | undefined {
-    if (this.options.maxConnections !== undefined) {
+    const { maxConnections, maxConnectionsPerClient } = this.options;
+    if (maxConnections !== undefined || maxConnectionsPerClient !== undefined) {
       const free = this.#nextWithRoom(now, heedsChecks, except, client, isUpgrade);
       if (free !== undefined) return free;
     }

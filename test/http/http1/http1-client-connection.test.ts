@@ -468,7 +468,7 @@ test('a request waits for a free connection no longer than connectTimeout', asyn
 for (const [rule, settings, started] of [
   ['each get a maxConnections that is set', { maxConnections: 2 }, 2],
   ['share the default of maxConnections', { maxConnections: undefined }, 1],
-  ['share maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 2_048 }, 2],
+  ['each get maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 3 }, 3],
 ] as const) {
   test(`the addresses of a name ${rule}`, async (t) => {
     const { origin } = await startRawUpstream(t, () => {});
@@ -477,6 +477,16 @@ for (const [rule, settings, started] of [
     assert.equal(calls.filter(({ isWaiting }) => !isWaiting).length, started);
   });
 }
+
+test('maxConnectionsPerClient does not let one client fill the default pool', async (t) => {
+  const { origin } = await startRawUpstream(t, () => {});
+  // Each of these addresses gets 4 of the 1,024 connections.
+  const settings = { maxConnections: undefined, maxConnectionsPerClient: 100 };
+  const pool = poolOf(origin, systemClock, { ...settings, addresses: () => 256 });
+
+  for (let i = 0; i < 4; i++) send(pool);
+  assert.equal(pool.hasRoomFor('another client', false), true);
+});
 
 test('a TLS error right after a 101 is harmless if the handler drops the socket', async (t) => {
   const certificate = await createCertificates();

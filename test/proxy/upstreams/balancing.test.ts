@@ -57,7 +57,7 @@ describe('weights', { concurrency: true }, () => {
   });
 });
 
-describe('with maxConnections', { concurrency: true }, () => {
+describe('with a limit on connections', { concurrency: true }, () => {
   const CLIENT = '192.0.2.1';
   const OTHER = '192.0.2.2';
 
@@ -120,6 +120,10 @@ describe('with maxConnections', { concurrency: true }, () => {
   for (const [share, upstream] of [
     ['its fair share', { maxConnections: 3 }],
     ['maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 2 }],
+    [
+      'maxConnectionsPerClient without maxConnections',
+      { maxConnections: undefined, maxConnectionsPerClient: 2 },
+    ],
   ] as const) {
     test(`a server is skipped only for the client that has used ${share}`, async (t) => {
       const { send, hold } = await startHolding(t, { upstream });
@@ -142,6 +146,13 @@ describe('with maxConnections', { concurrency: true }, () => {
     const upstream = { maxConnections: 1, sticky: HEADER };
     const { hold, sendBehind } = await startHolding(t, { upstream });
     const full = await hold(CLIENT, 'X-User: 1\r\n');
+    assert.equal(await sendBehind(full.response, 'X-User: 1\r\n'), full.name);
+  });
+
+  test('a request with a sticky key waits at maxConnectionsPerClient, too', async (t) => {
+    const upstream = { maxConnections: undefined, maxConnectionsPerClient: 1, sticky: HEADER };
+    const { hold, sendBehind } = await startHolding(t, { upstream });
+    const full = await hold(OTHER, 'X-User: 1\r\n');
     assert.equal(await sendBehind(full.response, 'X-User: 1\r\n'), full.name);
   });
 
