@@ -17,10 +17,13 @@ import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import type { Clock } from '../../../src/core/clock.ts';
+import { systemClock } from '../../../src/core/clock.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
 import {
   echo,
+  isWhole,
   limitSet,
   RawClient,
   startGateway,
@@ -345,8 +348,19 @@ describe('a TLS listener', () => {
   it('counts the memory of TLS toward the limit for connections', async (t) => {
     const closed: string[] = [];
     const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
-    const { port, gateway } = await start(t, { telemetry, connectionBytes: 200_000 });
-    await Promise.all(Array.from({ length: 8 }, () => handshake(t, port)));
+    // Unfinished handshakes exceed this limit, too, and their eviction would reset a client. The
+    // clock therefore holds the periodic check back until Sluice has finished all handshakes.
+    const clock = new VirtualClock();
+    clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+    const { port, gateway } = await start(t, { telemetry, clock, connectionBytes: 200_000 });
+    for (let i = 0; i < 8; i++) {
+      const client = new RawClient(await handshake(t, port));
+      client.send('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+      await client.until(isWhole);
+    }
+    assert.equal(gateway.connections, 8);
+
+    clock.advance(1_000);
     await until(() => gateway.connections <= 4, 'closed connections');
     assert.ok(closed.includes('memory'));
   });
