@@ -1,5 +1,7 @@
 /** Protects a process from clients that hold too much memory, by estimates of what they hold. */
 import type { Telemetry } from '../core/vocabulary/telemetry.ts';
+import type { MemoryUsage } from './eviction-order.ts';
+import { evictionOrder, isIdle, totalBytes } from './eviction-order.ts';
 
 /** A client connection, as seen by `ConnectionMemory`. */
 interface Connection {
@@ -8,6 +10,10 @@ interface Connection {
    * which an attacker can vary.
    */
   readonly address: string;
+  /** If true, the address belongs to a proxy that serves many clients. */
+  readonly isShared?: boolean;
+  /** The monotonic time at which it became idle. It is undefined if closing it would lose work. */
+  readonly idleSince?: number | undefined;
   /** If true, it is evicted only after the other connections of its client. */
   readonly isEvictedLastOfClient?: boolean;
   /** Bytes buffered for its request and response. */
@@ -16,11 +22,21 @@ interface Connection {
   evict(excess: number): void;
 }
 
-/** What a {@link ConnectionMemory} reports to its owner. */
-interface MemoryEvents {
+/** A connection, and what it holds at the beginning of an eviction. */
+interface Candidate extends MemoryUsage {
+  readonly connection: Connection;
+}
+
+/** The owner of the connections, as seen by {@link ConnectionMemory}. */
+interface MemoryOwner {
+  /** Returns whether a connection should stay open while it is idle. */
+  isSpared(connection: Connection): boolean;
   /** Is called after each check, so also whenever much data has arrived. */
   onChecked(): void;
-  /** Is called once for each address that an eviction has hit. */
+  /**
+   * Is called once for each address that an eviction has hit. Closing idle connections counts only
+   * for the dominant client, because other clients have not caused the eviction.
+   */
   onEvicted(address: string): void;
 }
 
@@ -33,10 +49,12 @@ export const CONNECTION_BYTES = 6_000;
 const CHECK_FRACTION = 1 / 8;
 /** Data that is not needed yet is only read while less than this fraction of the limit is used. */
 const PLENTIFUL_FRACTION = 1 / 4;
+/** If idle connections hold less than this fraction of the total, closing them frees too little. */
+const MIN_IDLE_FRACTION = 1 / 4;
 
 /**
- * Limits the total memory of all client connections. Over the limit, it closes connections of the
- * client that uses the most.
+ * Limits the total memory of all client connections. Over the limit, it evicts connections in the
+ * order of {@link evictionOrder}.
  *
  * Instead of tracking each buffer, it sums up all connections at regular intervals, and whenever an
  * eighth of the limit has been received since the last check.
@@ -45,7 +63,7 @@ export class ConnectionMemory {
   readonly #maxBytes: number;
   readonly #connections: Iterable<Connection>;
   readonly #telemetry: Telemetry;
-  readonly #events: MemoryEvents;
+  readonly #owner: MemoryOwner;
   /** The total at the last check. */
   #checkedBytes = 0;
   #uncheckedBytes = 0;
@@ -54,9 +72,9 @@ export class ConnectionMemory {
     maxBytes: number,
     connections: Iterable<Connection>,
     telemetry: Telemetry,
-    events: MemoryEvents,
+    owner: MemoryOwner,
   ) {
-    this.#events = events;
+    this.#owner = owner;
     this.#maxBytes = maxBytes;
     this.#connections = connections;
     this.#telemetry = telemetry;
@@ -80,7 +98,7 @@ export class ConnectionMemory {
     this.#checkedBytes = total;
     if (total > this.#maxBytes)
       this.#free(total - this.#maxBytes * (1 - CHECK_FRACTION), this.#connections);
-    this.#events.onChecked();
+    this.#owner.onChecked();
   }
 
   /** Frees a share of what `candidates` hold, and returns how many of them it has evicted. */
@@ -89,45 +107,53 @@ export class ConnectionMemory {
   }
 
   /**
-   * Evicts connections, beginning with the client that holds the most memory. Within a client, the
-   * largest go first, except for those that ask to be evicted last.
+   * Closes all idle connections among `connections`, and returns their number. It closes none if
+   * they hold only a small part of the memory.
    */
-  #free(bytes: number, candidates: Iterable<Connection>): number {
-    const usages: { connection: Connection; bytes: number; client: { bytes: number } }[] = [];
-    const clients = new Map<string, { bytes: number }>();
-    for (const connection of candidates) {
-      const held = CONNECTION_BYTES + connection.buffered;
-      const client = clients.get(connection.address) ?? { bytes: 0 };
-      client.bytes += held;
-      clients.set(connection.address, client);
-      usages.push({ connection, bytes: held, client });
-    }
-    usages.sort(
-      (a, b) =>
-        b.client.bytes - a.client.bytes ||
-        rankOf(a.connection) - rankOf(b.connection) ||
-        b.bytes - a.bytes,
-    );
+  evictIdle(connections: readonly Connection[]): number {
+    const candidates = connections.map((connection) => this.#measure(connection));
+    const idle = candidates.filter(isIdle);
+    if (totalBytes(idle) < totalBytes(candidates) * MIN_IDLE_FRACTION) return 0;
+
+    for (const { connection, bytes } of idle) this.#evict(connection, bytes);
+    return idle.length;
+  }
+
+  /** Evicts connections until `bytes` are freed, and returns their number. */
+  #free(bytes: number, connections: Iterable<Connection>): number {
+    const candidates = Array.from(connections, (connection) => this.#measure(connection));
+    const { victims, dominant } = evictionOrder(candidates);
 
     let left = bytes;
     let evicted = 0;
     const addresses = new Set<string>();
-    for (const usage of usages) {
+    for (const victim of victims) {
       if (left <= 0) break;
-      this.#telemetry.connectionClosed('memory');
-      usage.connection.evict(left);
-      left -= usage.bytes;
+      this.#evict(victim.connection, left);
+      left -= victim.bytes;
       evicted++;
-      addresses.add(usage.connection.address);
+      if (victim.address === dominant || !isIdle(victim)) addresses.add(victim.address);
     }
-    for (const address of addresses) this.#events.onEvicted(address);
+    for (const address of addresses) this.#owner.onEvicted(address);
     return evicted;
   }
-}
 
-/** Among the connections of one client, a lower rank is evicted first. */
-function rankOf(connection: Connection): number {
-  return connection.isEvictedLastOfClient ? 1 : 0;
+  #measure(connection: Connection): Candidate {
+    return {
+      connection,
+      address: connection.address,
+      isShared: connection.isShared === true,
+      bytes: CONNECTION_BYTES + connection.buffered,
+      idleSince: connection.idleSince,
+      isSpared: this.#owner.isSpared(connection),
+      isLastOfClient: connection.isEvictedLastOfClient === true,
+    };
+  }
+
+  #evict(connection: Connection, excess: number): void {
+    this.#telemetry.connectionClosed('memory');
+    connection.evict(excess);
+  }
 }
 
 function estimatedBytes(connections: Iterable<Connection>): number {

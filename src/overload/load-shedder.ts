@@ -33,6 +33,13 @@ interface Step {
 }
 
 /**
+ * The step that follows the closing of idle connections. It refuses nothing, because the next
+ * measurement may show that enough memory is free. It happens at most once before the other steps,
+ * so a client cannot postpone them by opening more idle connections.
+ */
+const IDLE_STEP: Step = { evicted: 0, requests: Number.POSITIVE_INFINITY };
+
+/**
  * The first steps only refuse, because requests that end by themselves often free enough. The last
  * step leaves nothing to clients, so it shows what the process needs without them.
  */
@@ -54,11 +61,15 @@ export interface LoadShedderDeps {
   readonly gauge: MemoryGauge;
   /** Evicts a share of what clients hold by the estimates. Returns the number of evictions. */
   readonly evict: (share: number) => number;
+  /** Closes the idle connections if they hold much memory. Returns how many it has closed. */
+  readonly evictIdle: () => number;
 }
 
 /** The state while memory is scarce. */
 interface Shedding {
   readonly step: Step;
+  /** The index of the step in {@link STEPS} that follows. */
+  readonly nextIndex: number;
   /** The monotonic time from which the next step may begin. */
   readonly endsAt: number;
   /** The number of requests that each client has begun in this step. */
@@ -69,9 +80,10 @@ interface Shedding {
  * The last resort if the estimates of `ConnectionMemory` are too low. The measurement decides when
  * to shed load, and the estimates only decide whom to evict.
  *
- * Shedding takes the {@link STEPS} until memory is plentiful again. If it is not after the last
- * step, something else fills the memory, such as a large file that a reload has loaded. That memory
- * then becomes the baseline of the gauge, so shedding always ends.
+ * Shedding first closes idle connections, and then takes the {@link STEPS} until memory is
+ * plentiful again. If it is not after the last step, something else fills the memory, such as a
+ * large file that a reload has loaded. That memory then becomes the baseline of the gauge, so
+ * shedding always ends.
  */
 export class LoadShedder {
   readonly #deps: LoadShedderDeps;
@@ -119,8 +131,8 @@ export class LoadShedder {
     if (share < PLENTIFUL_SHARE || !isExact) return;
 
     if (shedding === undefined) {
-      if (share > SCARCE_SHARE) this.#beginStep(0);
-    } else if (isStepOver) this.#beginStep(STEPS.indexOf(shedding.step) + 1);
+      if (share > SCARCE_SHARE) this.#beginShedding();
+    } else if (isStepOver) this.#beginStep(shedding.nextIndex);
     else if (this.#isExhausted) this.#evict(EVICTED_ON_GROWTH);
   }
 
@@ -142,13 +154,28 @@ export class LoadShedder {
     return true;
   }
 
+  #beginShedding(): void {
+    const closed = this.#deps.evictIdle();
+    if (closed === 0) {
+      this.#beginStep(0);
+      return;
+    }
+    this.#report('evicted', closed);
+    this.#enter(IDLE_STEP, 0);
+  }
+
   #beginStep(index: number): void {
     const step = STEPS[index];
     if (step === undefined) {
       this.#giveUp();
       return;
     }
-    this.#shedding = { step, endsAt: this.#deps.clock.monotonic() + STEP_MS, begun: new Map() };
+    this.#enter(step, index + 1);
+  }
+
+  #enter(step: Step, nextIndex: number): void {
+    const endsAt = this.#deps.clock.monotonic() + STEP_MS;
+    this.#shedding = { step, nextIndex, endsAt, begun: new Map() };
     this.#evict(step.evicted);
   }
 

@@ -23,7 +23,14 @@ memory.collect('major');
 while (usedShare() < shareAtStart) hold50kB();
 
 const gauge = new MemoryGauge(clock, memory);
-const shedder = new LoadShedder({ clock, logger, telemetry, gauge, evict: () => 0 });
+const shedder = new LoadShedder({
+  clock,
+  logger,
+  telemetry,
+  gauge,
+  evict: () => 0,
+  evictIdle: () => 0,
+});
 shedder.acceptAsBaseline();
 // Each request has another client, so only exhausted memory stops the burst.
 while (!(shedder.onRequest() && shedder.refuses(`client ${held.length}`))) hold50kB();

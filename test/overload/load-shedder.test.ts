@@ -20,6 +20,7 @@ const COLLECTION_MS = 100;
 class DictatedMemory implements ProcessMemory {
   own = 0.2;
   clients = 0;
+  idle = 0;
   garbage = 0;
   collections = 0;
   now = 0;
@@ -29,7 +30,7 @@ class DictatedMemory implements ProcessMemory {
   }
 
   shares(): readonly number[] {
-    return [0, this.own + this.clients + this.garbage];
+    return [0, this.own + this.clients + this.idle + this.garbage];
   }
 
   collect(type: 'minor' | 'major'): void {
@@ -53,6 +54,12 @@ function createShedder(memory = new DictatedMemory()) {
       memory.garbage += memory.clients * share;
       memory.clients *= 1 - share;
       return 1;
+    },
+    evictIdle() {
+      const closed = Math.ceil(memory.idle);
+      memory.garbage += memory.idle;
+      memory.idle = 0;
+      return closed;
     },
   });
   shedder.acceptAsBaseline();
@@ -103,6 +110,27 @@ describe('LoadShedder', () => {
     memory.clients = 0;
     pass(1);
     assert.deepEqual([admitted(), evictions, warnings.length], [10, [], 1]);
+  });
+
+  test('refuses nothing if closing idle connections is enough', () => {
+    const { memory, pass, admitted, evictions } = createShedder();
+    memory.clients = 0.31;
+    memory.idle = 0.31;
+    for (let second = 0; second < 10; second++) {
+      pass(1);
+      assert.equal(admitted(), 10);
+    }
+    assert.deepEqual([memory.idle, evictions], [0, []]);
+  });
+
+  test('does not let new idle connections postpone the refusals', () => {
+    const { memory, pass, admitted } = createShedder();
+    memory.clients = 0.6;
+    for (let second = 0; second < 2; second++) {
+      memory.idle = 0.02;
+      pass(1);
+    }
+    assert.equal(admitted(), 2);
   });
 
   test('evicts until memory is plentiful', () => {
@@ -245,6 +273,20 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
     for (const client of ['192.0.2.1', '192.0.2.1', '192.0.2.1', '192.0.2.2'])
       statuses.push((await request({ port, headers: { 'X-Forwarded-For': client } })).status);
     assert.deepEqual(statuses, [200, 200, 503, 200]);
+  });
+
+  test('closes idle connections before it refuses a request', async (t) => {
+    const { port, auth, fill } = await startShedding(t);
+    const idle = await RawClient.open(t, port);
+    idle.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    await idle.until((text) => text.endsWith('\r\n\r\n'));
+    await using toAuth = await Connection.open(auth.port);
+    assert.equal(await statusOn(toAuth), 200);
+    await fill(0.62);
+
+    for (let i = 0; i < 5; i++) assert.equal((await request({ port })).status, 200);
+    await idle.closed();
+    assert.equal(await statusOn(toAuth), 200);
   });
 
   test('serves again as soon as it accepts the memory as loaded data', async (t) => {

@@ -13,6 +13,12 @@ export const LINGER_MS = 30_000;
  */
 const IDLE_GRACE_MS = 1_000;
 /**
+ * A connection counts as in use for this long while its handshake or its request header arrives.
+ * Clients do not retry if a new connection fails. After this time, it is probably a spare
+ * connection of a browser or a load balancer, or a part of an attack.
+ */
+const ARRIVAL_GRACE_MS = 2_000;
+/**
  * A request body may be this far behind the minimum rate. Mobile networks rarely pause for longer.
  */
 const MAX_LAG_MS = 30_000;
@@ -98,6 +104,14 @@ export class ArrivalTimer {
     const { headMs, requestMs } = this.#limits;
     const past = now - this.#since - slackMs;
     return (inHead && headMs > 0 && past > headMs) || (requestMs > 0 && past > requestMs);
+  }
+
+  /**
+   * Returns since when a connection without a request has waited for one, or `undefined` if it has
+   * only just been opened or begun to send a header.
+   */
+  idleSince(now: number): number | undefined {
+    return this.arriving && now - this.#since < ARRIVAL_GRACE_MS ? undefined : this.#since;
   }
 
   isIdleTooLong(now: number, slackMs: number): boolean {

@@ -85,6 +85,19 @@ export class ClientConnection implements Guard {
     return !this.awaitsTurn && (this.protocol?.idle ?? true);
   }
 
+  /**
+   * The monotonic time since which the connection has been unused. It is undefined if closing the
+   * connection could lose a request or a part of a response.
+   */
+  get idleSince(): number | undefined {
+    return this.idle && this.socket.writableLength === 0 ? this.protocol?.idleSince : undefined;
+  }
+
+  /** Whether the peer is a trusted proxy or calls a service, and so acts for many clients. */
+  get isShared(): boolean {
+    return this.registration.client === undefined;
+  }
+
   /** The address under which the work and the memory of this connection are counted. */
   get address(): string {
     return this.registration.client ?? this.peer;
@@ -211,6 +224,11 @@ export interface ClientCertificate {
  */
 export interface ConnectionProtocol {
   readonly idle: boolean;
+  /**
+   * While the protocol is idle, the monotonic time since which it has waited for the client. It is
+   * undefined if a request has just begun to arrive, or if a response is not completely sent.
+   */
+  readonly idleSince: number | undefined;
   readonly buffered: number;
   evict(excess: number): void;
   /** Closes the connection while it is idle. */

@@ -33,6 +33,10 @@ export class ProxyProtocol implements ConnectionProtocol {
     client.socket.on('end', this.#ended);
   }
 
+  get idleSince(): number | undefined {
+    return this.#timer.idleSince(this.#owner.coarseNow);
+  }
+
   get buffered(): number {
     return this.#input.length;
   }

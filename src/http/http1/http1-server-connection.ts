@@ -113,6 +113,12 @@ export class Http1ServerConnection
     return this.#user === undefined;
   }
 
+  /** After an early response, the connection is in use until the request has fully arrived. */
+  get idleSince(): number | undefined {
+    const isInUse = this.#request !== undefined || this.#response !== undefined;
+    return isInUse ? undefined : this.#timer.idleSince(this.#owner.coarseNow);
+  }
+
   /** Buffered bytes: unparsed input, the request, and the unflushed part of the response. */
   get buffered(): number {
     const { readableLength, writableLength } = this.#socket;

@@ -77,11 +77,17 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   /** Trusted proxies forward the resets and errors of many clients. */
   get isShared(): boolean {
-    return this.client.registration.client === undefined;
+    return this.client.isShared;
   }
 
   get idle(): boolean {
     return this.#requests.size === 0;
+  }
+
+  /** A stream outlives its request while its response waits for a flow-control window. */
+  get idleSince(): number | undefined {
+    const isInUse = this.#session.hasStreams || this.#session.isIncomplete;
+    return isInUse ? undefined : this.#timer.idleSince(this.owner.coarseNow);
   }
 
   get buffered(): number {
@@ -97,6 +103,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
    * only if failing its stalled uploads is enough, so that its healthy gRPC calls go on.
    */
   evict(excess: number): void {
+    // The client of an idle connection has done nothing wrong, and should not slow down.
+    const error = this.client.idleSince === undefined ? ERROR.enhanceYourCalm : ERROR.none;
     let left = excess;
     for (const request of [...this.#requests].sort((a, b) => b.totalBytes - a.totalBytes)) {
       const { totalBytes, isStalled } = request;
@@ -106,7 +114,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
       if (this.isShared || (isStalled && isFreed)) left -= totalBytes;
       if (left <= 0) return;
     }
-    this.#close(ERROR.enhanceYourCalm);
+    this.#close(error);
     if (this.client.socket.writableLength > 0) this.client.socket.destroy();
   }
 

@@ -10,7 +10,7 @@ import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ClientHello } from './client-hello.ts';
 
 /** The handshake that follows. Its time limit includes the time before it begins. */
-type NextStage = Pick<ConnectionProtocol, 'checkTimeouts'>;
+type NextStage = Pick<ConnectionProtocol, 'checkTimeouts' | 'idleSince'>;
 
 /**
  * Reads a ClientHello, and then waits in the `HandshakeQueue`. OpenSSL gets only complete messages.
@@ -56,6 +56,10 @@ export class PendingHello implements ConnectionProtocol {
     this.#handshake = handshake;
     this.#beginHandshake = beginHandshake;
     this.#address = client.address;
+  }
+
+  get idleSince(): number | undefined {
+    return this.#handshake.idleSince;
   }
 
   get buffered(): number {

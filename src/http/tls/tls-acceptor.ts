@@ -207,6 +207,10 @@ class TlsHandshake implements ConnectionProtocol {
     this.closed = ended;
   }
 
+  get idleSince(): number | undefined {
+    return this.#timer.idleSince(this.#owner.coarseNow);
+  }
+
   /** OpenSSL keeps each message of the client until it is complete, which can take 128 KiB. */
   get buffered(): number {
     return HANDSHAKE_BYTES + this.client.socket.bytesRead;
