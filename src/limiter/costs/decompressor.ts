@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';
+import type { ErrorLog } from '../../core/logger.ts';
 import { fieldValue } from '../../core/network/http.ts';
 
 const DECODERS = new Map<string, (() => Transform) | undefined>([
@@ -17,15 +18,31 @@ const MAX_WAITING = 8_388_608;
 /** Passes the plain bytes of a body to a reader. What cannot be decompressed is not passed. */
 export class Decompressor {
   readonly #read: (chunk: Buffer) => void;
+  readonly #errors: ErrorLog;
   readonly #stream: Transform | undefined;
 
   /** Chooses the decoder by the `header` of the response, which has names and values in turn. */
-  constructor(header: readonly string[], read: (chunk: Buffer) => void) {
+  constructor(header: readonly string[], read: (chunk: Buffer) => void, errors: ErrorLog) {
     const coding = fieldValue(header, 'content-encoding')?.toLowerCase() ?? '';
     this.#read = read;
+    this.#errors = errors;
     this.#stream = DECODERS.get(coding)?.();
+    this.#stream?.on('data', (chunk: Buffer) => this.#runCallback(() => read(chunk)));
     // `end` reports an error.
-    this.#stream?.on('data', read).on('error', () => {});
+    this.#stream?.on('error', () => {});
+  }
+
+  /**
+   * Runs a callback of zlib, in which an exception would end the process. After a bug, the rest of
+   * the body counts as not decompressed, as if it were corrupt.
+   */
+  #runCallback(callback: () => void): void {
+    try {
+      callback();
+    } catch (error) {
+      this.#errors.report('compressed response', error);
+      this.#stream?.destroy();
+    }
   }
 
   /** Takes the next part of the body, which is only used during the call. */
@@ -44,6 +61,6 @@ export class Decompressor {
     const stream = this.#stream;
     if (stream === undefined) done(true);
     else if (stream.destroyed) done(stream.readableEnded);
-    else stream.once('close', () => done(stream.readableEnded)).end();
+    else stream.once('close', () => this.#runCallback(() => done(stream.readableEnded))).end();
   }
 }

@@ -11,6 +11,7 @@
  */
 import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
+import type { ErrorLog } from '../../core/logger.ts';
 import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
@@ -34,6 +35,7 @@ import { TokenGauge } from './token-gauge.ts';
 /** What the requests of a route share. */
 export interface MeteringContext {
   readonly telemetry: Telemetry;
+  readonly errors: ErrorLog;
   /** By the name of the limit. It is kept across reloads. */
   readonly memories: Map<string, LimitMemory>;
 }
@@ -200,7 +202,12 @@ export class Metering implements Meter, Charges {
     const limits = [...this.#open].map(({ limit }) => limit);
     const fields = limits.flatMap(({ cost }) => responseFieldOf(cost) ?? []);
     const llmUsage = limits.some(countsLlmCalls);
-    const response = new ObservedResponse(status, header, { fields, llmUsage });
+    const response = new ObservedResponse(
+      status,
+      header,
+      { fields, llmUsage },
+      this.#context.errors,
+    );
     this.#response = response;
 
     for (const open of this.#takeOpen(({ needsBody }) => !needsBody)) open.close(response);

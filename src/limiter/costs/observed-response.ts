@@ -1,5 +1,7 @@
 /** Collects what a response says about its cost while it passes, once for all limits. */
+
 import type { Buffer } from 'node:buffer';
+import type { ErrorLog } from '../../core/logger.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import { LlmResponse } from './llm/llm-response.ts';
 import { ResponseFields } from './response-fields.ts';
@@ -27,11 +29,12 @@ export class ObservedResponse {
   readonly #fields: ResponseFields | undefined;
 
   /** Begins to observe a response. Its `header` has names and values in turn. */
-  constructor(status: number, header: readonly string[], needs: BodyNeeds) {
+  constructor(status: number, header: readonly string[], needs: BodyNeeds, errors: ErrorLog) {
     this.isError = status >= FIRST_ERROR_STATUS;
-    this.llm = needs.llmUsage ? new LlmResponse(header) : undefined;
+    this.llm = needs.llmUsage ? new LlmResponse(header, errors) : undefined;
     this.#header = header;
-    this.#fields = needs.fields.length > 0 ? new ResponseFields(needs.fields, header) : undefined;
+    this.#fields =
+      needs.fields.length > 0 ? new ResponseFields(needs.fields, header, errors) : undefined;
   }
 
   /** Returns the value of a header, by its name in lower case. */

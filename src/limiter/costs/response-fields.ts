@@ -2,7 +2,9 @@
  * Reads numbers from response bodies while they stream. Each number is read at its path in the
  * JSON, because a search for its name would also find text of the model or the client.
  */
+
 import type { Buffer } from 'node:buffer';
+import type { ErrorLog } from '../../core/logger.ts';
 import { JsonFields, JsonPaths } from '../../request/body/json-fields.ts';
 import { MAX_COST } from '../demands/request-cost.ts';
 import { Decompressor } from './decompressor.ts';
@@ -26,11 +28,11 @@ export class ResponseFields {
   readonly #decompressor: Decompressor;
 
   /** @param header of the response, flat */
-  constructor(paths: readonly string[], header: readonly string[]) {
+  constructor(paths: readonly string[], header: readonly string[], errors: ErrorLog) {
     this.#paths = paths;
     this.#names = [...new Set(paths.map((path) => path.slice(path.lastIndexOf('.') + 1)))];
     this.#json = new JsonFields(new JsonPaths(paths), () => this.#keep());
-    this.#decompressor = new Decompressor(header, (chunk) => this.#read(chunk));
+    this.#decompressor = new Decompressor(header, (chunk) => this.#read(chunk), errors);
   }
 
   write(chunk: Buffer): void {

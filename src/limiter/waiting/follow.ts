@@ -1,5 +1,7 @@
 /** Follows the 429 of an upstream: the keys of the request pause, and then continue more slowly. */
+
 import type { Clock } from '../../core/clock.ts';
+import type { ErrorLog } from '../../core/logger.ts';
 import { fieldValue } from '../../core/network/http.ts';
 import { Decompressor } from '../costs/decompressor.ts';
 import type { Passed, ThrottledBody } from '../deciding/request-decision.ts';
@@ -39,6 +41,7 @@ const WEEKDAY = /^(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)/;
 interface FollowDeps {
   readonly room: WaitingRoom;
   readonly clock: Clock;
+  readonly errors: ErrorLog;
   readonly pauseReporter: PauseReporter;
 }
 
@@ -49,7 +52,7 @@ interface FollowDeps {
 export function following(
   decision: Passed,
   { demands }: Evaluation,
-  { room, clock, pauseReporter }: FollowDeps,
+  { room, clock, errors, pauseReporter }: FollowDeps,
 ): Passed {
   const followed = demands.list.filter(({ limit, rates }) => limit.follow && rates.length > 0);
   if (followed.length === 0) return decision;
@@ -67,7 +70,7 @@ export function following(
     const requestedMs = Math.min(requestedPauseMs(fields, clock.now()), MAX_PAUSE_MS);
     if (requestedMs > 0) pause(requestedMs);
 
-    return readReason(fields, (reason) => {
+    return readReason(fields, errors, (reason) => {
       if (NOT_ABOUT_RATE.test(reason)) return;
 
       if (requestedMs === 0) pause(DEFAULT_PAUSE_MS);
@@ -78,11 +81,16 @@ export function following(
 }
 
 /** Returns a reader that calls `done` with the start of a body, after the body has ended. */
-function readReason(fields: readonly string[], done: (reason: string) => void): ThrottledBody {
+function readReason(
+  fields: readonly string[],
+  errors: ErrorLog,
+  done: (reason: string) => void,
+): ThrottledBody {
   let reason = '';
-  const body = new Decompressor(fields, (plain) => {
+  const append = (plain: Buffer): void => {
     reason += plain.toString('latin1', 0, REASON_BYTES - reason.length);
-  });
+  };
+  const body = new Decompressor(fields, append, errors);
 
   // A large body, such as an error page, need not be decompressed to its end.
   let unreadBytes = REASON_BYTES;

@@ -63,7 +63,12 @@ export class UsageWait implements UpstreamHandler, Guard {
 
   /** The bytes of memory that the request holds, including the buffer for its response. */
   get buffered(): number {
-    return this.#downstream.user.buffered + this.#call.buffered + READ_BYTES;
+    try {
+      return this.#downstream.user.buffered + this.#call.buffered + READ_BYTES;
+    } catch (error) {
+      this.onBug(error);
+      return 0;
+    }
   }
 
   /** Reads on for at most `timeoutMs`. Data of the server does not extend this time. */
@@ -90,7 +95,7 @@ export class UsageWait implements UpstreamHandler, Guard {
     runGuarded(this, () => this.#onOver?.());
   }
 
-  /** Ends the wait, because the meter has failed. The request is settled with the usage so far. */
+  /** Ends the wait, because of a bug. The request is settled with the usage so far. */
   onBug(error: unknown): void {
     this.#context.errors.report('usage wait', error);
     this.end();
@@ -122,7 +127,7 @@ export class UsageWait implements UpstreamHandler, Guard {
    * `onData` could abort a response that is about to end, and so close a reusable connection.
    */
   onPause(): void {
-    this.endIfFinal();
+    runGuarded(this, () => this.endIfFinal());
   }
 
   onEnd(): void {

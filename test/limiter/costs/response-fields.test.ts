@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { brotliCompressSync, createGzip, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
+import { failOnBug } from '../../proxy/helpers.ts';
 
 const PATHS = ['usage.output_tokens', 'message.usage.input_tokens', 'cost'];
 const EVENTS = ['Content-Type', 'text/event-stream; charset=utf-8'];
@@ -12,7 +13,7 @@ async function read(
   size: number,
   fields: readonly string[] = [],
 ): Promise<ResponseFields> {
-  const response = new ResponseFields(PATHS, fields);
+  const response = new ResponseFields(PATHS, fields, failOnBug);
   const bytes = Buffer.from(body);
   for (let at = 0; at < bytes.length; at += size) response.write(bytes.subarray(at, at + size));
   await new Promise<void>((resolve) => response.end(resolve));
@@ -72,7 +73,7 @@ test('compressed responses are read', async () => {
 });
 
 test('a compressed stream is read while it arrives', async () => {
-  const response = new ResponseFields(PATHS, [...EVENTS, 'Content-Encoding', 'gzip']);
+  const response = new ResponseFields(PATHS, [...EVENTS, 'Content-Encoding', 'gzip'], failOnBug);
   const gzip = createGzip().on('data', (chunk: Buffer) => response.write(chunk));
   gzip.write('data: {"cost":4}\n\n');
   gzip.flush();

@@ -2,7 +2,9 @@
  * Follows the response of an LLM API while it passes, in bounded memory. The body can be a JSON
  * object, an array of objects, server-sent events, or one object on each line.
  */
+
 import type { Buffer } from 'node:buffer';
+import type { ErrorLog } from '../../../core/logger.ts';
 import { fieldValue } from '../../../core/network/http.ts';
 import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
 import { Decompressor } from '../decompressor.ts';
@@ -63,13 +65,13 @@ export class LlmResponse {
   #state: 'partial' | 'running' | 'final' = 'running';
 
   /** Begins to read a response. Its `header` has names and values in turn. */
-  constructor(header: readonly string[]) {
+  constructor(header: readonly string[], errors: ErrorLog) {
     this.#usage.readHeader(header);
     if (this.#usage.tokens() !== undefined) this.#state = 'final';
 
     const isBinary = BINARY_TYPE.test(fieldValue(header, 'content-type') ?? '');
     if (!isBinary)
-      this.#decompressor = new Decompressor(header, (chunk) => this.#json.write(chunk));
+      this.#decompressor = new Decompressor(header, (chunk) => this.#json.write(chunk), errors);
   }
 
   /** The usage so far. It is undefined if the response has not reported any. */

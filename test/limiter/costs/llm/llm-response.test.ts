@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { LlmResponse } from '../../../../src/limiter/costs/llm/llm-response.ts';
 import type { Tokens } from '../../../../src/limiter/costs/llm/tokens.ts';
+import { failOnBug } from '../../../proxy/helpers.ts';
 
 const json = JSON.stringify;
 const events = (...all: object[]): string => all.map((one) => `data: ${json(one)}\n\n`).join('');
@@ -14,7 +15,7 @@ function tokens(input: number, output: number, cacheRead = 0, cacheWrite = 0): T
 
 /** Writes a body in pieces of this size, without its end. */
 function written(body: string | Buffer, size = 7, header: string[] = []): LlmResponse {
-  const response = new LlmResponse(header);
+  const response = new LlmResponse(header, failOnBug);
   const bytes = Buffer.from(body);
   for (let at = 0; at < bytes.length; at += size) response.write(bytes.subarray(at, at + size));
   return response;
