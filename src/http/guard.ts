@@ -14,9 +14,9 @@
  *    Otherwise, a failed write to one client would unwind the HTTP/2 connection to the upstream
  *    that was delivering the data, and abort the requests of all other clients on that connection.
  *
- * Code on the request path has a plain `try` and `catch` instead of {@link runGuarded}, because a
- * closure for each request would cost time. Shared state has no guard: a bug in its own callbacks
- * still ends the process.
+ * Code that runs for every request has a plain `try` and `catch` instead of {@link runGuarded},
+ * because the closure would cost time. Shared state has no guard: a bug in its own callbacks still
+ * ends the process.
  */
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';

@@ -2,8 +2,8 @@
 import type { Guard } from '../http/guard.ts';
 
 /**
- * The guard of a request. If a step has a bug, the stack is logged, the request gets a 500, and its
- * charges are settled. The process and all other requests go on.
+ * The guard of a request. If a step has a bug, the stack is logged and the charges are settled. The
+ * request gets a 500, or loses its connection if the response has begun. The process goes on.
  */
 export interface Resumer extends Guard {
   /**

@@ -120,7 +120,7 @@ export class ClientConnection implements Guard {
     });
   }
 
-  /** Bytes held for its requests and responses, and for TLS. */
+  /** Bytes held for its requests and responses, and for TLS. A bug in the count closes it. */
   get buffered(): number {
     if (this.socket.destroyed) return 0;
     try {
@@ -183,7 +183,7 @@ export class ClientConnection implements Guard {
 
     this.hasMetBug = true;
     try {
-      this.protocol?.onAborted?.();
+      this.protocol?.stopAfterBug?.();
     } catch (error) {
       this.#errors.report('client connection', error);
     }
@@ -236,7 +236,7 @@ export interface ConnectionProtocol {
   /** The connection is closed. */
   closed(): void;
   /** The connection is about to be destroyed because of a bug. */
-  onAborted?(): void;
+  stopAfterBug?(): void;
   /**
    * Ends what has exceeded its time limit. `now` is in monotonic milliseconds.
    * @param slackMs how much too early the recorded times may be

@@ -99,7 +99,10 @@ export class Http1ServerConnection
     if (this.#input?.buffer === SHARED_READ_BUFFER.buffer) this.#input = ownCopy(this.#input);
   };
 
-  /** Handles the end of the client's input. What has been written of a response is still sent. */
+  /**
+   * Handles the end of the client's input. What has been written of a response is still sent,
+   * unless a normal close would make an incomplete response look complete.
+   */
   readonly #finished = (): void => {
     if (this.client.awaitsTurn) this.#hasEndWaiting = true;
     else if (this.#request !== undefined) this.#socket.destroy();
@@ -169,7 +172,7 @@ export class Http1ServerConnection
   }
 
   /** Parses no more input, and keeps the client from taking a part of a response for the whole. */
-  onAborted(): void {
+  stopAfterBug(): void {
     this.#isReadClosed = true;
     this.#input = undefined;
     this.#response?.destroy();

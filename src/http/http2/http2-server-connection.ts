@@ -127,7 +127,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   /** Starts no more requests, even if their frames have already been received. */
-  onAborted(): void {
+  stopAfterBug(): void {
     this.#session.stopReading();
   }
 
