@@ -69,7 +69,8 @@ export class EnvoyService {
   async listen(gateway: Gateway, redis: RedisSharing | undefined): Promise<Address> {
     const { RateLimitService } = await import('./rate-limit-service.ts');
     const counters = redis === undefined ? UNCOUNTED : await this.#createCounters(redis);
-    const service = new RateLimitService(counters, { ...this.#deps, metrics: this.metrics });
+    const deps = { ...this.#deps, metrics: this.metrics, errors: gateway.errors };
+    const service = new RateLimitService(counters, deps);
     service.use(this.#domains, this.#settings);
     this.#service = service;
 

@@ -4,8 +4,7 @@ import type { Buffer } from 'node:buffer';
 import type { RateLimitSettings } from '../config/config.ts';
 import type { Clock } from '../core/clock.ts';
 import { LogThrottle } from '../core/log-throttle.ts';
-import type { Logger } from '../core/logger.ts';
-import { ErrorLog } from '../core/logger.ts';
+import type { ErrorLog, Logger } from '../core/logger.ts';
 import { callResponse } from './call-response.ts';
 import type { DomainConfig } from './config/limit-tree.ts';
 import { LimitTree } from './config/limit-tree.ts';
@@ -45,6 +44,7 @@ interface RateLimitServiceDeps {
   readonly clock: Clock;
   readonly metrics: ServiceMetrics;
   readonly logger: Logger;
+  readonly errors: ErrorLog;
 }
 
 /**
@@ -80,12 +80,12 @@ export class RateLimitService {
   #settings: Partial<RateLimitSettings> = {};
   #hasConfig = false;
 
-  constructor(counters: HitCounter, { clock, metrics, logger }: RateLimitServiceDeps) {
+  constructor(counters: HitCounter, { clock, metrics, logger, errors }: RateLimitServiceDeps) {
     this.#counters = counters;
     this.#clock = clock;
     this.#metrics = metrics;
     this.#logger = logger;
-    this.#errors = new ErrorLog(clock, logger);
+    this.#errors = errors;
     this.#warnings = new LogThrottle(clock, { intervalMs: WARN_AFTER_MS });
   }
 

@@ -109,7 +109,7 @@ const MAX_FALLBACK_KEYS = 10_000;
 export function createLimiter(deps: LimiterDeps): Limiter {
   const { clock, telemetry, logger, usage } = deps;
   const top = new TopKeys(clock);
-  const errors = new ErrorLog(clock, logger);
+  const errors = new ErrorLog(clock, logger, () => telemetry.internalError());
   const shared: Omit<RouteLimitsDeps, 'headers' | 'callers'> = {
     clock,
     telemetry,

@@ -241,7 +241,7 @@ export class DataPlane {
   /** Answers the proxies that ask whether to allow a request, which is called forward auth. */
   async #listenForForwardAuth(address: Address): Promise<void> {
     const { gateway, limiter, crowd } = this;
-    const deps = { clock: this.#clock, logger: this.#logger };
+    const deps = { clock: this.#clock, logger: this.#logger, errors: gateway.errors };
     const decide: RequestDecider = (original, createWait) =>
       decideForProxy(gateway.router, original, limiter.limits, crowd, createWait);
     const service = forwardAuthService(decide, () => this.#forwardAuthRules, deps);

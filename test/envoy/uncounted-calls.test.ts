@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { RateLimitSettings } from '../../src/config/config.ts';
 import { systemClock } from '../../src/core/clock.ts';
-import { silentLogger } from '../../src/core/logger.ts';
+import { ErrorLog, silentLogger } from '../../src/core/logger.ts';
 import type { DescriptorConfig } from '../../src/envoy/config/limit-tree.ts';
 import { configFromEnv } from '../../src/envoy/config/ratelimit-env.ts';
 import type { HitCounter } from '../../src/envoy/counting/hit-counters.ts';
@@ -57,7 +57,8 @@ async function start(
   const log = (fields: object): void => void lines.push(JSON.stringify(fields));
   const logger = { ...silentLogger, warn: log, error: log };
   const metrics = new ServiceMetrics();
-  const service = new RateLimitService(counters, { clock: systemClock, metrics, logger });
+  const errors = new ErrorLog(systemClock, logger);
+  const service = new RateLimitService(counters, { clock: systemClock, metrics, logger, errors });
   const descriptors = [descriptor('enforced', false), descriptor('shadow', true)];
   service.use([{ domain: 'd', descriptors }], { ...loaded.config.rateLimitService, ...settings });
 

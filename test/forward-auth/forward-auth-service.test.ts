@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
-import { silentLogger } from '../../src/core/logger.ts';
+import { ErrorLog, silentLogger } from '../../src/core/logger.ts';
 import { forwardAuthRules } from '../../src/forward-auth/forward-auth-rules.ts';
 import { forwardAuthService } from '../../src/forward-auth/forward-auth-service.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
@@ -22,7 +22,11 @@ function accessWith(token: string | undefined) {
   return () => forwardAuthRules({ admin, forwardAuth: undefined });
 }
 
-const silent = { clock: systemClock, logger: silentLogger };
+const silent = {
+  clock: systemClock,
+  logger: silentLogger,
+  errors: new ErrorLog(systemClock, silentLogger),
+};
 
 test('an invalid auth request is logged, because proxies do not show the response', async (t) => {
   const { gateway } = await startGateway(t, {});

@@ -51,6 +51,7 @@ export async function startCheckService({
   const service = forwardAuthService(check, () => rules, {
     clock: systemClock,
     logger: silentLogger,
+    errors: gateway.errors,
   });
   const { port } = await gateway.serveAt(LOOPBACK, service, 'forwardAuth.listen');
   return {

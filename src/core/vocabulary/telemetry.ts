@@ -104,7 +104,7 @@ export interface Telemetry {
   /** A node of Redis has lost data, or may have lost data in a restart or a failover. */
   storeRollback(): void;
   connectionClosed(reason: ConnectionCloseReason): void;
-  /** A bug has ended a connection or a request, instead of the process. */
+  /** A bug has occurred in a connection or a request, and was contained there. */
   internalError(): void;
   /** This many requests were refused, or connections evicted, because memory was nearly full. */
   loadShed(action: ShedAction, count: number): void;
