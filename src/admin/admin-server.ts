@@ -199,6 +199,11 @@ function containBugs(server: Server, errors: ErrorLog): void {
   });
 }
 
+/** Calls `listener` for each new connection. A bug in the listener closes only that connection. */
+function onConnection(server: Server, listener: (socket: Socket) => void): void {
+  server.on('connection', (socket) => runGuarded(guardOf(socket), () => listener(socket)));
+}
+
 /** Closes idle connections if there are too many, so that health probes can still connect. */
 function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   const limits = new ConnectionLimits({
@@ -211,11 +216,12 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
     closed: () => {},
   });
   const open = new WeakMap<Socket, OpenConnection>();
-  server.on('connection', (socket) => {
+  onConnection(server, (socket) => {
     const client = countedAddress(canonicalIp(socket.remoteAddress ?? '') ?? '', IPV6_PREFIX);
-    const connection = limits.add(client, () => socket.destroy());
+    const close = (): void => runGuarded(guardOf(socket), () => socket.destroy());
+    socket.on('close', () => open.get(socket)?.remove());
+    const connection = limits.add(client, close);
     open.set(socket, connection);
-    socket.on('close', () => connection.remove());
     if (connection.isOverLimit) socket.destroy();
   });
   server.on('request', (request, response) => {
@@ -250,7 +256,7 @@ function limitPipelining(app: AdminApp): void {
  * a second to parse if it is a body in tiny chunks.
  */
 function readOncePerTurn(server: Server, { clock }: AdminDeps): void {
-  server.on('connection', (socket) => {
+  onConnection(server, (socket) => {
     socket.on('data', () => clock.endOfTurn(stopReading(socket)));
   });
 }

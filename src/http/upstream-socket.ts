@@ -103,19 +103,35 @@ export function openSocket(
     clock.endOfTurn(() => runGuarded(guardOf(socket), giveUp)),
   );
 
-  socket.once(isSecure ? 'secureConnect' : 'connect', () => {
-    isEstablished = true;
-    timer.cancel();
-    socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
-    established();
+  setUpSocket(socket, () => {
+    socket.on('close', () => timer.cancel());
+    socket.once(isSecure ? 'secureConnect' : 'connect', () => {
+      isEstablished = true;
+      timer.cancel();
+      socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
+      established();
+    });
+    socket.on('error', (error) => {
+      failed(socketError(error));
+      // Node.js leaves the socket open after an error of TLS, and keeps all further input in
+      // memory.
+      socket.destroy();
+    });
   });
-  socket.on('error', (error) => {
-    failed(socketError(error));
-    // Node.js leaves the socket open after an error of TLS, and keeps all further input in memory.
-    socket.destroy();
-  });
-  socket.on('close', () => timer.cancel());
   return socket;
+}
+
+/**
+ * Runs a step of the constructor of a connection. If the step throws, no pool will ever know the
+ * connection, so its socket is closed before the exception is passed on.
+ */
+export function setUpSocket(socket: Socket, step: () => void): void {
+  try {
+    step();
+  } catch (error) {
+    socket.destroy();
+    throw error;
+  }
 }
 
 /** Describes a bug that has ended a connection, as the cause with which its requests fail. */

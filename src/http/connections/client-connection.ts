@@ -69,7 +69,6 @@ export class ClientConnection implements Guard {
     this.peer =
       canonicalIp(socket.remoteAddress ?? '') ??
       (socket.localAddress === undefined ? UNIX_PEER : '0.0.0.0');
-    this.registration = owner.register(this);
     // Every error is followed by `close`.
     socket.on('error', () => {});
     socket.on('close', () => {
@@ -78,6 +77,8 @@ export class ClientConnection implements Guard {
       // The other listeners of this event have to run even after a bug, because they clean up, too.
       runGuarded(this, () => this.protocol?.closed());
     });
+    // This comes last, because only the listener above removes the registration again.
+    this.registration = owner.register(this);
   }
 
   /** No request is being served, and none waits unread. */

@@ -123,6 +123,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   closed(): void {
+    // A paused session would otherwise start requests from the frames that it has already received.
+    this.#session.stopReading();
     for (const request of this.#requests) request.reset();
   }
 

@@ -83,8 +83,8 @@ export class Tunnel {
   destroy(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#client.destroy();
-    this.#upstream?.destroy();
+    for (const socket of [this.#client, this.#upstream])
+      if (socket !== undefined) runGuarded(guardOf(socket), () => socket.destroy());
     this.#onClosed();
   }
 
