@@ -1,0 +1,232 @@
+/** Starts a Sluice process with the preloaded module, and the upstreams behind it. */
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { get } from 'node:http';
+import type { Socket } from 'node:net';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { json, text } from 'node:stream/consumers';
+import { connect as connectTls } from 'node:tls';
+import type { Certificates } from '../../support/inputs/certificates.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
+import type { Gateway } from '../../support/instances/gateway-process.ts';
+import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
+import { freePort } from '../../support/machine/free-port.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
+import type { Endpoint } from './connection-names.ts';
+import { ConnectionNames, machineTime } from './connection-names.ts';
+import type { Command, Report } from './preload.ts';
+import { Upstream } from './upstream.ts';
+
+/** How clients reach Sluice, and how Sluice reaches its upstreams. */
+export type Transport = 'TCP' | 'TLS' | 'Unix sockets';
+export type Listener = 'proxy' | 'forward auth' | 'admin';
+
+/** The first segment of a path, which selects a route of {@link configOf}. */
+export type Route = 'http1' | 'http2' | 'permits' | 'paced' | 'roomy' | 'impatient';
+
+/** A connection of a client to Sluice. */
+export interface Link {
+  readonly name: string;
+  readonly socket: Socket;
+  readonly openedAt: number;
+}
+
+/** The maximum of client connections, of streams, of permits, and of HTTP/2 requests upstream. */
+export const CAPACITY = 100;
+const CONNECTIONS_PER_CLIENT = 12;
+/** These two limits are so small that requests often wait for each other. */
+export const HTTP1_CONNECTIONS = 4;
+export const QUEUED_PERMITS = 2;
+
+/** This timeout exceeds the patience of the test, so it cannot make a hang look like a failure. */
+const LONG = `${(2 * PATIENCE_MS) / 1_000}s`;
+/** Connections may hold half of this size before Sluice evicts some. */
+const OLD_SPACE_MIB = 128;
+
+interface Parts {
+  readonly transport: Transport;
+  readonly dir: string;
+  readonly certificates: Certificates | undefined;
+  readonly upstreams: Readonly<Record<'http1' | 'http2' | 'roomy', Upstream>>;
+  readonly forwardAuthPort: number;
+  readonly loggedBugs: string[];
+}
+
+export class Scene implements AsyncDisposable {
+  readonly gateway: Gateway;
+  readonly #parts: Parts;
+  readonly #resources: AsyncDisposableStack;
+  readonly #names = new ConnectionNames();
+
+  private constructor(gateway: Gateway, parts: Parts, resources: AsyncDisposableStack) {
+    this.gateway = gateway;
+    this.#parts = parts;
+    this.#resources = resources;
+  }
+
+  static async start(transport: Transport, seed: number): Promise<Scene> {
+    await using resources = new AsyncDisposableStack();
+    const dir = mkdtempSync(join(tmpdir(), 'sluice-faults-'));
+    resources.defer(() => rmSync(dir, { recursive: true }));
+    const certificates = transport === 'TLS' ? await createCertificates() : undefined;
+    resources.defer(() => certificates?.remove());
+
+    const startUpstream = (name: string, protocol: 'http/1.1' | 'h2') =>
+      resources
+        .use(new Upstream(protocol, certificates))
+        .listen(transport === 'Unix sockets' ? join(dir, name) : undefined);
+    const upstreams = {
+      http1: await startUpstream('http1', 'http/1.1'),
+      http2: await startUpstream('http2', 'h2'),
+      roomy: await startUpstream('roomy', 'http/1.1'),
+    };
+    const forwardAuthPort = await freePort();
+    const loggedBugs: string[] = [];
+    const parts = { transport, dir, certificates, upstreams, forwardAuthPort, loggedBugs };
+
+    const gateway = await startGateway({
+      config: configOf(parts),
+      // The preloaded module recognizes the code of Sluice by the names of its files.
+      program: FROM_SOURCES,
+      onLogLine: (line) => {
+        if (line.includes('"msg":"unexpected error')) loggedBugs.push(line);
+      },
+      env: {
+        NODE_OPTIONS: [
+          `--import ${new URL('preload.ts', import.meta.url)}`,
+          `--max-old-space-size=${OLD_SPACE_MIB}`,
+          // Without this option, Sluice would restart itself, and load the module twice.
+          '--max-semi-space-size=16',
+        ].join(' '),
+        FAULTS_SEED: String(seed),
+        FAULTS_CONTROL: join(dir, 'control'),
+      },
+    });
+    resources.use(gateway);
+    resources.defer(() => gateway.kill9());
+    return new Scene(gateway, parts, resources.move());
+  }
+
+  get upstreams(): Parts['upstreams'] {
+    return this.#parts.upstreams;
+  }
+
+  /** The lines of the log that report a bug. */
+  get loggedBugs(): readonly string[] {
+    return this.#parts.loggedBugs;
+  }
+
+  upstreamOf(route: Route): Upstream {
+    if (route === 'http2') return this.upstreams.http2;
+    return route === 'roomy' || route === 'impatient' ? this.upstreams.roomy : this.upstreams.http1;
+  }
+
+  /** Sends a command to the preloaded module. */
+  async command(command: Command): Promise<Report> {
+    const socketPath = join(this.#parts.dir, 'control');
+    const request = get({ socketPath, path: `/${command}`, agent: false });
+    const [response] = await once(request, 'response');
+    return (await json(response)) as Report;
+  }
+
+  /** Sums up the matching metrics. Unlike `fetch`, it leaves no connection open. */
+  async metric(pattern: RegExp): Promise<number> {
+    const request = get(`${this.gateway.adminUrl}/metrics`, { agent: false });
+    const [response] = await once(request, 'response');
+    const lines = (await text(response)).split('\n').filter((line) => pattern.test(line));
+    return lines.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
+  }
+
+  /** Opens a connection, and sends nothing. */
+  async connect(listener: Listener): Promise<Link> {
+    const endpoint = this.#endpointOf(listener);
+    const openedAt = machineTime();
+    const isUnix = typeof endpoint === 'string';
+    const socket = isUnix ? connect(endpoint) : connect(endpoint, '127.0.0.1').setNoDelay();
+    const numbered = isUnix ? this.#names.next(endpoint, undefined) : undefined;
+    socket.on('error', () => {});
+    await once(socket, 'connect');
+    return { name: numbered ?? this.#names.next(endpoint, socket.localPort), socket, openedAt };
+  }
+
+  /**
+   * Opens a connection to the proxy. A laptop has only one loopback address, so the PROXY protocol
+   * tells Sluice the address of the client.
+   */
+  async connectFrom(address: string, protocol: 'http/1.1' | 'h2' = 'http/1.1'): Promise<Link> {
+    const link = await this.connect('proxy');
+    const { socket } = link;
+    const header = `PROXY TCP4 ${address} 192.0.2.1 50000 443\r\n`;
+    await new Promise((resolve) => socket.write(header, resolve));
+    if (this.#parts.certificates === undefined || socket.destroyed) return link;
+
+    const secure = connectTls({ socket, ALPNProtocols: [protocol], rejectUnauthorized: false });
+    return { ...link, socket: secure.on('error', () => secure.destroy()) };
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#resources.disposeAsync();
+  }
+
+  #endpointOf(listener: Listener): Endpoint {
+    const { transport, dir, forwardAuthPort } = this.#parts;
+    if (listener === 'admin') return this.gateway.adminPort;
+    if (listener === 'forward auth') return forwardAuthPort;
+    return transport === 'Unix sockets' ? join(dir, 'proxy') : this.gateway.port;
+  }
+}
+
+function configOf({ transport, dir, certificates, upstreams, forwardAuthPort }: Parts): object {
+  const upstream = ({ url }: Upstream, settings: object) => ({
+    servers: [url],
+    connectTimeout: LONG,
+    ...(certificates && { tls: { ca: certificates.ca } }),
+    ...settings,
+  });
+  const route = (name: Route, upstreamName: string, ...limits: string[]) => ({
+    match: { path: `/${name}/*` },
+    upstream: upstreamName,
+    limits,
+  });
+  const healthCheck = { path: '/health', interval: '250ms', timeout: '10s' };
+
+  return {
+    ...(transport === 'Unix sockets' && { listen: `unix:${join(dir, 'proxy')}` }),
+    ...(certificates && {
+      tls: { certificates: [{ cert: certificates.cert, key: certificates.key }] },
+    }),
+    forwardAuth: { listen: `127.0.0.1:${forwardAuthPort}` },
+    trustedProxies: transport === 'Unix sockets' ? ['unix'] : ['127.0.0.1/32'],
+    server: {
+      proxyProtocol: true,
+      headersTimeout: LONG,
+      keepAliveTimeout: LONG,
+      maxConnections: CAPACITY,
+      maxConnectionsPerClient: CONNECTIONS_PER_CLIENT,
+      maxStreams: CAPACITY,
+      maxStreamsPerClient: CAPACITY,
+    },
+    upstreams: {
+      http1: upstream(upstreams.http1, { maxConnections: HTTP1_CONNECTIONS, healthCheck }),
+      // Sluice sends 100 requests at a time on one HTTP/2 connection.
+      http2: upstream(upstreams.http2, { http2: true, maxConnections: 1, healthCheck }),
+      roomy: upstream(upstreams.roomy, { requestBufferBytes: '32MiB' }),
+      impatient: upstream(upstreams.roomy, { timeout: '100ms', bodyTimeout: '100ms' }),
+    },
+    limits: {
+      all: { key: 'global', algorithm: 'concurrency', max: CAPACITY },
+      queued: { key: 'global', algorithm: 'concurrency', max: QUEUED_PERMITS, wait: LONG },
+      paced: { key: 'global', algorithm: 'token-bucket', rate: '50/1s', burst: 1, wait: LONG },
+    },
+    routes: [
+      route('http1', 'http1', 'all'),
+      route('http2', 'http2', 'all'),
+      route('permits', 'http1', 'queued'),
+      route('paced', 'http1', 'paced'),
+      route('roomy', 'roomy', 'all'),
+      route('impatient', 'impatient', 'all'),
+    ],
+  };
+}

@@ -1,0 +1,107 @@
+/**
+ * A bug costs one connection. Calls on the sockets of a real process throw at random moments, and
+ * the test judges from outside who has suffered, and what is left over.
+ */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { randomSeeds } from '../../support/inputs/random-runs.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { machineTime } from './connection-names.ts';
+import { Judge } from './judge.ts';
+import { assertNothingIsLeft } from './leftovers.ts';
+import type { Transport } from './scene.ts';
+import { Scene } from './scene.ts';
+import type { Visit } from './traffic.ts';
+import { Traffic } from './traffic.ts';
+
+const TRANSPORTS: readonly Transport[] = ['TCP', 'TLS', 'Unix sockets'];
+const SHOWN_VIOLATIONS = 10;
+
+describe('an exception in a call on a socket', () => {
+  for (const seed of randomSeeds(10)) {
+    for (const transport of TRANSPORTS) {
+      it(`costs only that connection, with ${transport} and seed ${seed}`, async (t) => {
+        await using scene = await Scene.start(transport, seed);
+        const traffic = new Traffic(scene, seed);
+        try {
+          t.diagnostic(await serveMixedTraffic(scene, traffic));
+          await assertNothingIsLeft(scene);
+          await expireSilentClients(scene, traffic);
+          await assertNothingIsLeft(scene);
+          await assertFaultsAreReported(scene);
+        } catch (error) {
+          // If the process has ended, its last words explain more than the error of a client.
+          await scene.command('report').catch(async () => {
+            await eventually('the process has ended', () => scene.gateway.exit());
+            assert.fail(`the process has ended: ${scene.gateway.stderrWithoutGreeting()}`);
+          });
+          throw error;
+        }
+        assert.equal(await scene.gateway.stop(), 0);
+      });
+    }
+  }
+});
+
+/** Judges each request of the mixed traffic, and returns a summary. */
+async function serveMixedTraffic(scene: Scene, traffic: Traffic): Promise<string> {
+  const { visits } = traffic;
+  await scene.command('start');
+  await failOnHang(scene, visits, traffic.runMixed());
+  const { faults } = await scene.command('stop');
+
+  const judge = new Judge(scene, visits, faults);
+  const violations = judge.violations();
+  assert.ok(violations.length === 0, violations.slice(0, SHOWN_VIOLATIONS).join('\n'));
+
+  // Without this condition, the test could pass although it has tested little.
+  const { undisturbed } = judge;
+  const summary = `${faults.length} faults, ${undisturbed.length} of ${visits.length} undisturbed`;
+  assert.ok(faults.length >= 20 && undisturbed.length >= visits.length / 4, summary);
+  return summary;
+}
+
+/** Waits for the end of the traffic, unless a single request exceeds the patience of the test. */
+async function failOnHang(scene: Scene, visits: readonly Visit[], traffic: Promise<void>) {
+  const ended = traffic.then(() => true);
+  while (!(await Promise.race([ended, sleep(500, false)]))) {
+    const oldest = visits.find(({ reply }) => reply === undefined);
+    if (oldest === undefined || machineTime() - oldest.startedAt < PATIENCE_MS) continue;
+
+    const { faults } = await scene.command('report');
+    assert.fail(`hangs: ${new Judge(scene, visits, faults).describe(oldest)}`);
+  }
+}
+
+/** Each fault is counted. The log has stacks, and no bug that a fault has caused in turn. */
+async function assertFaultsAreReported(scene: Scene): Promise<void> {
+  const { faults } = await scene.command('report');
+  assert.equal(await scene.metric(/^sluice_internal_errors_total/), faults.length);
+
+  assert.ok(scene.loggedBugs.length > 0);
+  for (const line of scene.loggedBugs) assert.match(line, /injected fault in .*\/src\/.*\.ts:\d+/);
+}
+
+/** Lets the timeouts of silent clients expire while calls throw. Sluice must close all of them. */
+async function expireSilentClients(scene: Scene, traffic: Traffic): Promise<void> {
+  const links = await traffic.fallSilent();
+  for (const { socket } of links) socket.resume();
+
+  await scene.command('start');
+  // A connection can reach its next stage late, so the time may have to pass more than once.
+  const haveExpired = async (): Promise<boolean> => {
+    const { faults, open } = await scene.command('skip-an-hour');
+    const lines = links.flatMap(({ name }, index) => {
+      if (!open.some((connection) => connection.name === name)) return [];
+      const fault = faults.findLast(({ connection }) => connection.name === name);
+      return `connection ${index} is open: ${fault?.call ?? 'no fault'}`;
+    });
+    assert.ok(lines.length === 0, lines.join('\n'));
+    return true;
+  };
+  await eventually('Sluice has closed the silent connections', haveExpired, { every: 200 });
+  await scene.command('stop');
+  for (const { socket } of links) socket.destroy();
+}
