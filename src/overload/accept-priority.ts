@@ -1,10 +1,14 @@
 /** Keeps the queued work of open connections from locking out new connections. */
 import type { Clock } from '../core/clock.ts';
 
-/** Accepting this many connections takes about as long as the queued work of one turn. */
+/** The time that the queued work of one turn usually takes at most. */
+const USUAL_WORK_MS = 25;
+/** Accepting this many connections takes about as long as that work. */
 const MAX_PAUSED_TURNS = 128;
 /** Turns can be long for other reasons, such as large transfers, so a pause also has a duration. */
 const MAX_PAUSE_MS = 50;
+/** After slow work, both bounds of a pause grow by at most this factor, which allows one second. */
+const MAX_SLOWDOWN = 20;
 
 /**
  * Decides when the queues of a process continue their work: at the end of the turn of the event
@@ -17,11 +21,18 @@ const MAX_PAUSE_MS = 50;
  *
  * A pause is bounded, so that a flood of new connections starves no open one. It costs no
  * throughput, because the process is busy with new connections for as long as the pause lasts.
+ *
+ * The queues only estimate their work. If each request opens an upstream connection and is then
+ * evicted, a turn takes 500 ms instead of 25 ms. With fixed bounds, the process would then accept
+ * 250 connections per second, and a visitor behind 3,000 others would wait for 12 seconds. The
+ * bounds therefore grow with the time that the work before the pause has really taken.
  */
 export class AcceptPriority {
   readonly #clock: Clock;
   #tasks: (() => void)[] = [];
   #hasNewConnection = false;
+  /** The monotonic time at which the tasks began to run. It is only set while they run. */
+  #runningSince: number | undefined = undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -36,23 +47,36 @@ export class AcceptPriority {
   afterAccepts(task: () => void): void {
     this.#tasks.push(task);
     if (this.#tasks.length > 1) return;
-    this.#clock.endOfTurn(() => this.#endTurn(0, this.#clock.monotonic()));
+
+    const runningSince = this.#runningSince;
+    this.#clock.endOfTurn(() => this.#beginPause(runningSince));
   }
 
-  /** @param pausedAt the monotonic time at which the tasks would have run without a pause */
-  #endTurn(pausedTurns: number, pausedAt: number): void {
-    const keepsPausing =
-      this.#hasNewConnection &&
-      pausedTurns < MAX_PAUSED_TURNS &&
-      this.#clock.monotonic() - pausedAt < MAX_PAUSE_MS;
+  /**
+   * @param workedSince when the previous tasks began, if they have left work. The time since then
+   *   includes the callbacks and the garbage collection that they have caused.
+   */
+  #beginPause(workedSince: number | undefined): void {
+    const now = this.#clock.monotonic();
+    const workMs = now - (workedSince ?? now);
+    const slowdown = Math.min(Math.max(workMs / USUAL_WORK_MS, 1), MAX_SLOWDOWN);
+    this.#endTurn(MAX_PAUSED_TURNS * slowdown, now + MAX_PAUSE_MS * slowdown);
+  }
+
+  /** @param deadline the monotonic time at which the pause ends at the latest */
+  #endTurn(turnsLeft: number, deadline: number): void {
+    const now = this.#clock.monotonic();
+    const keepsPausing = this.#hasNewConnection && turnsLeft > 0 && now < deadline;
     this.#hasNewConnection = false;
     if (keepsPausing) {
-      this.#clock.endOfTurn(() => this.#endTurn(pausedTurns + 1, pausedAt));
+      this.#clock.endOfTurn(() => this.#endTurn(turnsLeft - 1, deadline));
       return;
     }
 
     const tasks = this.#tasks;
     this.#tasks = [];
+    this.#runningSince = now;
     for (const task of tasks) task();
+    this.#runningSince = undefined;
   }
 }
