@@ -2,7 +2,7 @@
  * The Fastify server of the admin listener, without its routes: timeouts, limits on connections,
  * errors as problem details, and the OpenAPI document.
  */
-import type { Server } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import swagger from '@fastify/swagger';
 import type {
@@ -50,13 +50,18 @@ declare module 'fastify' {
 
 const BODY_LIMIT = 64 * 1024;
 const MAX_PARAMETER = 4096;
-/** Far more than dashboards, scrapers and scripts need, even if they share one proxy. */
 const MAX_CONNECTIONS = 4096;
-const MAX_CONNECTIONS_PER_CLIENT = 1024;
+/**
+ * This is enough for dashboards, scrapers and scripts that share one proxy, because a new
+ * connection replaces an idle one. Each connection can hold a header, a body or a running scrape.
+ */
+const MAX_CONNECTIONS_PER_CLIENT = 128;
 /** The IPv6 addresses of a network of this size count as one client. */
 const IPV6_PREFIX = 56;
-/** A connection is closed if more of its pipelined requests than this are unanswered. */
-const MAX_UNANSWERED_REQUESTS = 32;
+/** The requests that may wait behind another request, on all connections of a client together. */
+const MAX_PIPELINED_PER_CLIENT = 32;
+/** The result with which a callback makes the HTTP parser of Node.js stop with an error. */
+const PARSER_ERROR = -1;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
 /** This is longer than the 60 s for which proxies usually keep an idle connection. */
@@ -78,7 +83,12 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
     bodyLimit: BODY_LIMIT,
     requestTimeout: REQUEST_TIMEOUT_MS,
     keepAliveTimeout: KEEP_ALIVE_MS,
-    http: { headersTimeout: HEADERS_TIMEOUT_MS, connectionsCheckingInterval: 1_000 },
+    http: {
+      headersTimeout: HEADERS_TIMEOUT_MS,
+      connectionsCheckingInterval: 1_000,
+      // Node.js would respond by itself, and hide the request from `limitPipelining`.
+      requireHostHeader: false,
+    },
     // During shutdown, requests are handled as usual. readyz sends its own 503, with the reason.
     return503OnClosing: false,
     routerOptions: { maxParamLength: MAX_PARAMETER },
@@ -103,7 +113,9 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   const errors = new ErrorLog(deps.clock, deps.logger, () => deps.metrics.internalError());
   containBugs(app.server, errors);
   limitConnections(app.server, deps);
-  limitPipelining(app);
+  limitPipelining(app.server);
+  handleInOrder(app);
+  requireHost(app);
   readOncePerTurn(app.server, deps);
   app.decorateReply('problem', function problem(this: FastifyReply, what: Problem) {
     return sendProblem(this, what);
@@ -204,6 +216,11 @@ function onConnection(server: Server, listener: (socket: Socket) => void): void 
   server.on('connection', (socket) => runGuarded(guardOf(socket), () => listener(socket)));
 }
 
+/** Returns the address under which the limits count a connection. */
+function clientOf(socket: Socket): string {
+  return countedAddress(canonicalIp(socket.remoteAddress ?? '') ?? '', IPV6_PREFIX);
+}
+
 /** Closes idle connections if there are too many, so that health probes can still connect. */
 function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   const limits = new ConnectionLimits({
@@ -217,10 +234,9 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
   });
   const open = new WeakMap<Socket, OpenConnection>();
   onConnection(server, (socket) => {
-    const client = countedAddress(canonicalIp(socket.remoteAddress ?? '') ?? '', IPV6_PREFIX);
     const close = (): void => runGuarded(guardOf(socket), () => socket.destroy());
     socket.on('close', () => open.get(socket)?.remove());
-    const connection = limits.add(client, close);
+    const connection = limits.add(clientOf(socket), close);
     open.set(socket, connection);
     if (connection.isOverLimit) socket.destroy();
   });
@@ -232,22 +248,75 @@ function limitConnections(server: Server, { clock, logger }: AdminDeps): void {
 }
 
 /**
- * Closes connections with too many unanswered requests. Node.js would otherwise parse megabytes of
- * pipelined requests in one turn of the event loop, and keep them all in memory.
+ * Closes a connection on which a client pipelines too many requests. Node.js would otherwise keep
+ * all of them in memory. The limit is per client, because a client can open many connections.
  */
-function limitPipelining(app: AdminApp): void {
-  const pipelines = new WeakMap<Socket, { unanswered: number }>();
-  app.server.on('request', ({ socket }, response) => {
-    const pipeline = pipelines.get(socket) ?? { unanswered: 0 };
-    pipelines.set(socket, pipeline);
-    pipeline.unanswered++;
-    response.once('close', () => pipeline.unanswered--);
-    if (pipeline.unanswered > MAX_UNANSWERED_REQUESTS) socket.destroy();
+function limitPipelining(server: Server): void {
+  const waitingByClient = new Map<string, Set<IncomingMessage>>();
+
+  function count(request: IncomingMessage, response: ServerResponse): void {
+    if (!isPipelined(response)) return;
+
+    const client = clientOf(request.socket);
+    const waiting = waitingByClient.get(client) ?? new Set();
+    if (waiting.size >= MAX_PIPELINED_PER_CLIENT) {
+      stopParsing(request.socket);
+      request.socket.destroy();
+      return;
+    }
+
+    waitingByClient.set(client, waiting.add(request));
+    const release = (): void => {
+      if (waiting.delete(request) && waiting.size === 0) waitingByClient.delete(client);
+    };
+    response.once('socket', release);
+    request.once('close', release);
+  }
+
+  server.on('request', count);
+  // Without this listener, Node.js sends the same response, but does not report the request.
+  server.on('checkExpectation', (request, response) => {
+    count(request, response);
+    response.writeHead(417).end();
   });
-  // Node.js still parses what it has read. These requests would change data without a response.
+}
+
+/** Returns whether a response has to wait for an earlier response on its connection. */
+function isPipelined(response: ServerResponse): boolean {
+  return response.socket === null;
+}
+
+/**
+ * Discards the requests that a connection has read but not parsed, for which Node.js has no public
+ * method. Even after `destroy`, it would create and abort up to 3,000 requests from a single read.
+ */
+function stopParsing(socket: Socket): void {
+  const parser: { onIncoming(): number } | null = Reflect.get(socket, 'parser');
+  if (parser) parser.onIncoming = () => PARSER_ERROR;
+}
+
+/**
+ * Handles a pipelined request only after the previous response has been sent. A connection then
+ * renders one response at a time, and the waiting requests of a closed connection cause no work.
+ */
+function handleInOrder(app: AdminApp): void {
   app.addHook('onRequest', (request, reply, done) => {
-    if (request.socket.destroyed) reply.hijack();
-    done();
+    const proceed = (): void => {
+      // The request would change data without a response.
+      if (request.socket.destroyed) reply.hijack();
+      done();
+    };
+    // Node.js is still handing over the socket when it emits the event.
+    if (isPipelined(reply.raw)) reply.raw.once('socket', () => queueMicrotask(proceed));
+    else proceed();
+  });
+}
+
+/** Refuses HTTP/1.1 requests without a `Host` header (RFC 9112, section 3.2). */
+function requireHost(app: AdminApp): void {
+  app.addHook('onRequest', ({ raw }, reply, done) => {
+    if (raw.httpVersion !== '1.1' || raw.headers.host !== undefined) done();
+    else sendProblem(reply, { status: 400, detail: 'the Host header is missing' });
   });
 }
 

@@ -1,10 +1,13 @@
 /** The limits on connections to the admin listener. */
 import assert from 'node:assert/strict';
+import { Buffer } from 'node:buffer';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
+import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { RawClient } from '../proxy/helpers.ts';
 import { startAdmin } from './harness.ts';
 
@@ -32,7 +35,7 @@ test('health probes succeed while one client opens too many connections', async 
     assert.equal((await admin.call({ path: '/readyz' })).status, 200);
     assert.deepEqual(warnings[0], {
       listener: 'admin',
-      limit: 1024,
+      limit: 128,
       client: '127.0.0.1',
       hint: undefined,
     });
@@ -52,6 +55,76 @@ test('a connection with a flood of pipelined requests is closed', async (t) => {
   const client = await RawClient.open(t, admin.port);
   client.send(PROBE.repeat(1_000));
   assert.ok(countResponses(await client.closed()) < 100);
+});
+
+/** Counts the requests that the HTTP servers of this process parse during a test. */
+function countParsedRequests(t: TestContext): () => number {
+  let count = 0;
+  const onRequest = () => count++;
+  subscribe('http.server.request.start', onRequest);
+  t.after(() => unsubscribe('http.server.request.start', onRequest));
+  return () => count;
+}
+
+const SCRAPE = 'GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n';
+const FLOODS = {
+  scrapes: SCRAPE,
+  'requests without a host': 'GET / HTTP/1.1\r\n\r\n',
+  'unknown expectations': 'GET / HTTP/1.1\r\nHost: localhost\r\nExpect: x\r\n\r\n',
+  'invalid paths': 'GET /%zz HTTP/1.1\r\nHost: localhost\r\n\r\n',
+};
+
+for (const [name, request] of Object.entries(FLOODS)) {
+  test(`the rest of a flood of pipelined ${name} is not parsed`, async (t) => {
+    await using admin = await startAdmin();
+    const parsed = countParsedRequests(t);
+    const client = await RawClient.open(t, admin.port);
+    client.send(`${request.repeat(1_000)}?`);
+    await client.closed();
+    assert.ok(parsed() < 40, `${parsed()} requests were parsed`);
+  });
+}
+
+test('the pipelined scrapes of a closed connection are not rendered', async (t) => {
+  await using admin = await startAdmin();
+  const render = t.mock.method(Metrics.prototype, 'render');
+  const client = await RawClient.open(t, admin.port);
+  client.send(SCRAPE.repeat(200));
+  await client.closed();
+  assert.equal(render.mock.callCount(), 1);
+});
+
+test('the connections of a client share its limit on pipelined requests', async (t) => {
+  await using admin = await startAdmin();
+  const scrapes = Promise.withResolvers<void>();
+  t.mock.method(Metrics.prototype, 'render', async function* render() {
+    yield Buffer.from('# started\n');
+    await scrapes.promise;
+  });
+  const pipeline = SCRAPE + PROBE.repeat(20);
+  const first = await RawClient.open(t, admin.port);
+  const second = await RawClient.open(t, admin.port);
+  try {
+    first.send(pipeline);
+    await first.until((text) => text.includes('# started'));
+    second.send(pipeline);
+    await second.closed();
+    assert.equal((await admin.call({ path: '/readyz' })).status, 200);
+  } finally {
+    scrapes.resolve();
+  }
+  await first.until((text) => countResponses(text) === 21);
+
+  // Neither the answered requests nor those of the closed connection count any longer.
+  first.send(PROBE.repeat(32));
+  await first.until((text) => countResponses(text) === 21 + 32);
+});
+
+test('an HTTP/1.1 request without a Host header gets a 400', async (t) => {
+  await using admin = await startAdmin();
+  const client = await RawClient.open(t, admin.port);
+  client.send('GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n');
+  assert.match(await client.closed(), /^HTTP\/1\.1 400 /);
 });
 
 test('a client may keep a short pipeline filled for any number of requests', async (t) => {
