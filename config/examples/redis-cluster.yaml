@@ -4,11 +4,14 @@ listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 redis:
-  # Some of the nodes. Sluice discovers the others.
+  # List all nodes, including the replicas, so that a new instance starts while some are down.
   cluster:
     - rediss://10.0.0.1:6379
     - rediss://10.0.0.2:6379
     - rediss://10.0.0.3:6379
+    - rediss://10.0.0.4:6379
+    - rediss://10.0.0.5:6379
+    - rediss://10.0.0.6:6379
   # docs/guides/make-redis-highly-available.md has the ACL rule for this user.
   username: team-orders
   password: "${SLUICE_REDIS_PASSWORD}"

@@ -6,16 +6,22 @@
  * While a primary keeps failing, the loop therefore also asks other nodes for a second opinion.
  * Their map is used only if more slots work with it, so nothing alternates between the sides of a
  * network partition.
+ *
+ * Another cluster may have taken the address of a discovered node, so the map from such an address
+ * must list a known node. A cluster with only new nodes is accepted from a configured address, or
+ * from a connected primary.
  */
 import type { Address } from '../../config/config.ts';
 import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
+import { LogThrottle } from '../../core/log-throttle.ts';
 import type { RedisFailure } from '../redis-errors.ts';
 import { failureOf, NO_REPLY } from '../redis-errors.ts';
 import { reconnectDelay } from './connection-options.ts';
+import { DiscoveredNodes } from './discovered-nodes.ts';
 import type { SocketOptions } from './redis-socket.ts';
 import { RedisSocket } from './redis-socket.ts';
-import type { ClusterNode, SlotMap, SlotRange } from './slot-map.ts';
+import type { SlotMap, SlotRange } from './slot-map.ts';
 import { nameOf, nodesOf, parseSlotRanges, redirectionOf } from './slot-map.ts';
 
 /**
@@ -30,6 +36,10 @@ const MAX_REFRESH_TIMEOUT_MS = 4_000;
 const ATTEMPTS_PER_REFRESH = 5;
 /** A second opinion needs a new connection, so only one in this many rounds asks for one. */
 const ROUNDS_PER_OPINION = 4;
+/** An address that leads to another cluster is logged once in this time. */
+const OTHER_CLUSTER_LOG_INTERVAL_MS = 600_000;
+const OTHER_CLUSTER_HINT =
+  'if you have rebuilt the cluster, set redis.cluster to its nodes, and restart Sluice';
 
 /** What a connection knows about one of its primaries. */
 export interface PrimaryState {
@@ -61,8 +71,8 @@ export class SlotMapFinder {
   readonly #options: SocketOptions;
   readonly #configured: readonly Address[];
   readonly #user: MapUser;
-  /** All nodes of the last slot map, by their IDs. */
-  #discovered: ReadonlyMap<string, ClusterNode> = new Map();
+  readonly #discovered = new DiscoveredNodes();
+  readonly #otherClusterLog: LogThrottle;
   #refreshing: Promise<void> | undefined;
   #refreshTimeoutMs = REFRESH_TIMEOUT_MS;
   #failedRefreshes = 0;
@@ -83,6 +93,9 @@ export class SlotMapFinder {
     this.#configured = configured;
     this.#options = options;
     this.#user = user;
+    this.#otherClusterLog = new LogThrottle(options.clock, {
+      intervalMs: OTHER_CLUSTER_LOG_INTERVAL_MS,
+    });
   }
 
   /** It is set while no node is reachable. Only refreshes try to connect until it resolves. */
@@ -161,7 +174,10 @@ export class SlotMapFinder {
     for (const source of [...this.#connectedSources(), ...this.#unconnectedSources()]) {
       if (this.#isClosed) return;
       try {
-        this.#use(await this.#askForRanges(source, this.#refreshTimeoutMs));
+        const ranges = await this.#askForRanges(source, this.#refreshTimeoutMs);
+        if (ranges === undefined) continue;
+
+        this.#use(ranges);
         return;
       } catch (error) {
         failure = failureOf(error) ?? failure;
@@ -209,10 +225,10 @@ export class SlotMapFinder {
     }));
   }
 
-  /** Returns the addresses of the last slot map that are not configured. */
+  /** Returns the addresses of the discovered nodes that are not configured. */
   #onlyDiscovered(): Address[] {
     const configured = new Set(this.#configured.map(nameOf));
-    return [...this.#discovered.values()].flatMap(({ name, address }) =>
+    return [...this.#discovered.byId.values()].flatMap(({ name, address }) =>
       address === undefined || configured.has(name) ? [] : address,
     );
   }
@@ -227,10 +243,7 @@ export class SlotMapFinder {
     this.#isAskingForOpinion = true;
     try {
       const ranges = await this.#askForRanges({ address }, MAX_REFRESH_TIMEOUT_MS);
-      // Another cluster may have taken a discovered address. Only the operator can name a new one.
-      const isSameCluster = nodesOf(ranges).some(({ id }) => this.#discovered.has(id));
-      if (!isSameCluster && !this.#configured.includes(address)) return;
-      if (await this.#servesMoreSlots(ranges, key)) this.#use(ranges);
+      if (ranges !== undefined && (await this.#servesMoreSlots(ranges, key))) this.#use(ranges);
     } catch {
       // The failure of the primary is already reported, and the next opinion asks another node.
     } finally {
@@ -290,9 +303,25 @@ export class SlotMapFinder {
     }
   }
 
-  async #askForRanges(source: MapSource, timeoutMs: number): Promise<SlotRange[]> {
+  /** Returns a node's slot map, or `undefined` if another cluster has taken the node's address. */
+  async #askForRanges(source: MapSource, timeoutMs: number): Promise<SlotRange[] | undefined> {
     const reply = await this.#call(source, timeoutMs, 'cluster', ['SLOTS']);
-    return parseSlotRanges(reply, source.address, this.#discovered);
+    const ranges = parseSlotRanges(reply, source.address, this.#discovered.byId);
+    if (this.#isTrusted(source) || this.#discovered.isSameCluster(nodesOf(ranges))) return ranges;
+
+    const node = nameOf(source.address);
+    if (this.#otherClusterLog.tryAcquire(node)) {
+      this.#options.logger.warn(
+        { node, hint: OTHER_CLUSTER_HINT },
+        'redis: ignoring another cluster at the address of a former node',
+      );
+    }
+    return undefined;
+  }
+
+  /** Returns whether a source counts as a node of this cluster, whichever nodes its map lists. */
+  #isTrusted({ address, socket }: MapSource): boolean {
+    return socket !== undefined || this.#configured.includes(address);
   }
 
   async #call(
@@ -304,8 +333,7 @@ export class SlotMapFinder {
     const socket = source.socket ?? new RedisSocket(source.address, this.#options);
     try {
       const call = socket.opened.then(() => {
-        this.#outage?.resolve();
-        this.#outage = undefined;
+        if (this.#isTrusted(source)) this.#endOutage();
         return socket.call(command, args);
       });
       return await withDeadline(this.#options.clock, timeoutMs, call, () => NO_REPLY);
@@ -317,10 +345,16 @@ export class SlotMapFinder {
   #use(ranges: readonly SlotRange[]): void {
     if (this.#isClosed) return;
 
-    this.#discovered = new Map(nodesOf(ranges).map((node) => [node.id, node]));
+    this.#endOutage();
+    this.#discovered.update(nodesOf(ranges));
     this.#refreshTimeoutMs = REFRESH_TIMEOUT_MS;
     this.#failedRefreshes = 0;
     this.#user.onMap(ranges);
+  }
+
+  #endOutage(): void {
+    this.#outage?.resolve();
+    this.#outage = undefined;
   }
 }
 

@@ -97,7 +97,7 @@ export function nodesOf(ranges: readonly SlotRange[]): ClusterNode[] {
 
 /**
  * Reads the reply of `sender` to CLUSTER SLOTS.
- * @param known the nodes of the previous map by their IDs, which name the nodes without an address
+ * @param known the nodes of earlier maps by their IDs, which name the nodes without an address
  * @throws if the reply has no slots
  */
 export function parseSlotRanges(

@@ -65,7 +65,54 @@ async function assertStays(client: Client, node: Redis, ...sources: Redis[]): Pr
   assert.deepEqual([...seen], [nameOf(node)]);
 }
 
+/** Returns the positions of these ports in a node's slot map. An omitted port has -1. */
+async function positionsInMap(node: Redis, ...listed: { port: number }[]): Promise<number[]> {
+  const lines = (await node.cli('CLUSTER', 'SLOTS')).split('\n');
+  return listed.map(({ port }) => lines.indexOf(`${port}`));
+}
+
+/** Waits until a primary lists these replicas, which it does only after they have received data. */
+async function untilListed(primary: Redis, ...replicas: { port: number }[]): Promise<void> {
+  await primary.cli('SET', KEY, '0');
+  await eventually(
+    'the replicas are listed',
+    async () => !(await positionsInMap(primary, ...replicas)).includes(-1),
+  );
+}
+
 describe('a split cluster', { concurrency: 3 }, () => {
+  it('finds a replica that takes over after the slot map has omitted it', async () => {
+    await using cluster = await startRedisCluster({
+      primaries: 1,
+      replicas: 2,
+      nodeTimeoutMs: 60_000,
+    });
+    const [primary, one, other] = cluster.nodes;
+    assert.ok(primary && one && other);
+    await untilListed(primary, one, other);
+    // The last replica of the map survives, so it is not enough to remember only the first one.
+    const [ofOne = 0, ofOther = 0] = await positionsInMap(primary, one, other);
+    const [lost, successor] = ofOne < ofOther ? [one, other] : [other, one];
+    using client = await connectToAll(primary);
+
+    await lost.kill9();
+    for (const id of (await primary.cli('CLUSTER', 'NODES')).match(/^\w+(?= \S+ slave)/gm) ?? []) {
+      await primary.cli('CLUSTER', 'FORGET', id);
+    }
+    assert.deepEqual(await positionsInMap(primary, one, other), [-1, -1]);
+    const mapsBefore = await slotMapsSentBy(primary);
+    await client.refreshUntil('it has read the map without replicas', async () => {
+      // A working cluster is asked for its map only after many calls.
+      await client.serves(...Array(60).fill(KEY));
+      return (await slotMapsSentBy(primary)) >= mapsBefore + 2;
+    });
+    await primary.kill9();
+    await successor.cli('CLUSTER', 'FAILOVER', 'TAKEOVER');
+
+    await client.refreshUntil('all keys are served', () => client.serves(...KEYS));
+    assert.equal(client.connection.nodeOf(SLOT), nameOf(successor));
+  });
+
   it('finds the replicas that have taken over, although an old primary survives', async () => {
     await using cluster = await startBehindName(1);
     // A slot map lists only replicas that have received data.
@@ -102,7 +149,7 @@ describe('a split cluster', { concurrency: 3 }, () => {
     await assertStays(client, replica, cluster.third);
   });
 
-  for (const dead of [1, 2]) {
+  for (const dead of [1, 2, 3]) {
     it(`finds a rebuilt cluster behind the name after ${dead} of 3 nodes died`, async () => {
       await using old = await startBehindName();
       await using rebuilt = await startClusterNode();
@@ -155,15 +202,37 @@ describe('a split cluster', { concurrency: 3 }, () => {
     assert.ok(first && second && replica);
     await using address = await startRelay(stranger.port);
     await replica.cli('CONFIG', 'SET', 'cluster-announce-port', `${address.port}`);
-    await first.cli('SET', KEY, '0');
-    await eventually('the replica is listed', async () =>
-      (await first.cli('CLUSTER', 'SLOTS')).split('\n').includes(`${address.port}`),
-    );
+    await untilListed(first, address);
     using client = await connectToAll(first);
 
     await second.kill9();
 
     await assertStays(client, first, stranger);
+  });
+
+  it('waits for its own cluster if only another one replies, and logs that once', async () => {
+    await using cluster = await startRedisCluster({ primaries: 1, nodeTimeoutMs: 60_000 });
+    await using stranger = await startClusterNode();
+    const [primary, replica] = cluster.nodes;
+    assert.ok(primary && replica);
+    await using address = await startRelay(stranger.port);
+    await replica.cli('CONFIG', 'SET', 'cluster-announce-port', `${address.port}`);
+    await untilListed(primary, address);
+    using client = await connectToAll(primary);
+
+    await primary.kill9();
+    await assertStays(client, primary, stranger);
+
+    assert.equal(await stranger.cli('DBSIZE'), '0');
+    const warnings = client.warnings.filter((warning) => warning.includes('rebuilt'));
+    assert.deepEqual(
+      warnings.map((warning) => JSON.parse(warning).node),
+      [nameOf(address)],
+    );
+
+    await primary.restart();
+    await client.refreshUntil('all keys are served', () => client.serves(...KEYS));
+    assert.equal(client.connection.nodeOf(SLOT), nameOf(primary));
   });
 
   it('finds a rebuilt cluster that announces the same name as a surviving node', async () => {
