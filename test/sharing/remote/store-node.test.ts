@@ -207,6 +207,7 @@ describe('an unexpected error while a reply is processed', () => {
         },
         byParts: () => assert.fail('no slot moves'),
         repliedLate: () => {},
+        refusedLate: () => {},
         unanswered: () => {},
       },
     });

@@ -9,6 +9,8 @@ import type { Account } from './account.ts';
 
 /** What remains of a fallback after the store has received all its units. */
 export interface EndedFallback {
+  /** The number of the fallback. */
+  readonly id: number;
   /** Each unit of the fallback was charged this many times. */
   readonly instances: number;
   state: WindowedState;
@@ -38,10 +40,10 @@ export class EndedFallbacks {
     const { fallback } = account;
     if (fallback?.state === undefined || this.#keepMs === 0) return;
 
-    const { instances, state } = fallback;
+    const { id, instances, state } = fallback;
     const expiresAt = this.#clock.monotonic() + this.#keepMs;
     this.#entries.delete(account);
-    this.#entries.set(account, { instances, state, expiresAt });
+    this.#entries.set(account, { id, instances, state, expiresAt });
   }
 
   /** Returns the fallback of the account that has ended recently, if there is one. */
