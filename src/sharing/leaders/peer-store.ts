@@ -73,11 +73,12 @@ const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key y
  * operation is executed twice: it is only redirected before anything is charged.
  *
  * Operations reject with `SLUICE_STORE_CONNECTION` if nothing was charged, and with
- * `SLUICE_STORE_TIMEOUT` if that is unknown.
+ * `SLUICE_STORE_TIMEOUT` if that is unknown. If a leader hangs, it can take minutes to find out.
  */
 export class PeerStore implements CounterStore {
   readonly section = 'peers';
   readonly relapseMs = RELAPSE_MS;
+  readonly cancelsOverdueCalls = true;
   readonly #options: PeerStoreOptions;
   readonly #errors: ErrorLog;
   readonly #calls: PeerCalls;

@@ -26,6 +26,8 @@ export interface LeaderInstance {
   send(to: string, text: string): void;
   /** From now on, the instance is alive, but does not reply to calls. */
   hang(): void;
+  /** Sets whether the answers of the instance are lost. It still executes the calls. */
+  loseAnswers(isLosing: boolean): void;
   /** Ends like a process that gets SIGTERM. */
   stop(): Promise<void>;
   /** Cuts the instance off, as if its process had received SIGKILL. */
@@ -55,10 +57,17 @@ export async function startLeader(
   const membership = new Swim({ ...common, self, channel: messenger.channel('membership') });
   messenger.onReceived((from, hasConnected) => membership.receivedFrom(from, hasConnected));
   const channel = messenger.channel('random-leaders');
+  let losesAnswers = false;
   const sharing = new LeaderSharing({
     ...common,
     sharing: 'random-leaders',
-    channel,
+    channel: {
+      ...channel,
+      send(to, payload) {
+        const isAnswer = Buffer.from(payload).toString().startsWith('["call"');
+        if (!losesAnswers || !isAnswer) channel.send(to, payload);
+      },
+    },
     membership,
     candidates: undefined,
     maxKeys: 10_000,
@@ -78,6 +87,9 @@ export async function startLeader(
     sharing,
     send: (to, text) => channel.send(to, Buffer.from(text)),
     hang: () => channel.receive({ message() {}, request: () => Buffer.alloc(0) }),
+    loseAnswers: (isLosing) => {
+      losesAnswers = isLosing;
+    },
     stop: async () => {
       await sharing.strategy.close();
       membership.stop();

@@ -88,7 +88,7 @@ describe('limits that leaders decide on', () => {
     await eventually('the message is rejected', () => reasons.includes('malformed'));
   });
 
-  it('count a charge as uncertain if its leader never replies', async (t) => {
+  it('count a charge as uncertain if its leader loses the answer', async (t) => {
     const reasons: string[] = [];
     const uncertainCharges = (reason: string): void => void reasons.push(reason);
     const all = await startLeaders(2, {
@@ -99,8 +99,9 @@ describe('limits that leaders decide on', () => {
     const [a, b] = all as [LeaderInstance, LeaderInstance];
 
     const counter = counterOn(b, 'uncertain');
-    b.hang();
+    b.loseAnswers(true);
     await a.sharing.strategy.reserve([check(TEN_A_DAY, { counter, cost: 2 })]);
+    b.loseAnswers(false);
     await eventually('the charge is counted', () => reasons.includes('no_reply'));
   });
 
