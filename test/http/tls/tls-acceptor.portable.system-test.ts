@@ -12,10 +12,6 @@ import { after, before, describe, it } from 'node:test';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
-import type { ListenerTls } from '../../../src/config/config.ts';
-import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
-import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
-import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import type { Clock } from '../../../src/core/clock.ts';
 import { systemClock } from '../../../src/core/clock.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -34,8 +30,9 @@ import {
   values,
 } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
+import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
+import { tlsWith } from '../../support/inputs/listener-tls.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -46,19 +43,6 @@ before(async () => {
   ca = readFileSync(files.ca, 'utf8');
 });
 after(() => files.remove());
-
-function tlsWith(pairs: readonly KeyPair[], changes: Partial<ListenerTls> = {}): ListenerTls {
-  const certificates = pairs.map(({ cert, key }) => {
-    const text = readFileSync(cert, 'utf8');
-    return {
-      cert: text,
-      key: readFileSync(key, 'utf8'),
-      hosts: hostsOf(text),
-      validity: validityOf(text),
-    };
-  });
-  return { ...defaultsOf(listenerTlsSettings.settings), certificates, ...changes };
-}
 
 async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
   const upstream = await startUpstream(t, echo);
