@@ -6,6 +6,7 @@
  * a carrier, to which it passes the body. The handler receives the response.
  */
 import type { Buffer } from 'node:buffer';
+import type { TransferSource } from '../overload/transfer.ts';
 import type { Guard } from './guard.ts';
 import { runGuarded } from './guard.ts';
 import type {
@@ -34,9 +35,9 @@ export interface CallOwner {
 }
 
 /** What carries a request to the server: an HTTP/1.1 connection, or a stream of HTTP/2. */
-export interface CallCarrier extends Guard {
+export interface CallCarrier extends Guard, TransferSource {
   readonly buffered: number;
-  writeBody(chunk: Buffer): boolean;
+  writeBody(chunk: Buffer, isKept: boolean): boolean;
   endBody(trailers: readonly string[]): void;
   pause(): void;
   resume(): void;
@@ -122,10 +123,10 @@ export class PooledCall implements UpstreamCall {
     return body;
   }
 
-  write(chunk: Buffer): boolean {
+  write(chunk: Buffer, isKept: boolean): boolean {
     let hasRoom = true;
     this.#withCarrier((carrier) => {
-      hasRoom = carrier.writeBody(chunk);
+      hasRoom = carrier.writeBody(chunk, isKept);
     });
     return hasRoom;
   }
@@ -140,6 +141,14 @@ export class PooledCall implements UpstreamCall {
 
   resume(): void {
     this.#withCarrier((carrier) => carrier.resume());
+  }
+
+  stopReading(): () => void {
+    const { carrier } = this;
+    if (this.over || carrier === undefined) return () => {};
+
+    const resumeReading = carrier.stopReading();
+    return () => runGuarded(carrier, resumeReading);
   }
 
   #withCarrier(step: (carrier: CallCarrier) => void): void {

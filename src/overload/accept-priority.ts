@@ -5,10 +5,12 @@ import type { Clock } from '../core/clock.ts';
 const USUAL_WORK_MS = 25;
 /** Accepting this many connections takes about as long as that work. */
 const MAX_PAUSED_TURNS = 128;
-/** Turns can be long for other reasons, such as large transfers, so a pause also has a duration. */
+/** Turns can be long for other reasons, such as many requests, so a pause also has a duration. */
 const MAX_PAUSE_MS = 50;
 /** After slow work, both bounds of a pause grow by at most this factor, which allows one second. */
 const MAX_SLOWDOWN = 20;
+/** Accepting this many connections takes about as long as the quantum of one transfer. */
+const SHORT_PAUSE_TURNS = 16;
 
 /**
  * Decides when the queues of a process continue their work: at the end of the turn of the event
@@ -31,6 +33,7 @@ export class AcceptPriority {
   readonly #clock: Clock;
   #tasks: (() => void)[] = [];
   #hasNewConnection = false;
+  #acceptedCount = 0;
   /** The monotonic time at which the tasks began to run. It is only set while they run. */
   #runningSince: number | undefined = undefined;
 
@@ -41,6 +44,7 @@ export class AcceptPriority {
   /** Reports a new connection on any listener of the process. */
   onAccepted(): void {
     this.#hasNewConnection = true;
+    this.#acceptedCount++;
   }
 
   /** Runs `task`, which must not throw, at the end of this turn or of the pause. */
@@ -50,6 +54,19 @@ export class AcceptPriority {
 
     const runningSince = this.#runningSince;
     this.#clock.endOfTurn(() => this.#beginPause(runningSince));
+  }
+
+  /**
+   * Like {@link afterAccepts}, but with a short pause, for a task that causes only a few
+   * milliseconds of work. A flood of new connections can then not slow transfers to a crawl.
+   */
+  betweenAccepts(task: () => void, turnsLeft = SHORT_PAUSE_TURNS): void {
+    const acceptedBefore = this.#acceptedCount;
+    this.#clock.endOfTurn(() => {
+      const keepsPausing = this.#acceptedCount > acceptedBefore && turnsLeft > 0;
+      if (keepsPausing) this.betweenAccepts(task, turnsLeft - 1);
+      else task();
+    });
   }
 
   /**

@@ -1,5 +1,6 @@
-/** Keeps the requests of one address from holding up a turn of the event loop. */
+/** Keeps the requests of one address, and large transfers, from holding up the event loop. */
 import type { AcceptPriority } from './accept-priority.ts';
+import { RoundRobin } from './round-robin.ts';
 
 // Work is estimated from the input. A unit is about a microsecond, or one small frame of HTTP/2.
 
@@ -9,6 +10,8 @@ export const REQUEST_WORK = 50;
 export const HEADER_BYTES_PER_UNIT = 64;
 /** The framing of a chunked body is read byte by byte, and can be nearly all of the body. */
 export const FRAMING_BYTES_PER_UNIT = 32;
+/** Discarding this many bytes of an HTTP/2 stream that has already ended is one unit of work. */
+export const DISCARDED_BYTES_PER_UNIT = 1_024;
 /** A request target is also split into segments, and normalized for routes and limits. */
 const TARGET_BYTES_PER_UNIT = 32;
 /** Bytes outside ASCII are escaped one by one. Honest clients rarely send them in a target. */
@@ -23,6 +26,14 @@ const ADDRESS_WORK = 25_000;
 /** The work that one connection may cause before the other connections get their turn. */
 export const CONNECTION_WORK = 1_000;
 
+/**
+ * When all transfers together have moved this much in one iteration of the event loop, each of them
+ * stops after its next read. Moving that much takes a few milliseconds.
+ */
+export const TRANSFER_BUDGET_BYTES = 4_194_304;
+/** Fewer bytes are carried into the next iteration, which saves a task for each small event. */
+const CARRIED_TRANSFER_BYTES = 16_384;
+
 /** Returns the work of a request header, which has `headerBytes` after its decompression. */
 export function headerWork(headerBytes: number, target: string): number {
   const perUnit = NON_ASCII.test(target) ? NON_ASCII_TARGET_BYTES_PER_UNIT : TARGET_BYTES_PER_UNIT;
@@ -31,6 +42,12 @@ export function headerWork(headerBytes: number, target: string): number {
 
 /** Lets a connection read again. It never throws. */
 type Resume = () => void;
+
+/** A transfer in the queue. See `Transfer`. */
+interface WaitingTransfer {
+  /** Lets the transfer read again. It never throws. */
+  resume(): void;
+}
 
 /**
  * Bounds the work that the connections of one address cause in a turn of the event loop. Beyond the
@@ -41,6 +58,10 @@ type Resume = () => void;
  * address that stays just below the bound could make each of them long.
  *
  * The total of all addresses is not bounded, because visitors would then wait behind a flood.
+ *
+ * The bytes of large bodies and tunnels have a separate budget, which all addresses share, because
+ * a transfer can wait without harm. Each iteration of the event loop resumes one waiting transfer.
+ * Addresses take turns, and so do the transfers of each address. transfer.ts explains the reasons.
  */
 export class ReadTurns {
   readonly #priority: AcceptPriority;
@@ -52,6 +73,12 @@ export class ReadTurns {
   /** The work at which an address has to wait. It is lower while its connections take turns. */
   #maxWork = ADDRESS_WORK;
   #isScheduled = false;
+  /** The bytes that transfers have moved in this iteration of the event loop. */
+  #transferredBytes = 0;
+  readonly #waitingTransfers = new RoundRobin<WaitingTransfer>();
+  #areTransfersScheduled = false;
+  /** Changes whenever the budget of the transfers begins again. */
+  iteration = 0;
 
   constructor(priority: AcceptPriority) {
     this.#priority = priority;
@@ -79,6 +106,49 @@ export class ReadTurns {
     this.#waiting.set(address, connections.add(resume));
     this.#schedule();
     return () => connections.delete(resume);
+  }
+
+  /** Records bytes that a transfer has read. */
+  chargeTransfer(bytes: number): void {
+    this.#transferredBytes += bytes;
+    if (this.#transferredBytes >= CARRIED_TRANSFER_BYTES) this.#scheduleTransfers();
+  }
+
+  /** Whether transfers have moved all that they may in this iteration of the event loop. */
+  get isTransferBudgetUsed(): boolean {
+    return this.#transferredBytes >= TRANSFER_BUDGET_BYTES;
+  }
+
+  /** Whether any transfer is in the queue. */
+  get hasWaitingTransfers(): boolean {
+    return this.#waitingTransfers.size > 0;
+  }
+
+  /** Adds a stopped transfer to the queue, which resumes it when it is next. */
+  queueTransfer(address: string, transfer: WaitingTransfer): void {
+    this.#waitingTransfers.add(address, transfer);
+    this.#scheduleTransfers();
+  }
+
+  /** Takes a transfer out of the queue, if it is in it. */
+  removeTransfer(address: string, transfer: WaitingTransfer): void {
+    this.#waitingTransfers.delete(address, transfer);
+  }
+
+  #scheduleTransfers(): void {
+    if (this.#areTransfersScheduled) return;
+    this.#areTransfersScheduled = true;
+    this.#priority.betweenAccepts(() => this.#continueTransfers());
+  }
+
+  /** Begins a new budget, and resumes one transfer, whose quantum is half of that budget. */
+  #continueTransfers(): void {
+    this.#areTransfersScheduled = false;
+    this.#transferredBytes = 0;
+    this.iteration++;
+
+    if (this.hasWaitingTransfers) this.#waitingTransfers.shift().resume();
+    if (this.hasWaitingTransfers) this.#scheduleTransfers();
   }
 
   #schedule(): void {

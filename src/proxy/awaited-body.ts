@@ -117,6 +117,7 @@ export class AwaitedBody implements BodyReader {
   hasStalled(now: number, idleMs: number): boolean {
     const { received, response } = this.#downstream;
     if (received.complete || response.started) return false;
+    if (received.isDelayed) this.#movedAt = now;
 
     return now - this.#movedAt > idleMs;
   }

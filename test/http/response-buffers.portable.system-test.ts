@@ -152,7 +152,7 @@ test('data in the shared read buffer is copied if the client reads it later', as
   const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
   const [socket] = (await once(server, 'connection')) as [Socket];
   const request = new ClientRequest(
-    { wake: () => {} },
+    { isDelayed: false, wake: () => {} },
     'GET',
     '/',
     '1.0',

@@ -9,6 +9,8 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-turns.ts';
+import type { TransferSource } from '../../overload/transfer.ts';
+import { PARTIAL_HEADER_BYTES, Transfer } from '../../overload/transfer.ts';
 import { HEAD_END } from '../characters.ts';
 import { ArrivalTimer, LINGER_MS } from '../connections/arrival-timer.ts';
 import type {
@@ -20,6 +22,7 @@ import type {
 } from '../connections/client-connection.ts';
 import { readDirectly } from '../connections/direct-reads.ts';
 import { parseProxyHeader } from '../connections/proxy-protocol.ts';
+import { stopReading } from '../connections/stop-reading.ts';
 import type { BodySource } from '../http-message.ts';
 import { ClientRequest, RequestHead } from '../http-message.ts';
 import { listHas } from '../http-syntax.ts';
@@ -53,7 +56,7 @@ const TLS_MAJOR_VERSION = 3;
  * to the previous one.
  */
 export class Http1ServerConnection
-  implements BodySource, ConnectionProtocol, RequestCarrier, ResponseOwner
+  implements BodySource, ConnectionProtocol, RequestCarrier, ResponseOwner, TransferSource
 {
   readonly client: ClientConnection;
   readonly #socket: Socket;
@@ -68,6 +71,8 @@ export class Http1ServerConnection
   /** The request whose body is still being received. */
   #request: ClientRequest | undefined = undefined;
   #body: BodyDecoder | undefined = undefined;
+  /** Counts the reads of an incomplete header, of the body, or of input that is ignored. */
+  #transfer: Transfer | undefined = undefined;
   /** The response that is still being written. */
   #response: Http1Response | undefined = undefined;
   /** Further input is ignored. */
@@ -80,19 +85,21 @@ export class Http1ServerConnection
   #paused = false;
   readonly #timer: ArrivalTimer;
   readonly #take = (chunk: Buffer): void => this.#request?.data(chunk);
-  readonly #stopReading: () => void;
+  readonly #endDirectReads: () => void;
 
   constructor(client: ClientConnection, owner: ConnectionOwner) {
     this.client = client;
     this.#socket = client.socket;
     this.#owner = owner;
     this.#timer = new ArrivalTimer(owner.limits, owner.coarseNow);
-    this.#stopReading = readDirectly(this.#socket, this.#received);
+    this.#endDirectReads = readDirectly(this.#socket, this.#received);
     this.#socket.on('end', this.#finished);
   }
 
   readonly #received = (chunk: Buffer): void => {
+    if (this.#body !== undefined || this.#isReadClosed) this.#countRead(chunk.length);
     if (this.#isReadClosed) return;
+
     this.#owner.memory.added(chunk.length);
     this.#input = this.#input === undefined ? chunk : Buffer.concat([this.#input, chunk]);
     this.#read();
@@ -167,7 +174,32 @@ export class Http1ServerConnection
     this.#socket.destroySoon();
   }
 
+  #countRead(bytes: number): void {
+    this.#transfer ??= new Transfer(this.#owner.turns, this.client.address, this);
+    this.#transfer.onRead(bytes);
+  }
+
+  #endTransfer(): void {
+    this.#transfer?.end();
+    this.#transfer = undefined;
+  }
+
+  get isDelayed(): boolean {
+    return this.#transfer?.isWaiting === true;
+  }
+
+  stopReading(): () => void {
+    const { clock } = this.#owner;
+    const since = clock.monotonic();
+    const resumeReading = stopReading(this.#socket);
+    return () => {
+      this.#timer.postpone(clock.monotonic() - since);
+      resumeReading();
+    };
+  }
+
   closed(): void {
+    this.#transfer?.end();
     this.#user?.clientDisconnected();
   }
 
@@ -197,6 +229,7 @@ export class Http1ServerConnection
   #arrivesTooSlowly(now: number, slackMs: number): boolean {
     const timer = this.#timer;
     const request = this.#request;
+    if (this.isDelayed) return false;
     if (request === undefined) return timer.isLate(now, slackMs, true);
 
     const isWaiting = this.#user?.isWaiting === true;
@@ -356,6 +389,7 @@ export class Http1ServerConnection
     }
 
     if (end === -1) {
+      this.#countRead(PARTIAL_HEADER_BYTES);
       if (bytes.length >= maxHeadBytes) this.#break(HTTP_ERRORS.headersTooLarge);
       else {
         const error = startError(text, start);
@@ -370,6 +404,7 @@ export class Http1ServerConnection
       return false;
     }
 
+    if (this.#transfer !== undefined) this.#endTransfer();
     const parsed = parseRequest(text, start, end);
     if ('status' in parsed) {
       this.#notHttp1(bytes, parsed);
@@ -392,7 +427,8 @@ export class Http1ServerConnection
       return;
     }
     this.#isReadClosed = true;
-    this.#stopReading();
+    this.#endTransfer();
+    this.#endDirectReads();
     this.#socket.off('end', this.#finished);
     // The socket keeps this object in memory for as long as it is open.
     this.#input = undefined;
@@ -453,6 +489,7 @@ export class Http1ServerConnection
   #bodyEnded(request: ClientRequest, trailers: readonly string[]): void {
     this.#request = undefined;
     this.#body = undefined;
+    this.#endTransfer();
     this.#arrived(request);
     request.ended(trailers);
   }
@@ -467,7 +504,7 @@ export class Http1ServerConnection
     request.upgrade = { socket: this.#socket, head: ownCopy(this.#input ?? Buffer.alloc(0)) };
     this.#input = undefined;
     this.#paused = false;
-    this.#stopReading();
+    this.#endDirectReads();
     this.#socket.off('end', this.#finished);
     this.#socket.pause();
   }

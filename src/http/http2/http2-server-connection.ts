@@ -7,6 +7,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { isForwardable } from '../../core/network/http.ts';
+import type { TransferSource } from '../../overload/transfer.ts';
+import { PARTIAL_HEADER_BYTES, SMALL_BODY_BYTES, Transfer } from '../../overload/transfer.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   CarrierUser,
@@ -15,6 +17,7 @@ import type {
   ConnectionProtocol,
   RequestCarrier,
 } from '../connections/client-connection.ts';
+import { stopReading } from '../connections/stop-reading.ts';
 import { HeldBytes } from '../held-bytes.ts';
 import type { BodyFraming, BodySource, RequestHead } from '../http-message.ts';
 import { ClientRequest, heapBytesOf } from '../http-message.ts';
@@ -51,6 +54,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   #incompleteSince: number | undefined = undefined;
   /** `Http2Session.received` at the last check, to notice progress. */
   #received = 0;
+  /** Counts the reads of an incomplete header while no request is running. */
+  #headerTransfer: Transfer | undefined = undefined;
   /** When the connection was closed for sending. */
   #closedAt: number | undefined = undefined;
 
@@ -125,6 +130,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   closed(): void {
     // A paused session would otherwise start requests from the frames that it has already received.
     this.#session.stopReading();
+    this.#headerTransfer?.end();
     for (const request of this.#requests) request.reset();
   }
 
@@ -258,6 +264,20 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     this.owner.memory.added(chunk.length);
     if (this.#preface === undefined) this.#session.read(chunk);
     else this.#readPreface(Buffer.concat([this.#preface, chunk]));
+
+    if (this.#session.isIncomplete && this.idle) this.#countPartialHeader();
+    else if (this.#headerTransfer !== undefined) {
+      this.#headerTransfer.end();
+      this.#headerTransfer = undefined;
+    }
+  }
+
+  /** Lets a client that sends its header byte by byte take turns with the large transfers. */
+  #countPartialHeader(): void {
+    const { address, socket } = this.client;
+    const source = { stopReading: () => stopReading(socket) };
+    this.#headerTransfer ??= new Transfer(this.owner.turns, address, source);
+    this.#headerTransfer.onRead(PARTIAL_HEADER_BYTES);
   }
 
   #readPreface(input: Buffer): void {
@@ -325,7 +345,7 @@ function startOf(fields: readonly HeaderField[]): string {
 }
 
 /** One request with its stream. */
-class Http2Request implements StreamHandler, BodySource, RequestCarrier {
+class Http2Request implements StreamHandler, BodySource, RequestCarrier, TransferSource {
   readonly #connection: Http2ServerConnection;
   readonly #stream: Http2Stream;
   readonly received: ClientRequest;
@@ -338,6 +358,8 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   readonly #held = new HeldBytes();
   /** Bytes of content that have arrived. */
   #arrived = 0;
+  /** Counts the content once it has turned out to be large. */
+  #transfer: Transfer | undefined = undefined;
   /** Set once the client has ended the request, even if some of its content is still held. */
   #trailers: readonly string[] | undefined = undefined;
 
@@ -390,6 +412,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
 
   endExchange(): void {
     this.#user = undefined;
+    this.#transfer?.end();
     // The request is not counted from now on, so a response that waits for a window must not keep
     // it in memory.
     const stream = this.#stream;
@@ -411,6 +434,20 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
     this.#timer.postpone(ms);
   }
 
+  get isDelayed(): boolean {
+    return this.#transfer?.isWaiting === true;
+  }
+
+  stopReading(): () => void {
+    const { clock } = this.#connection;
+    const since = clock.monotonic();
+    const releaseWindow = this.#stream.withholdWindow();
+    return () => {
+      this.postpone(clock.monotonic() - since);
+      releaseWindow();
+    };
+  }
+
   checkTimeouts(now: number, slackMs: number): void {
     const { received, response } = this;
     if (this.#maySetAside) {
@@ -418,7 +455,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
       return;
     }
 
-    if (received.complete || this.#user?.mayPause === true) return;
+    if (received.complete || this.isDelayed || this.#user?.mayPause === true) return;
     const isSlow = this.#timer.isBodySlow(
       slackMs,
       received.received,
@@ -433,6 +470,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
   data(chunk: Buffer): void {
     const { contentLength } = this.received.head;
     this.#arrived += chunk.length;
+    if (this.#arrived > SMALL_BODY_BYTES && this.#user !== undefined) {
+      this.#transfer ??= new Transfer(this.#connection.owner.turns, this.client.address, this);
+      this.#transfer.onRead(chunk.length);
+    }
+
     if (contentLength !== undefined && this.#arrived > contentLength)
       this.#stream.fail(ERROR.protocol);
     else if (this.#held.size > 0 || !this.received.isFlowing) this.#hold(chunk);
@@ -466,6 +508,7 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier {
       return;
     }
     this.#trailers = trailers;
+    this.#transfer?.end();
     this.#finish();
   }
 

@@ -88,6 +88,8 @@ export class Http2Stream {
   #setAside = 0;
   /** The bytes that were consumed since the last WINDOW_UPDATE frame. */
   #consumed = 0;
+  /** Whether WINDOW_UPDATE frames are withheld, because the message waits for other transfers. */
+  #withholdsWindow = false;
   /** The rest of the message of the peer is not needed. */
   #isIgnored = false;
   /** Content that waits for the windows, oldest first. */
@@ -229,10 +231,22 @@ export class Http2Stream {
     this.#unconsumed = 0;
   }
 
+  /**
+   * Lets the peer send no more than the rest of its window, until the returned function is called.
+   * Unlike stopping the socket, this does not delay the other streams of the connection.
+   */
+  withholdWindow(): () => void {
+    this.#withholdsWindow = true;
+    return () => {
+      this.#withholdsWindow = false;
+      if (!this.isClosed) this.#widenFor(0);
+    };
+  }
+
   /** Lets the peer send as much again, once it is worth a frame. */
   #widenFor(bytes: number): void {
     this.#consumed += bytes;
-    if (this.isRemoteEnded || this.#consumed < STREAM_WINDOW / 2) return;
+    if (this.isRemoteEnded || this.#withholdsWindow || this.#consumed < STREAM_WINDOW / 2) return;
     this.#receiveWindow += this.#consumed;
     this.#mux.writer.send(windowUpdateFrame(this.id, this.#consumed));
     this.#consumed = 0;

@@ -93,7 +93,7 @@ export class RequestBody implements BodyConsumer {
     this.#call = call;
     this.#reader = reader;
     this.#collectBytes = 0;
-    for (const chunk of this.#chunks ?? []) call.write(chunk);
+    for (const chunk of this.#chunks ?? []) call.write(chunk, true);
     if (this.#request.complete) this.bodyEnd();
     else this.#request.consume(this);
   }
@@ -133,7 +133,7 @@ export class RequestBody implements BodyConsumer {
 
     if (this.#collectBytes > 0) {
       if (this.#request.received > this.#collectBytes) this.#reader?.bodyStreams();
-    } else if (this.#call?.write(chunk) === false) this.#request.pause();
+    } else if (this.#call?.write(chunk, this.isReplayable) === false) this.#request.pause();
   }
 
   #keep(chunks: Buffer[], chunk: Buffer): void {

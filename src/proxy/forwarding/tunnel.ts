@@ -1,21 +1,35 @@
 /** Carries a connection that has switched from HTTP to another protocol, such as WebSocket. */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
+import { stopReading } from '../../http/connections/stop-reading.ts';
 import { guardOf, runGuarded } from '../../http/guard.ts';
 import { HeldBytes } from '../../http/held-bytes.ts';
+import { freeChunk } from '../../http/read-buffer.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
+import type { ReadTurns } from '../../overload/read-turns.ts';
+import { SMALL_BODY_BYTES, Transfer } from '../../overload/transfer.ts';
 
 /** Maximum bytes buffered from the client until the upstream has accepted the upgrade. */
 const EARLY_BYTES = 65_536;
 
+/** What all tunnels of a gateway share. */
+interface TunnelContext {
+  readonly memory: ConnectionMemory;
+  readonly turns: ReadTurns;
+}
+
 /** Copies bytes between two sockets in both directions after an upgrade, with backpressure. */
 export class Tunnel {
   readonly #client: Duplex;
-  readonly #memory: ConnectionMemory;
+  readonly #address: string;
+  readonly #context: TunnelContext;
   readonly #onClosed: () => void;
   #upstream: Duplex | undefined;
   /** What the client has sent before the upstream accepted the upgrade. */
   readonly #early = new HeldBytes();
+  // Each direction becomes a transfer once it has carried more than a small body.
+  #upload: Transfer | undefined = undefined;
+  #download: Transfer | undefined = undefined;
   #isOver = false;
   /** The bytes received from the client. */
   bytesIn = 0;
@@ -27,16 +41,25 @@ export class Tunnel {
   /**
    * Begins to buffer what the client sends, starting with `head`.
    *
+   * @param address the counted address of the client
    * @param closed is called once, when both directions have ended or one has failed
    */
-  constructor(client: Duplex, head: Buffer, memory: ConnectionMemory, closed: () => void) {
+  constructor(
+    client: Duplex,
+    head: Buffer,
+    address: string,
+    context: TunnelContext,
+    closed: () => void,
+  ) {
     this.#client = client;
-    this.#memory = memory;
+    this.#address = address;
+    this.#context = context;
     this.#onClosed = closed;
     if (head.length > 0) this.#fromClient(head);
     client.on('data', (chunk: Buffer) => {
       this.#fromClient(chunk);
-      memory.added(chunk.length);
+      context.memory.added(chunk.length);
+      freeIfWritten(chunk, this.#upstream);
     });
     client.on('error', () => this.destroy());
     client.on('close', () => this.destroy());
@@ -49,6 +72,11 @@ export class Tunnel {
     const upstream = this.#upstream;
     if (upstream === undefined) return this.#early.size;
     return upstream.writableLength + upstream.readableLength;
+  }
+
+  /** Whether a direction waits for other transfers. */
+  get isDelayed(): boolean {
+    return this.#upload?.isWaiting === true || this.#download?.isWaiting === true;
   }
 
   /**
@@ -65,8 +93,9 @@ export class Tunnel {
     const client = this.#client;
     client.on('drain', () => upstream.resume());
     upstream.on('data', (chunk: Buffer) => {
-      this.#fromUpstream(chunk);
-      this.#memory.added(chunk.length);
+      this.#fromUpstream(upstream, chunk);
+      this.#context.memory.added(chunk.length);
+      freeIfWritten(chunk, client);
     });
     upstream.on('end', () => client.end());
     upstream.on('drain', () => client.resume());
@@ -74,7 +103,7 @@ export class Tunnel {
     upstream.on('close', () => runGuarded(guardOf(client), () => this.#upstreamClosed()));
 
     if (this.#early.size > 0) upstream.write(this.#early.takeAll());
-    if (head.length > 0) this.#fromUpstream(head);
+    if (head.length > 0) this.#fromUpstream(upstream, head);
     upstream.resume();
     client.resume();
   }
@@ -83,6 +112,8 @@ export class Tunnel {
   destroy(): void {
     if (this.#isOver) return;
     this.#isOver = true;
+    this.#upload?.end();
+    this.#download?.end();
     for (const socket of [this.#client, this.#upstream])
       if (socket !== undefined) runGuarded(guardOf(socket), () => socket.destroy());
     this.#onClosed();
@@ -110,6 +141,11 @@ export class Tunnel {
   #fromClient(chunk: Buffer): void {
     this.hasMoved = true;
     this.bytesIn += chunk.length;
+    if (this.bytesIn > SMALL_BODY_BYTES) {
+      this.#upload ??= this.#transferFrom(this.#client);
+      this.#upload.onRead(chunk.length);
+    }
+
     if (this.#upstream !== undefined) {
       if (!this.#upstream.write(chunk)) this.#client.pause();
       return;
@@ -118,9 +154,27 @@ export class Tunnel {
     if (this.#early.size >= EARLY_BYTES) this.#client.pause();
   }
 
-  #fromUpstream(chunk: Buffer): void {
+  #fromUpstream(upstream: Duplex, chunk: Buffer): void {
     this.hasMoved = true;
     this.bytesOut += chunk.length;
-    if (!this.#client.write(chunk)) this.#upstream?.pause();
+    if (this.bytesOut > SMALL_BODY_BYTES) {
+      this.#download ??= this.#transferFrom(upstream);
+      this.#download.onRead(chunk.length);
+    }
+
+    if (!this.#client.write(chunk)) upstream.pause();
   }
+
+  #transferFrom(socket: Duplex): Transfer {
+    const source = { stopReading: () => stopReading(socket) };
+    return new Transfer(this.#context.turns, this.#address, source);
+  }
+}
+
+/**
+ * Frees a chunk that the kernel has already accepted from `target`. Each read has a buffer of its
+ * own, and collecting these as garbage would take much of the CPU time of a fast tunnel.
+ */
+function freeIfWritten(chunk: Buffer, target: Duplex | undefined): void {
+  if (target?.writableLength === 0) freeChunk(chunk);
 }

@@ -350,7 +350,7 @@ test('a body in single bytes pauses after a few parts, and then continues', asyn
   let written = 0;
   const write = (): void => {
     let hasRoom = true;
-    for (; hasRoom && written < length; written++) hasRoom = call.write(Buffer.from('x'));
+    for (; hasRoom && written < length; written++) hasRoom = call.write(Buffer.from('x'), true);
   };
   const { call } = send(pool, { method: 'POST', streaming: true, length }, undefined, write);
   await until(() => received !== '', 'the header');

@@ -1,0 +1,108 @@
+/**
+ * Keeps large transfers from delaying small requests.
+ *
+ * In one iteration of the event loop, libuv reads up to 2 MiB from each socket. With 100 downloads,
+ * an iteration then moves 200 MiB and takes over 100 ms. A small request needs about five
+ * iterations, one for each message from the client, from Redis and from the upstream, so it waits
+ * for half a second.
+ *
+ * Limiting each socket to one read per iteration is not enough, because the iteration would still
+ * grow with the number of transfers. It also costs up to two thirds of the throughput. Instead,
+ * only a few transfers run at a time, and each moves a large quantum before it makes room for the
+ * next, as in deficit round robin (Shreedhar and Varghese, 1995). The data of the others stays in
+ * the kernel or at its sender. `ReadTurns` has the queue of the transfers that wait.
+ */
+import type { ReadTurns } from './read-turns.ts';
+
+/** A body of up to this size is not a transfer, and never waits. */
+export const SMALL_BODY_BYTES = 65_536;
+/**
+ * While other transfers are waiting, a transfer moves this much before it has to wait, too. With
+ * half of it, small requests waited a third less, but 100 downloads lost 28% of their throughput.
+ */
+export const QUANTUM_BYTES = 2_097_152;
+/**
+ * A transfer is only stopped after it has moved this much in one iteration of the event loop. Slow
+ * streams, such as the events of a language model, therefore never wait.
+ */
+const MIN_STOPPED_BYTES = 16_384;
+
+/**
+ * A header that arrives in many reads is a transfer, too. Each read counts as this many bytes, even
+ * if it brings a single byte, because the time goes into the read and not into copying.
+ */
+export const PARTIAL_HEADER_BYTES = 32_768;
+
+/** The socket or HTTP/2 stream from which a transfer reads. */
+export interface TransferSource {
+  /**
+   * Stops the arrival of data, and returns a function that lets it continue. Data that is already
+   * on its way may still arrive. Neither function throws.
+   */
+  stopReading(): () => void;
+}
+
+/** One direction of a body or a tunnel, which takes turns with the other transfers. */
+export class Transfer {
+  readonly #turns: ReadTurns;
+  readonly #address: string;
+  readonly #source: TransferSource;
+  #totalBytes = 0;
+  /** What is left of the quantum. */
+  #creditBytes = QUANTUM_BYTES;
+  /** The iteration of the event loop in which the transfer last read, and its bytes in it. */
+  #iteration = -1;
+  #bytesInIteration = 0;
+  /** Lets the source continue. It is only set while the transfer waits. */
+  #continueReading: (() => void) | undefined = undefined;
+  #isOver = false;
+
+  /** @param address the counted address of the client, because addresses take turns */
+  constructor(turns: ReadTurns, address: string, source: TransferSource) {
+    this.#turns = turns;
+    this.#address = address;
+    this.#source = source;
+  }
+
+  /** Whether Sluice has stopped the transfer. This time must not count toward any timeout. */
+  get isWaiting(): boolean {
+    return this.#continueReading !== undefined;
+  }
+
+  /** Counts bytes that have been read, and stops the source if the transfer has to wait. */
+  onRead(bytes: number): void {
+    this.#totalBytes += bytes;
+    if (this.#totalBytes <= SMALL_BODY_BYTES || this.#isOver) return;
+
+    const turns = this.#turns;
+    if (this.#iteration !== turns.iteration) {
+      this.#iteration = turns.iteration;
+      this.#bytesInIteration = 0;
+    }
+    this.#bytesInIteration += bytes;
+    this.#creditBytes -= bytes;
+    turns.chargeTransfer(bytes);
+
+    const hasToYield = this.#creditBytes <= 0 && turns.hasWaitingTransfers;
+    const isFast = this.#bytesInIteration >= MIN_STOPPED_BYTES;
+    if (isFast && !this.isWaiting && (hasToYield || turns.isTransferBudgetUsed)) {
+      this.#continueReading = this.#source.stopReading();
+      turns.queueTransfer(this.#address, this);
+    }
+  }
+
+  /** Lets the transfer continue with a new quantum. `ReadTurns` calls this method. */
+  resume(): void {
+    const continueReading = this.#continueReading;
+    this.#continueReading = undefined;
+    this.#creditBytes = QUANTUM_BYTES;
+    continueReading?.();
+  }
+
+  /** Leaves the queue and lets the source continue, because the body has ended or was aborted. */
+  end(): void {
+    this.#isOver = true;
+    this.#turns.removeTransfer(this.#address, this);
+    this.resume();
+  }
+}

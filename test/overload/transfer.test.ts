@@ -1,0 +1,141 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { systemClock } from '../../src/core/clock.ts';
+import { AcceptPriority } from '../../src/overload/accept-priority.ts';
+import { ReadTurns, TRANSFER_BUDGET_BYTES } from '../../src/overload/read-turns.ts';
+import { QUANTUM_BYTES, SMALL_BODY_BYTES, Transfer } from '../../src/overload/transfer.ts';
+
+const READ_BYTES = 65_536;
+/** libuv reads a socket at most this often in one iteration of the event loop. */
+const MAX_READS = 32;
+
+/** A socket that always has data, and is read until it is stopped. */
+class Source {
+  readonly transfer: Transfer;
+  readonly #readsPerIteration: number;
+  readonly #readBytes: number;
+  isStopped = false;
+  stops = 0;
+  bytes = 0;
+
+  constructor(turns: ReadTurns, address: string, reads = MAX_READS, readBytes = READ_BYTES) {
+    this.transfer = new Transfer(turns, address, this);
+    this.#readsPerIteration = reads;
+    this.#readBytes = readBytes;
+  }
+
+  stopReading(): () => void {
+    this.isStopped = true;
+    this.stops++;
+    return () => {
+      this.isStopped = false;
+    };
+  }
+
+  /** Returns the bytes of one iteration. */
+  poll(): number {
+    const before = this.bytes;
+    for (let i = 0; i < this.#readsPerIteration && !this.isStopped; i++) {
+      this.bytes += this.#readBytes;
+      this.transfer.onRead(this.#readBytes);
+    }
+    return this.bytes - before;
+  }
+}
+
+function createLoop() {
+  const tasks: (() => void)[] = [];
+  const clock = Object.create(systemClock, {
+    monotonic: { value: () => 0 },
+    endOfTurn: { value: (task: () => void) => tasks.push(task) },
+  });
+  const priority = new AcceptPriority(clock);
+  const turns = new ReadTurns(priority);
+
+  /** Runs iterations of the event loop, and returns the bytes of each. */
+  const run = (sources: readonly Source[], count: number, onIteration = () => {}): number[] =>
+    Array.from({ length: count }, () => {
+      onIteration();
+      const bytes = sum(sources.map((source) => source.poll()));
+      for (const task of tasks.splice(0)) task();
+      return bytes;
+    });
+  return { priority, turns, run };
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, each) => total + each, 0);
+}
+
+// With TLS, a socket is read only once in each iteration, because its writes complete later.
+for (const reads of [1, MAX_READS]) {
+  test(`900 transfers with ${reads} reads per iteration share one budget equally`, () => {
+    const { turns, run } = createLoop();
+    const sources = Array.from({ length: 900 }, (_, i) => new Source(turns, `a${i}`, reads));
+
+    // A transfer has to be read before it can be stopped, so the start exceeds the budget.
+    run(sources, 2);
+    for (const source of sources) source.bytes = 0;
+    const iterations = run(sources, 9_000);
+
+    assert.ok(Math.max(...iterations) <= TRANSFER_BUDGET_BYTES + READ_BYTES);
+    const moved = sources.map(({ bytes }) => bytes);
+    assert.ok(Math.min(...moved) >= 9 * QUANTUM_BYTES, 'each transfer has had nine quanta');
+    assert.ok(Math.max(...moved) - Math.min(...moved) <= 2 * QUANTUM_BYTES);
+  });
+}
+
+test('an address with 100 transfers gets no more than an address with one', () => {
+  const { turns, run } = createLoop();
+  const many = Array.from({ length: 100 }, () => new Source(turns, 'many'));
+  const one = new Source(turns, 'one');
+
+  run([...many, one], 1_000);
+
+  const share = one.bytes / sum([...many, one].map(({ bytes }) => bytes));
+  assert.ok(share > 0.45, String(share));
+});
+
+test('a lone transfer is never stopped', () => {
+  const { turns, run } = createLoop();
+  const source = new Source(turns, 'a');
+
+  run([source], 10);
+
+  assert.equal(source.stops, 0);
+});
+
+test('small bodies and slow streams never wait', () => {
+  const { turns, run } = createLoop();
+  const fast = Array.from({ length: 100 }, () => new Source(turns, 'a'));
+  const events = new Source(turns, 'a', 1, 2_000);
+  const small = new Source(turns, 'a', 1, SMALL_BODY_BYTES);
+
+  run([...fast, small], 1);
+  run([...fast, events], 1_000);
+
+  assert.equal(small.stops, 0);
+  assert.equal(events.stops, 0);
+});
+
+test('transfers go on during a flood of new connections', () => {
+  const { priority, turns, run } = createLoop();
+  const sources = Array.from({ length: 10 }, () => new Source(turns, 'a'));
+  run(sources, 2);
+
+  const iterations = run(sources, 200, () => priority.onAccepted());
+
+  assert.ok(sum(iterations) >= 10 * QUANTUM_BYTES);
+});
+
+test('a transfer that ends leaves the queue, and its socket is read again', () => {
+  const { turns } = createLoop();
+  const source = new Source(turns, 'a');
+  while (!source.isStopped) source.poll();
+  assert.equal(source.transfer.isWaiting, true);
+
+  source.transfer.end();
+
+  assert.equal(source.isStopped, false);
+  assert.equal(turns.hasWaitingTransfers, false);
+});
