@@ -20,7 +20,9 @@ const { kind, protocol } = scenario;
 
 const PATH = `/bulk/${kind}`;
 const UPGRADE = kind === 'websockets' ? 'Connection: Upgrade\r\nUpgrade: websocket\r\n' : '';
-const DOWNLOAD = `GET ${PATH} HTTP/1.1\r\nHost: localhost\r\n${UPGRADE}\r\n`;
+/** Without this field, an HTTP/2 upstream sends its responses one after the other (RFC 9218). */
+const INCREMENTAL = 'Priority: i\r\n';
+const DOWNLOAD = `GET ${PATH} HTTP/1.1\r\nHost: localhost\r\n${INCREMENTAL}${UPGRADE}\r\n`;
 const UPLOAD = `POST ${PATH} HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${ENDLESS_BYTES}\r\n`;
 const SLOW_REQUEST = Buffer.from(
   `GET / HTTP/1.1\r\nHost: localhost\r\nCookie: ${'a'.repeat(7_000)}\r\n\r\n`,
