@@ -12,7 +12,8 @@ etcd:
   endpoints: [https://10.2.0.1:2379, https://10.2.0.2:2379, https://10.2.0.3:2379]
   username: sluice
   password: "${SLUICE_ETCD_PASSWORD}"
-  prefix: shop
+  # Choose a prefix that no other application uses in this etcd.
+  keyPrefix: shop
 
 upstreams:
   shop:

@@ -33,7 +33,7 @@ function reloadEtcd(running: EtcdConfig, loaded: EtcdConfig | undefined): EtcdCo
   if (loaded === undefined) return running;
   if (!isDeepStrictEqual(addressOfEtcd(running), addressOfEtcd(loaded))) return running;
 
-  return { ...loaded, prefix: running.prefix };
+  return { ...loaded, keyPrefix: running.keyPrefix };
 }
 
 /** Returns everything that decides which server receives the credentials. */

@@ -21,6 +21,8 @@ export interface Options<U extends string = string> {
   /** For an optional setting without a default: what undefined means, such as `any` or `none`. */
   readonly unset?: U;
   readonly examples?: readonly unknown[];
+  /** For a required setting: the hint of the error if it is missing, instead of an example. */
+  readonly missingHint?: string;
   /**
    * `restart`: changes to the setting, and to everything in it, apply only after a restart.
    * `immediate`: a reload applies the setting, although its top-level section has `restart`.

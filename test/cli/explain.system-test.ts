@@ -92,7 +92,7 @@ describe('sluice explain', { concurrency: 3 }, () => {
     const sharings = ['local', 'redis', 'mesh', 'gossip', 'leader', 'random-leaders'];
     const config = {
       redis: { url: 'redis://127.0.0.1:1' },
-      etcd: { endpoints: ['http://127.0.0.1:1'] },
+      etcd: { endpoints: ['http://127.0.0.1:1'], keyPrefix: 'shop' },
       peers: { listen: '127.0.0.1:1', discovery: { registry: 'etcd' } },
       upstreams: { app: { servers: ['http://127.0.0.1:1'] } },
       routes: [{ upstream: 'app', limits: sharings }],

@@ -11,7 +11,7 @@ import { diffConfigs, planReload } from '../../src/config/plan-reload.ts';
 import { SMALL } from './fixtures.ts';
 
 const PEERS = { listen: '127.0.0.1:7946', discovery: { dns: 'peers.internal' } };
-const ETCD = { endpoints: ['http://10.0.0.1:2379'] };
+const ETCD = { endpoints: ['http://10.0.0.1:2379'], keyPrefix: 'shop' };
 
 function load(blocks: object, sharing?: string, file = 'f.yaml') {
   const limits = sharing === undefined ? SMALL : `${SMALL}    sharing: ${sharing}\n`;
@@ -133,21 +133,21 @@ test('limits are exact by default, with whatever instances have in common', () =
 
 test('an invalid block is not reported as missing', () => {
   assert.deepEqual(
-    errorsOf({ peers: { ...PEERS, fanout: 'x' }, etcd: { endpoints: [] } }, 'leader'),
+    errorsOf({ peers: { ...PEERS, fanout: 'x' }, etcd: { ...ETCD, endpoints: [] } }, 'leader'),
     ['wrong-type peers/fanout', 'empty-list etcd/endpoints'],
   );
 });
 
 test('etcd: endpoints get a default port, and https enables TLS', () => {
-  const etcd = (block: object) => configOf({ etcd: block }).etcd;
+  const etcd = (block: object) => configOf({ etcd: { ...ETCD, ...block } }).etcd;
   assert.deepEqual(
-    etcd({ endpoints: ['http://a', 'http://b:80', 'http://[::1]:1/'], prefix: 'shop' }),
+    etcd({ endpoints: ['http://a', 'http://b:80', 'http://[::1]:1/'], keyPrefix: 'blog' }),
     {
       endpoints: ['http://a:2379', 'http://b:80', 'http://[::1]:1'],
       username: undefined,
       password: undefined,
       tls: undefined,
-      prefix: 'shop',
+      keyPrefix: 'blog',
     },
   );
   assert.deepEqual(etcd({ endpoints: ['https://a:443'], tls: { servername: 'etcd.internal' } }), {
@@ -155,8 +155,32 @@ test('etcd: endpoints get a default port, and https enables TLS', () => {
     username: undefined,
     password: undefined,
     tls: { ca: undefined, cert: undefined, key: undefined, servername: 'etcd.internal' },
-    prefix: 'sluice',
+    keyPrefix: 'shop',
   });
+});
+
+test('instances register only under a key prefix that the operator has chosen', () => {
+  const stores = { redis: { url: 'redis://10.0.0.1' }, etcd: { endpoints: ETCD.endpoints } };
+  for (const [registry, store] of Object.entries(stores)) {
+    const peers = { ...PEERS, discovery: { registry } };
+    assert.throws(
+      () => configOf({ peers, [registry]: store }),
+      /keyPrefix.*unique to this application.*CHANGELOG\.md/,
+    );
+    // An existing fleet must be able to keep the former default.
+    assert.deepEqual(errorsOf({ peers, [registry]: { ...store, keyPrefix: 'sluice' } }), []);
+  }
+
+  // No instance registers in this Redis, so it keeps its default.
+  assert.deepEqual(errorsOf({ peers: PEERS, redis: stores.redis }), []);
+});
+
+test('a reload keeps the key prefix of etcd until the next restart', () => {
+  const before = configOf({ etcd: ETCD });
+  const plan = planReload(before, configOf({ etcd: { ...ETCD, keyPrefix: 'blog' } }));
+  assert.ok('config' in plan);
+  assert.equal(plan.config.etcd?.keyPrefix, 'shop');
+  assert.deepEqual(plan.changes, [{ text: 'etcd.keyPrefix shop → blog', needsRestart: true }]);
 });
 
 test('peers.secret takes a list, in which no secret is missing or short', () => {

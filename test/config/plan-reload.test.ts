@@ -119,7 +119,8 @@ test('credentials apply at once, unless the address differs from the running one
   const stores = (redis: string, etcd: string, password: string): Config =>
     config(
       `redis: { url: "${redis}", password: ${password} }\n` +
-        `etcd: { endpoints: ["${etcd}"], username: u, password: ${password} }\n${SMALL}`,
+        `etcd: { endpoints: ["${etcd}"], keyPrefix: k, username: u, password: ${password} }\n` +
+        SMALL,
     );
   const reload = (running: Config, lastLoaded: Config, loaded: Config) => {
     const plan = planReload(running, loaded, diffConfigs(lastLoaded, loaded));

@@ -103,6 +103,16 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     assert.deepEqual(at(inPods, 'routes', 0, 'limits'), ['per-client']);
   });
 
+  it('sets the key prefix of its own Redis, which `registry: redis` requires', async () => {
+    const prefixOf = async (more: object): Promise<unknown> => {
+      const peers = { discovery: { registry: 'redis' } };
+      const values = { redis: { enabled: true }, config: config({ peers, ...more }) };
+      return at(parse(configOf(await render({ values }))), 'redis', 'keyPrefix');
+    };
+    assert.equal(await prefixOf({}), 'sluice');
+    assert.equal(await prefixOf({ redis: { keyPrefix: 'orders' } }), 'orders');
+  });
+
   it('scaling restarts no pod', async () => {
     const of = async (replicaCount: number): Promise<unknown> => {
       const redis = { url: 'redis://r:6379', keyPrefix: 'orders' };
@@ -161,7 +171,7 @@ describe('secrets', { concurrency: 2 }, () => {
   it('appear only in the Secret', async () => {
     const secret = 'do-not-show-me-anywhere';
     const redis = { sentinel: { name: 'm', nodes: ['s:26379'] }, keyPrefix: 'orders' };
-    const etcd = { endpoints: ['http://etcd:2379'] };
+    const etcd = { endpoints: ['http://etcd:2379'], keyPrefix: 'orders' };
     const names = ['adminToken', 'peerSecret', 'redisPassword', 'sentinelPassword', 'etcdPassword'];
     const secrets = Object.fromEntries(names.map((name) => [name, `${secret}-${name}`]));
     const rendered = await render({

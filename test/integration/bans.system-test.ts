@@ -64,7 +64,7 @@ async function prepareFleet(sharing: string, stack: AsyncDisposableStack): Promi
   }
 
   const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
-  const election = etcd && { etcd: { endpoints: [etcd.endpoint] } };
+  const election = etcd && { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } };
   return (await peerSettings()).map((settings) => ({ ...settings, ...election }));
 }
 

@@ -56,7 +56,7 @@ async function startInstance(
 async function startLeaders(stack: AsyncDisposableStack, network: Network): Promise<Gateway[]> {
   const etcd = stack.use(await startEtcd({ host: network.gatewayIp }));
   const settings = {
-    etcd: { endpoints: [etcd.endpoint] },
+    etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' },
     peers: { ...PEERS, discovery: { registry: 'etcd' } },
   };
   return Promise.all(

@@ -93,7 +93,7 @@ await using fleet = await startPeerFleet({
     // A longer timeout than the default, so that a busy machine does not look like a slow Redis.
     return {
       redis: { url: `redis://${toRedis}`, timeout: '250ms' },
-      etcd: { endpoints: [`http://${toEtcd}`] },
+      etcd: { endpoints: [`http://${toEtcd}`], keyPrefix: 'bench' },
     };
   },
 });

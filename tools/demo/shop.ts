@@ -64,7 +64,7 @@ export function instanceConfig(addresses: InstanceAddresses, stores: Stores): ob
       timeout: DECISION_TIMEOUT,
       instances: INSTANCE_COUNT,
     },
-    etcd: etcdUrl && { endpoints: [etcdUrl] },
+    etcd: etcdUrl && { endpoints: [etcdUrl], keyPrefix: 'shop' },
     peers: {
       listen: addresses.peer,
       timeout: DECISION_TIMEOUT,

@@ -12,6 +12,7 @@ config:
     per-client: { key: "header:x-api-key|ip", rate: 100/1m, sharing: leader }
   etcd:
     endpoints: ["http://etcd-0.etcd.shop.svc:2379", "http://etcd-1.etcd.shop.svc:2379"]
+    keyPrefix: orders
     username: sluice
 secrets:
   peerSecret: only-for-this-file

@@ -75,6 +75,9 @@ true
 
 {{- include "sluice.addTls" (dict "root" . "config" $config) -}}
 {{- include "sluice.addRedis" (dict "root" . "config" $config "credentials" $credentials) -}}
+{{- if and $config.etcd (not $config.etcd.keyPrefix) -}}
+{{- fail "config.etcd.keyPrefix: is required; name it after your application, but read CHANGELOG.md first if you are upgrading. Releases with the same prefix treat each other's pods as peers, which breaks their limits." -}}
+{{- end -}}
 {{- if has "etcdPassword" $credentials -}}
 {{- if not $config.etcd -}}{{- fail "secrets.etcdPassword: is set, but config.etcd is missing" -}}{{- end -}}
 {{- if not $config.etcd.password -}}{{- $_ := set $config.etcd "password" "${SLUICE_ETCD_PASSWORD}" -}}{{- end -}}
@@ -163,6 +166,8 @@ true
 {{- if $servers -}}{{- fail (printf "config.redis.%s: conflicts with redis.enabled, which creates a Redis; remove one of the two" (first $servers)) -}}{{- end -}}
 {{- if has "redisUrl" .credentials -}}{{- fail "secrets.redisUrl: conflicts with redis.enabled, which creates a Redis; remove one of the two" -}}{{- end -}}
 {{- $_ := set $given "url" (printf "redis://%s-redis:6379" (include "sluice.fullname" .root)) -}}
+{{- /* No other application uses this Redis, but `registry: redis` requires an explicit prefix. */ -}}
+{{- if not $given.keyPrefix -}}{{- $_ := set $given "keyPrefix" "sluice" -}}{{- end -}}
 {{- else if has "redisUrl" .credentials -}}
 {{- if without $servers "url" -}}{{- fail (printf "config.redis.%s: conflicts with the Redis URL in secrets; remove one of the two" (first (without $servers "url"))) -}}{{- end -}}
 {{- if not $given.url -}}{{- $_ := set $given "url" "${SLUICE_REDIS_URL}" -}}{{- end -}}
@@ -179,7 +184,7 @@ true
 {{- end -}}
 {{- if $given -}}
 {{- /* The prefix does not follow from the release, because a new name would then reset all quotas. */ -}}
-{{- if not (or $given.keyPrefix .root.Values.redis.enabled) -}}
+{{- if not $given.keyPrefix -}}
 {{- fail "config.redis.keyPrefix: is required; name it after your application. Releases with the same prefix share counters, blocks and customers." -}}
 {{- end -}}
 {{- $scaling := .root.Values.autoscaling -}}

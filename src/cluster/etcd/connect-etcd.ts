@@ -16,11 +16,11 @@ export interface EtcdConnection {
 
 /** Creates the client, which connects at its first call. */
 export function connectEtcd(
-  config: EtcdAccess & { readonly prefix: string },
+  config: EtcdAccess & { readonly keyPrefix: string },
   clock: Clock,
   logger: Logger,
 ): EtcdConnection {
-  const { prefix } = config;
+  const prefix = config.keyPrefix;
   const onFailure = (): void => credentials.connectionFailed();
   const client = new EtcdClient({ access: config, clock, onFailure });
 

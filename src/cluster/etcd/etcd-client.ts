@@ -265,7 +265,7 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
   [/user name is empty/, 'username and password required: set etcd.username and etcd.password'],
   [
     /permission denied/,
-    'missing permission for the keys: grant readwrite on the prefix <etcd.prefix>/',
+    'missing permission for the keys: grant readwrite on the prefix <etcd.keyPrefix>/',
   ],
   [/no leader|leader changed/, 'cluster has no leader'],
   [

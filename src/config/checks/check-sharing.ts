@@ -7,6 +7,7 @@ import { formatRate } from '../../core/vocabulary/rates.ts';
 import { isReplicated, SHARINGS, usesPeers } from '../../core/vocabulary/sharings.ts';
 import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
+import { UNIQUE_PREFIX_HINT } from '../schema/peers.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema/shapes.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -166,6 +167,15 @@ function checkDiscovery({ discovery }: PeersShape, context: ValidationContext): 
   if (registry !== undefined) {
     requireBlock(registry, 'peers/discovery/registry', `registry: ${registry}`, context);
   }
+  if (registry === 'redis') checkRegistryPrefix(context);
+}
+
+/** With the default prefix, all applications on one Redis would register in the same list. */
+function checkRegistryPrefix(context: ValidationContext): void {
+  if (context.file.redis === undefined || context.places.written('redis/keyPrefix')) return;
+
+  const message = 'registry: redis requires redis.keyPrefix, which is not set';
+  reporter(context, 'no-key-prefix').atKey('redis', message, UNIQUE_PREFIX_HINT);
 }
 
 function checkPeersFile(file: string, context: ValidationContext): void {
@@ -180,7 +190,7 @@ function checkPeersFile(file: string, context: ValidationContext): void {
 /** The hint for each missing block. */
 const HOW_TO_ADD = {
   redis: 'add redis: { url: redis://127.0.0.1:6379 }',
-  etcd: 'add etcd: { endpoints: [http://127.0.0.1:2379] }',
+  etcd: 'add etcd: { endpoints: [http://127.0.0.1:2379], keyPrefix: <application> }',
   peers: 'add a peers block as in docs/guides/run-without-redis.md',
 } as const;
 

@@ -129,8 +129,10 @@ function nameOf(path: string): string {
   return `${parent.slice(0, -1)} ${name}`.trim();
 }
 
-/** Returns an example of a missing setting, or else the start of its description. */
-function hintForMissing(key: string, { description, examples }: Setting): string {
+/** Returns a missing setting's own hint, or an example, or else the start of its description. */
+function hintForMissing(key: string, { missingHint, description, examples }: Setting): string {
+  if (missingHint !== undefined) return missingHint;
+
   const example = examples?.[0];
   if (example !== undefined) {
     const written = typeof example === 'string' ? example : JSON.stringify(example);

@@ -2,6 +2,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
 import { list, section, value } from '../setting.ts';
+import { UNIQUE_PREFIX_HINT } from './peers.ts';
 import { tlsSettings } from './tls.ts';
 
 /** The `etcd` block. */
@@ -21,11 +22,11 @@ export const etcdSettings = section(
       'Password for etcd.',
     ),
     tls: tlsSettings('etcd', 'https:// endpoints enable TLS.'),
-    prefix: value(
+    keyPrefix: value(
       'keyPrefix',
-      { default: 'sluice' },
-      'Prefix of all keys, so that teams can share one etcd. Letters, digits, `:`, `.`, ' +
-        '`_`, `-`; up to 64.',
+      { examples: ['shop'], missingHint: UNIQUE_PREFIX_HINT },
+      'Prefix of all keys. It must be unique to the application, because instances with the same ' +
+        'prefix treat each other as peers. Letters, digits, `:`, `.`, `_`, `-`; up to 64.',
     ),
   },
 );

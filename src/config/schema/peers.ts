@@ -3,6 +3,12 @@
 
 import { duration, integer, list, listOrOne, readAs, section, value, word } from '../setting.ts';
 
+/** Explains why instances that register in Redis or etcd must not use a default key prefix. */
+export const UNIQUE_PREFIX_HINT =
+  "applications with the same prefix treat each other's instances as peers, which breaks their " +
+  'limits; set a keyPrefix that is unique to this application, but read CHANGELOG.md first if ' +
+  'you are upgrading';
+
 const discoverySettings = section(
   { oneOf: ['hosts', 'file', 'registry', 'dns'] },
   'How instances discover their peers: exactly one of hosts, file, registry and dns.',
@@ -21,7 +27,8 @@ const discoverySettings = section(
     registry: word(
       ['redis', 'etcd'],
       { unset: 'none' },
-      'Instances register in Redis or etcd. Requires the `redis` or `etcd` block.',
+      'Instances register in Redis or etcd. Requires the `redis` or `etcd` block, with a ' +
+        '`keyPrefix` that is unique to the application.',
     ),
     dns: value(
       'dnsName',

@@ -75,7 +75,7 @@ export const redisSettings = section(
       'keyPrefix',
       { default: 'sluice' },
       'Prefix of all keys, so that teams can share one Redis. Letters, digits, `:`, ' +
-        '`.`, `_`, `-`; up to 64.',
+        '`.`, `_`, `-`; up to 64. Required with `peers.discovery.registry: redis`.',
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '250ms' },

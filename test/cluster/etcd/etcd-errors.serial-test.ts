@@ -168,7 +168,7 @@ describe('etcd with authentication', () => {
     const access = accessTo(etcd.endpoint);
     assert.equal(
       await errorOf({ ...access, username: 'stranger', password: 'pw' }),
-      'etcd: missing permission for the keys: grant readwrite on the prefix <etcd.prefix>/',
+      'etcd: missing permission for the keys: grant readwrite on the prefix <etcd.keyPrefix>/',
     );
     assert.equal(
       await errorOf(access),

@@ -1,6 +1,6 @@
 # expect: 3:20: the list is empty (add at least one entry)
 peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }
-etcd: { endpoints: [] }
+etcd: { endpoints: [], keyPrefix: shop }
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -3,6 +3,7 @@ peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }
 etcd:
   endpoints: [http://10.0.0.1:2379]
   tls: { servername: etcd.internal }
+  keyPrefix: shop
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

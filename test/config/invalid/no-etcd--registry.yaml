@@ -1,4 +1,4 @@
-# expect: 2:57: registry: etcd requires an etcd block, which is missing (add etcd: { endpoints: [http://127.0.0.1:2379] })
+# expect: 2:57: registry: etcd requires an etcd block, which is missing (add etcd: { endpoints: [http://127.0.0.1:2379], keyPrefix: <application> })
 peers: { listen: 127.0.0.1:7946, discovery: { registry: etcd } }
 upstreams:
   api:

@@ -4,7 +4,7 @@ peers:
   discovery:
     dns: peers.internal
     registry: redis
-redis: { url: redis://127.0.0.1 }
+redis: { url: redis://127.0.0.1, keyPrefix: shop }
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -2,6 +2,7 @@
 redis:
   url: redis://127.0.0.1:6379
   instances: 200
+  keyPrefix: shop
 peers:
   listen: 127.0.0.1:7946
   discovery: { registry: redis }

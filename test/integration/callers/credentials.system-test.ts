@@ -288,13 +288,18 @@ it('etcd: keeps the last password that worked, until etcd accepts the new one', 
   };
   await addUser('blue');
   await using app = await start({
-    etcd: { endpoints: [etcd.endpoint], username: 'blue', password: 'blue-password' },
+    etcd: {
+      endpoints: [etcd.endpoint],
+      keyPrefix: 'shop',
+      username: 'blue',
+      password: 'blue-password',
+    },
     peers: { listen: `127.0.0.1:${await freePort()}`, discovery: { registry: 'etcd' } },
   });
   const registersAgain = async (): Promise<void> => {
-    await asRoot('del', '--prefix', 'sluice/');
+    await asRoot('del', '--prefix', 'shop/');
     await eventually('it has registered', async () => {
-      const keys = await asRoot('get', '--prefix', 'sluice/hosts/');
+      const keys = await asRoot('get', '--prefix', 'shop/hosts/');
       return keys !== '';
     });
   };

@@ -42,7 +42,7 @@ function startFleet(instances: number, etcdEndpoint: string): Promise<PeerFleet>
     readyWithin: PATIENCE_MS,
     peers: { timeout: '5s' },
     more: {
-      etcd: { endpoints: [etcdEndpoint] },
+      etcd: { endpoints: [etcdEndpoint], keyPrefix: 'shop' },
       upstreams: undefined,
       routes: SHARINGS.map((name) => ({
         match: { path: `/${name}` },

@@ -91,7 +91,7 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     await using etcd = await startEtcd();
     await using cluster = await fleet({
       peers: { discovery: { registry: 'etcd' } },
-      more: { etcd: { endpoints: [etcd.endpoint], prefix: 'shop' } },
+      more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } },
     });
     await sharesOneLimit(cluster);
     assert.match(
@@ -100,6 +100,21 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     );
     // Without a limit that needs leaders, there is no election.
     assert.equal(await etcd.ctl('get', '--prefix', '--keys-only', 'shop/leaders/'), '');
+  });
+
+  it('name the key prefix as a possible cause if another application uses it', async () => {
+    await using etcd = await startEtcd();
+    await using cluster = await fleet({
+      peers: { discovery: { registry: 'etcd' } },
+      peersOf: (instance) => ({ secret: `the secret of application ${instance}` }),
+      more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } },
+    });
+    const warning = await eventually('an instance warns of the other secret', () =>
+      cluster.instances
+        .flatMap(({ gateway }) => gateway.stdout().split('\n'))
+        .find((line) => line.includes('a peer has another secret')),
+    );
+    assert.match(warning, /another application.*keyPrefix/);
   });
 
   it('communicate over TCP alone if configured', async () => {

@@ -161,7 +161,9 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
       limit: LIMIT_CONFIG,
       upstream: upstream.url,
       network,
-      ...(etcd === undefined ? {} : { more: { etcd: { endpoints: [etcd.endpoint] } } }),
+      ...(etcd === undefined
+        ? {}
+        : { more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } } }),
     });
     await fleet.together();
     const load = startLoad(fleet.instances, PER_INSTANCE);
@@ -229,7 +231,7 @@ export function holdsWithoutEtcd(): void {
       sharing: 'leader',
       limit: LIMIT_CONFIG,
       upstream: upstream.url,
-      more: { etcd: { endpoints: [etcd.endpoint] } },
+      more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } },
     });
     await fleet.together();
     const load = startLoad(fleet.instances, PER_INSTANCE);

@@ -51,7 +51,7 @@ describe('three instances without Redis', { concurrency: false, timeout: 180_000
       // `onFailure` decides.
       peers: { timeout: PATIENCE },
       more: {
-        etcd: { endpoints: [etcd.endpoint] },
+        etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' },
         limits: Object.fromEntries(
           PEER_SHARINGS.map((sharing) => [sharing, { ...limit, sharing }]),
         ),

@@ -139,7 +139,7 @@ const DEPENDENCIES: readonly Dependency[] = [
     connect: async (open) => {
       const front = await open(etcd.port);
       const config = {
-        etcd: { endpoints: [`https://127.0.0.1:${front.port}`], prefix: `test-${front.port}` },
+        etcd: { endpoints: [`https://127.0.0.1:${front.port}`], keyPrefix: `test-${front.port}` },
         peers: { listen: `127.0.0.1:${await freePort()}`, discovery: { registry: 'etcd' } },
       };
       return { front, config };

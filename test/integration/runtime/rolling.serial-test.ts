@@ -46,7 +46,7 @@ function configOf(slot: Slot, redisUrl: string, upstreams: readonly string[]): o
     // connections.
     shutdownDelay: '1500ms',
     shutdownTimeout: '4s',
-    redis: { url: redisUrl, timeout: PATIENCE },
+    redis: { url: redisUrl, keyPrefix: 'shop', timeout: PATIENCE },
     peers: {
       listen: `127.0.0.1:${slot.peerPort}`,
       interval: `${INTERVAL_MS}ms`,

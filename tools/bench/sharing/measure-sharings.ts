@@ -90,7 +90,7 @@ async function measureFleet(sharing: Sharing, seed: number): Promise<SharingSamp
         ]),
       ),
       ...(cluster && { redis: { cluster: redisNodes.map(({ url }) => url) }, peers: undefined }),
-      ...(etcd && { etcd: { endpoints: [etcd.endpoint] } }),
+      ...(etcd && { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'bench' } }),
     },
   });
   if (usesPeers(sharing)) await started.together();

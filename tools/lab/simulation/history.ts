@@ -154,7 +154,7 @@ export function configOf(
         timeout: `${TIMEOUT_MS}ms`,
         ...peers.settings,
       },
-      etcd: { endpoints: ['http://127.0.0.1:2379'] },
+      etcd: { endpoints: ['http://127.0.0.1:2379'], keyPrefix: 'lab' },
     }),
     upstreams: { api: { servers: ['http://127.0.0.1:3000'] } },
     routes: [{ upstream: 'api', limits: Object.keys(limits) }],
