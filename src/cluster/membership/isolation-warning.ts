@@ -7,7 +7,8 @@ const PATIENCE_TICKS = 75;
 
 const FIREWALL_HINT =
   'check that the other instances run, that peers.discovery lists the addresses at which they ' +
-  'listen, and that no firewall blocks their port';
+  'listen, that no firewall blocks their port, and, with peers.discovery.registry, that no other ' +
+  'application uses the same keyPrefix';
 const IPV6_HINT =
   'the peers have only IPv6 addresses: set peers.listen to an IPv6 address, such as ' +
   "'[::]:7946', on all instances, and check that no firewall blocks the port";

@@ -32,7 +32,8 @@ const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: stri
     message: 'peers: a peer has another secret, so limits and records are not shared with it',
     hint:
       'stop the rollout if peers.secret has changed, ' +
-      'and follow docs/guides/rotate-secrets.md#peer-secret',
+      'and follow docs/guides/rotate-secrets.md#peer-secret; if the peer belongs to another ' +
+      'application, give each application its own keyPrefix in etcd or Redis',
   },
 };
 

@@ -342,7 +342,9 @@ export class Leadership {
     this.#reports.changed();
     this.#checkInterruption();
     if (isUnreachable) {
-      const hint = 'check the network and the firewall between the instances, in both directions';
+      const hint =
+        'check the network and the firewall between the instances, in both directions, and that ' +
+        'no other application uses the same keyPrefix in etcd or Redis';
       this.#logger.warn({ unheard, hint }, 'peers: this instance is cut off, and stops leading');
     } else {
       this.#logger.info({}, 'peers: this instance is reachable, and may lead again');
