@@ -36,12 +36,12 @@ export function ownConcat(chunks: readonly Buffer[]): Buffer {
 const FREED_BYTES = 16_384;
 
 /**
- * Frees the memory of a request body that is not needed any more, so that the next read uses it
+ * Frees the memory of received bytes that are not needed any more, so that the next read uses it
  * again. Garbage collection would take a third of the CPU time of large requests.
  *
  * Only a chunk that fills most of its buffer, up to the end, is freed: then the next request does
  * not begin in this buffer, and no other chunk is in it, because `ClientRequest.data` copies
- * smaller ones.
+ * smaller ones. In a tunnel, each chunk is a whole read.
  */
 export function freeChunk({ buffer, byteOffset, length }: Buffer): void {
   const isAlone = length > buffer.byteLength / 2 && byteOffset + length === buffer.byteLength;

@@ -31,7 +31,7 @@ export const CONNECTION_WORK = 1_000;
  * stops after its next read. Moving that much takes a few milliseconds.
  */
 export const TRANSFER_BUDGET_BYTES = 4_194_304;
-/** Fewer bytes are carried into the next iteration, which saves a task for each small event. */
+/** Below this many bytes, the budget is not reset, which saves a task for each small event. */
 const CARRIED_TRANSFER_BYTES = 16_384;
 
 /** Returns the work of a request header, which has `headerBytes` after its decompression. */
@@ -77,7 +77,7 @@ export class ReadTurns {
   #transferredBytes = 0;
   readonly #waitingTransfers = new RoundRobin<WaitingTransfer>();
   #areTransfersScheduled = false;
-  /** Changes whenever the budget of the transfers begins again. */
+  /** Counts the iterations of the event loop in which the budget of the transfers was reset. */
   iteration = 0;
 
   constructor(priority: AcceptPriority) {

@@ -9,8 +9,8 @@
  * Limiting each socket to one read per iteration is not enough, because the iteration would still
  * grow with the number of transfers. It also costs up to two thirds of the throughput. Instead,
  * only a few transfers run at a time, and each moves a large quantum before it makes room for the
- * next, as in deficit round robin (Shreedhar and Varghese, 1995). The data of the others stays in
- * the kernel or at its sender. `ReadTurns` has the queue of the transfers that wait.
+ * next, as in the round robin of an operating system. The data of the others stays in the kernel or
+ * at its sender. `ReadTurns` has the queue of the transfers that wait.
  */
 import type { ReadTurns } from './read-turns.ts';
 

@@ -26,9 +26,11 @@ import {
 import { openSession } from '../support/clients/node-http2.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { tlsWith } from '../support/inputs/listener-tls.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const MEBIBYTE = 1_048_576;
 const BLOCK = Buffer.alloc(4 * MEBIBYTE, 'x');
+const TIMEOUT_MS = 200;
 const UPGRADE = { Connection: 'Upgrade', Upgrade: 'websocket' };
 
 interface Kind {
@@ -131,6 +133,43 @@ function watchSockets(t: TestContext): Socket[] {
   return sockets;
 }
 
+/** Returns a clock whose time passes only in `stall`, between two checks of the timeouts. */
+function stallingClock() {
+  const { clock, skip } = stoppedClock();
+  let ticks = 0;
+  const every: typeof clock.every = (ms, tick) =>
+    clock.every(ms, () => {
+      tick();
+      ticks++;
+    });
+  const awaitTimeoutChecks = (): Promise<void> => {
+    const goal = ticks + 4;
+    return until(() => ticks >= goal, 'the checks of the timeouts');
+  };
+
+  const stall = async (ms: number): Promise<void> => {
+    await awaitTimeoutChecks();
+    skip(ms);
+    await awaitTimeoutChecks();
+  };
+  return { clock: { ...clock, every }, stall };
+}
+
+/** Stands in for other transfers, which use the whole budget and keep the queue from advancing. */
+function occupyBudget(t: TestContext) {
+  const isUsed = t.mock.getter(ReadTurns.prototype, 'isTransferBudgetUsed', () => true);
+  const queue = t.mock.method(ReadTurns.prototype, 'queueTransfer', () => {});
+  return {
+    isKeepingOneWaiting: (): boolean => queue.mock.callCount() === 1,
+    leave(): void {
+      const waiting = queue.mock.calls[0]?.arguments[1];
+      isUsed.mock.restore();
+      queue.mock.restore();
+      waiting?.resume();
+    },
+  };
+}
+
 describe('the bytes that the gateway reads in one iteration of the event loop', () => {
   const COUNT = 100;
 
@@ -166,42 +205,23 @@ describe('the bytes that the gateway reads in one iteration of the event loop', 
 });
 
 describe('no timeout ends', () => {
-  const TIMEOUT_MS = 200;
-
   for (const kind of KINDS) {
     test(`${nameOf(kind)} while they wait for other transfers`, async (t) => {
-      const { clock, skip } = stoppedClock();
-      let ticks = 0;
-      const every: typeof clock.every = (ms, tick) =>
-        clock.every(ms, () => {
-          tick();
-          ticks++;
-        });
-      // These stand in for other transfers, which use the budget and never let the queue advance.
-      const isUsed = t.mock.getter(ReadTurns.prototype, 'isTransferBudgetUsed', () => true);
-      const queue = t.mock.method(ReadTurns.prototype, 'queueTransfer', () => {});
+      const { clock, stall } = stallingClock();
+      const others = occupyBudget(t);
       const { events, received } = await startTransfers(t, kind, 1, {
-        clock: { ...clock, every },
+        clock,
         server: { streamIdleTimeoutMs: TIMEOUT_MS, requestTimeoutMs: TIMEOUT_MS },
         upstream: { timeoutMs: TIMEOUT_MS, bodyTimeoutMs: TIMEOUT_MS },
       });
-      const awaitTimeoutChecks = (): Promise<void> => {
-        const goal = ticks + 4;
-        return until(() => ticks >= goal, 'the checks of the timeouts');
-      };
-      await until(() => queue.mock.callCount() === 1, 'the wait of the transfer');
+      await until(others.isKeepingOneWaiting, 'the wait of the transfer');
 
-      await awaitTimeoutChecks();
-      skip(100 * TIMEOUT_MS);
-      await awaitTimeoutChecks();
+      await stall(100 * TIMEOUT_MS);
       assert.ok((received[0] ?? 0) < MEBIBYTE, 'the transfer is stopped');
 
-      isUsed.mock.restore();
-      const transfer = queue.mock.calls[0]?.arguments[1];
-      queue.mock.restore();
-      transfer?.resume();
+      others.leave();
       await until(() => (received[0] ?? 0) > 4 * MEBIBYTE, 'the rest of the transfer');
-      await awaitTimeoutChecks();
+      await stall(0);
       assert.deepEqual(events, []);
     });
   }
@@ -241,6 +261,28 @@ describe('headers that arrive byte by byte take turns, and are served', () => {
       assert.ok(maxReads <= TRANSFER_BUDGET_BYTES / PARTIAL_HEADER_BYTES + 1, `${maxReads} reads`);
       await until(() => events.length === COUNT, 'all responses');
       assert.deepEqual(new Set(events.map(({ status }) => status)), new Set([429]));
+    });
+
+    test(`over ${protocol}, even if the wait is longer than headersTimeout`, async (t) => {
+      const { clock, stall } = stallingClock();
+      const others = occupyBudget(t);
+      const { port, event } = await startGateway(t, {
+        clock,
+        limits: limitSet(() => DENIED),
+        server: { headersTimeoutMs: TIMEOUT_MS },
+      });
+      const client = await RawClient.open(t, port);
+      client.socket.setNoDelay().write(start, 'latin1');
+      const unsent = [...header];
+      const sendByte = async (): Promise<void> => client.send(unsent.shift() ?? '');
+      await until(others.isKeepingOneWaiting, 'the wait of the header', PATIENCE_MS, sendByte);
+
+      await stall(100 * TIMEOUT_MS);
+      others.leave();
+      await stall(0);
+      client.send(unsent.join(''));
+
+      assert.equal((await event(0)).status, 429);
     });
   }
 });

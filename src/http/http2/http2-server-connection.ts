@@ -129,14 +129,14 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   closed(): void {
     // A paused session would otherwise start requests from the frames that it has already received.
-    this.#session.stopReading();
+    this.#session.discardInput();
     this.#headerTransfer?.end();
     for (const request of this.#requests) request.reset();
   }
 
   /** Starts no more requests, even if their frames have already been received. */
   stopAfterBug(): void {
-    this.#session.stopReading();
+    this.#session.discardInput();
   }
 
   checkTimeouts(now: number, slackMs: number): void {
@@ -146,6 +146,8 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     }
 
     this.#session.endLingering();
+    if (this.#headerTransfer?.isWaiting) return;
+
     this.#checkInput(now);
     if (this.owner.draining || now >= this.client.expiresAt) this.#announceEnd();
     if (this.client.awaitsTurn) return;
@@ -274,10 +276,21 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
   /** Lets a client that sends its header byte by byte take turns with the large transfers. */
   #countPartialHeader(): void {
-    const { address, socket } = this.client;
-    const source = { stopReading: () => stopReading(socket) };
-    this.#headerTransfer ??= new Transfer(this.owner.turns, address, source);
+    const source = { stopReading: () => this.#stopSocket() };
+    this.#headerTransfer ??= new Transfer(this.owner.turns, this.client.address, source);
     this.#headerTransfer.onRead(PARTIAL_HEADER_BYTES);
+  }
+
+  /** Stops the socket. The returned function resumes it, and extends the timeouts by the wait. */
+  #stopSocket(): () => void {
+    const since = this.clock.monotonic();
+    const resumeReading = stopReading(this.client.socket);
+    return () => {
+      const waitedMs = this.clock.monotonic() - since;
+      this.#timer.postpone(waitedMs);
+      if (this.#incompleteSince !== undefined) this.#incompleteSince += waitedMs;
+      resumeReading();
+    };
   }
 
   #readPreface(input: Buffer): void {
