@@ -197,8 +197,9 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Uncertain charges',
           description:
-            'Charges in Redis or at a leader that may be wrong, by reason. Should be zero. ' +
-            'Reserved units can stay charged until their window ends, or the key is reset.',
+            'Charges in Redis or at a leader that may be wrong, by reason. ' +
+            'An outage can cause a few; otherwise, there should be none. ' +
+            'A counter can lack requests, or keep unused units until its window ends.',
           unit: 'ops',
           min: 0,
           queries: [

@@ -41,6 +41,8 @@ export class SettleQueue {
   #due: Settlement[] = [];
   /** The corrections that wait for their node, oldest first. */
   #postponed: UnitSettlement[] = [];
+  /** The batches that were sent, and whose calls have not ended. */
+  readonly #inFlight = new Set<readonly Settlement[]>();
   #isScheduled = false;
 
   constructor(options: SettleQueueOptions) {
@@ -94,10 +96,14 @@ export class SettleQueue {
     return this.flush();
   }
 
-  /** Gives up the corrections that {@link close} could not send. */
-  abandon(): void {
-    const dropped = this.#drop(() => true);
-    this.#options.uncertain.report('shutdown', dropped);
+  /**
+   * Gives up the corrections that {@link close} could not send, or that still have no reply.
+   * Returns the units of each.
+   */
+  abandon(): number[] {
+    const unconfirmed = [this.#due, this.#postponed, ...this.#inFlight].flat();
+    this.#drop(() => true);
+    return unconfirmed.filter(isCorrection).map(({ units }) => units);
   }
 
   /** Removes the unsent corrections that match, and returns their number. */
@@ -145,7 +151,11 @@ export class SettleQueue {
   /** Does not log errors, because the checks that go to the same node report them. */
   async #send(batch: readonly Settlement[]): Promise<void> {
     const reply = this.#options.store.settle(batch);
-    const onEnd = (): void => this.#releaseAfterRenewals(batch);
+    this.#inFlight.add(batch);
+    const onEnd = (): void => {
+      this.#inFlight.delete(batch);
+      this.#releaseAfterRenewals(batch);
+    };
     reply.then(onEnd, onEnd);
     try {
       await replyInTime(this.#options, reply);

@@ -16,20 +16,22 @@ export interface UncertainChargesOptions {
 const LOG_INTERVAL_MS = 60_000;
 
 const CAUSES: Readonly<Record<UncertainChargeReason, string>> = {
-  no_reply: 'a check or refund was sent, but never confirmed',
+  no_reply: 'a charge or refund was sent, but never confirmed',
   queue_full: 'too many refunds were waiting',
   data_lost: 'counters were lost while refunds were waiting',
-  shutdown: 'the instance stopped while refunds were waiting',
+  shutdown: 'the instance stopped before its charges or refunds were confirmed',
 };
 
 const HINT =
-  'reserved units may stay charged until their window ends; ' +
+  'requests may be missing from a counter, ' +
+  'or unused units may stay charged until the window ends; ' +
   'to give a client its quota back, reset it with the admin API';
 
 /** Counts the charges that may be wrong in a metric, and logs each reason once a minute. */
 export class UncertainCharges {
   readonly #options: UncertainChargesOptions;
   readonly #throttle: LogThrottle;
+  #isClosed = false;
 
   constructor(options: UncertainChargesOptions) {
     this.#options = options;
@@ -38,12 +40,29 @@ export class UncertainCharges {
 
   /** Reports this many charges. Does nothing if `count` is 0. */
   report(reason: UncertainChargeReason, count: number): void {
-    if (count === 0) return;
+    this.#report(reason, count, {});
+  }
+
+  /**
+   * Reports what a stopping process leaves unconfirmed. Nobody scrapes the metrics of a stopped
+   * process, so the warning also has the sum of the units. Later reports are ignored, because the
+   * same calls fail again when their connection is closed.
+   *
+   * @param abandoned the units of each charge or refund
+   */
+  close(abandoned: readonly number[]): void {
+    const units = abandoned.reduce((sum, each) => sum + each, 0);
+    this.#report('shutdown', abandoned.length, { units });
+    this.#isClosed = true;
+  }
+
+  #report(reason: UncertainChargeReason, count: number, details: { units?: number }): void {
+    if (count === 0 || this.#isClosed) return;
     const { section, logger, telemetry } = this.#options;
 
     telemetry.uncertainCharges(reason, count);
     if (!this.#throttle.tryAcquire(reason)) return;
-    const fields = { reason: CAUSES[reason], charges: count, hint: HINT };
+    const fields = { reason: CAUSES[reason], charges: count, ...details, hint: HINT };
     logger.warn(fields, `${section}: some counters may be wrong`);
   }
 }

@@ -1,0 +1,250 @@
+/** What an instance delivers and reports in an outage. The shipped scripts run in virtual time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Policy } from '../../../src/algorithms/policy.ts';
+import { StoreError } from '../../../src/core/errors.ts';
+import { silentLogger } from '../../../src/core/logger.ts';
+import { seededRandom } from '../../../src/core/random.ts';
+import { VirtualClock } from '../../../src/core/virtual-clock.ts';
+import { NotExecutedError } from '../../../src/core/vocabulary/store-errors.ts';
+import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
+import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
+import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
+import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
+import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
+import type { Check, Decision } from '../../../src/sharing/strategy.ts';
+import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
+import { check } from '../../conformance/strategy.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const TIMEOUT_MS = 50;
+const LIMIT = 100;
+const QUOTA: Policy = { algorithm: 'sliding-window', limit: LIMIT, windowMs: HOUR };
+const RATE: Policy = { algorithm: 'sliding-window', limit: LIMIT, windowMs: MINUTE };
+
+type NodeName = 'a' | 'b';
+
+/** An instance, and a Redis Cluster with two nodes. */
+class Scene {
+  /** A node that is down refuses calls. A hung node neither runs nor answers them. */
+  readonly health: Record<NodeName, 'up' | 'down' | 'hung'> = { a: 'up', b: 'up' };
+  /** The number of uncertain charges in the metric, by reason. */
+  readonly uncertain: Record<string, number> = {};
+  /** The numbers in each warning about uncertain charges. */
+  readonly warnings: { charges: unknown; units: unknown }[] = [];
+  readonly #clock = new VirtualClock(472_223 * HOUR);
+  readonly #data = new RedisData(() => this.#clock.now());
+  readonly #hungCalls: ((error: Error) => void)[] = [];
+  readonly #store = new RedisStore(this.#runner(), redisKeys('test'));
+  #lastClient = 0;
+
+  readonly strategy = new RemoteStrategy({
+    clock: this.#clock,
+    random: seededRandom(1),
+    sharing: 'redis',
+    store: this.#store,
+    instance: 'instance',
+    liveInstances: () => 1,
+    timeoutMs: TIMEOUT_MS,
+    telemetry: {
+      ...silentTelemetry,
+      uncertainCharges: (reason, count) => {
+        this.uncertain[reason] = (this.uncertain[reason] ?? 0) + count;
+      },
+    },
+    logger: {
+      ...silentLogger,
+      warn: (fields, message) => {
+        if (message !== 'redis: some counters may be wrong') return;
+        assert.ok('charges' in fields);
+        const units = 'units' in fields ? fields.units : undefined;
+        this.warnings.push({ charges: fields.charges, units });
+      },
+    },
+  });
+
+  static async start(): Promise<Scene> {
+    const scene = new Scene();
+    await scene.strategy.start();
+    return scene;
+  }
+
+  #runner(): ScriptRunner {
+    const nodeOf = (slot: number): NodeName => (slot % 2 === 0 ? 'a' : 'b');
+    return {
+      slotOf: hashSlot,
+      nodeOf,
+      onReconnect: () => {},
+      together: (send) => send(),
+      run: async (script, keys, args) => {
+        const health = this.health[nodeOf(hashSlot(keys[0] ?? ''))];
+        if (health === 'up') return this.#data.run(script, keys, args);
+        if (health === 'hung') return new Promise((_, reject) => this.#hungCalls.push(reject));
+        throw new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
+      },
+    };
+  }
+
+  /** Returns the check of a new client whose counter is on this node. */
+  clientOn(node: NodeName, policy = QUOTA): Check {
+    for (;;) {
+      this.#lastClient += 1;
+      const counter = `limit:{client-${this.#lastClient}}`;
+      const isOnNode = this.#store.nodeOf(this.#store.slotOf(counter)) === node;
+      if (isOnNode) return check(policy, { counter });
+    }
+  }
+
+  /** Sends requests one after the other, and returns the last decision. All must be allowed. */
+  async allow(client: Check, requests = 1): Promise<Decision> {
+    let decision: Decision | undefined;
+    for (let i = 0; i < requests; i++) {
+      [decision] = (await this.#waitFor(this.strategy.reserve([client]))).decisions;
+      assert.equal(decision?.allowed, true);
+    }
+    assert.ok(decision);
+    return decision;
+  }
+
+  /** Returns the units that Redis has counted for a client. */
+  async charged(client: Check): Promise<number> {
+    return LIMIT - (await this.#store.peek(client)).remaining;
+  }
+
+  /** Stops the instance as the gateway does: the connections are closed after the strategy. */
+  async stop(): Promise<void> {
+    await this.#waitFor(this.strategy.close());
+    await this.breakConnections();
+  }
+
+  async breakConnections(): Promise<void> {
+    const closed = new StoreError('SLUICE_STORE_CONNECTION', 'redis: the connection was closed');
+    for (const reject of this.#hungCalls.splice(0)) reject(closed);
+    await this.pass(1);
+  }
+
+  async pass(ms: number): Promise<void> {
+    for (let passed = 0; passed < ms; passed++) {
+      this.#clock.advance(1);
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+  }
+
+  async #waitFor<T>(work: T | Promise<T>): Promise<T> {
+    let isDone = false;
+    const done = Promise.resolve(work).finally(() => {
+      isDone = true;
+    });
+    for (let passed = 0; !isDone; passed++) {
+      assert.ok(passed < 2 * TIMEOUT_MS, 'the instance waits for at most one timeout');
+      await this.pass(1);
+    }
+    return done;
+  }
+}
+
+describe('a check whose reply never arrives', () => {
+  const cases = [
+    { name: 'is reported for one unit of a quota', policy: QUOTA, cost: 1, reported: 1 },
+    { name: 'is reported for a reservation', policy: RATE, cost: 5, reported: 1 },
+    { name: 'is not reported for one unit of a short window', policy: RATE, cost: 1, reported: 0 },
+    { name: 'is not reported if it costs nothing', policy: QUOTA, cost: 0, reported: 0 },
+  ];
+  for (const { name, policy, cost, reported } of cases) {
+    it(name, async () => {
+      const scene = await Scene.start();
+      scene.health.a = 'hung';
+      await scene.allow({ ...scene.clientOn('a', policy), cost });
+      await scene.breakConnections();
+
+      assert.equal(scene.uncertain.no_reply ?? 0, reported);
+    });
+  }
+});
+
+describe('an instance that stops', () => {
+  it('reports nothing if Redis is healthy', async () => {
+    const scene = await Scene.start();
+    const client = { ...scene.clientOn('a'), cost: 10 };
+    scene.strategy.settle(client, await scene.allow(client), 4);
+    await scene.stop();
+
+    assert.equal(await scene.charged(client), 4);
+    assert.deepEqual(scene.warnings, []);
+  });
+
+  it('delivers the requests of an outage to a node that has just returned', async () => {
+    const scene = await Scene.start();
+    const client = scene.clientOn('a');
+    scene.health.a = 'down';
+    await scene.allow(client, 9);
+    scene.health.a = 'up';
+    await scene.stop();
+
+    assert.equal(await scene.charged(client), 9);
+    assert.deepEqual(scene.warnings, []);
+  });
+
+  it('reports the requests of an outage that continues', async () => {
+    const scene = await Scene.start();
+    scene.health.a = 'down';
+    await scene.allow(scene.clientOn('a'), 9);
+    await scene.allow(scene.clientOn('a'), 4);
+    await scene.stop();
+
+    assert.deepEqual(scene.warnings, [{ charges: 2, units: 13 }]);
+  });
+
+  it('does not report short windows, which are never charged for an outage', async () => {
+    const scene = await Scene.start();
+    scene.health.a = 'hung';
+    await scene.allow(scene.clientOn('a', RATE), 9);
+    await scene.stop();
+
+    assert.deepEqual(scene.warnings, []);
+  });
+
+  it('reports all that a hung node has not confirmed once, in one warning', async () => {
+    const scene = await Scene.start();
+    const reserving = { ...scene.clientOn('a'), cost: 30 };
+    const first = await scene.allow(reserving);
+    const second = await scene.allow(reserving);
+    scene.health.a = 'hung';
+
+    // The first refund is sent, and so are three checks. Then the circuit breaker opens.
+    scene.strategy.settle(reserving, first, 10);
+    await scene.allow(scene.clientOn('a'), 9);
+    scene.strategy.settle(reserving, second, 20);
+    await scene.stop();
+
+    // These are two refunds, three checks, and one delivery with the other six requests.
+    assert.deepEqual(scene.warnings, [{ charges: 6, units: 20 + 10 + 9 }]);
+    assert.deepEqual(scene.uncertain, { shutdown: 6 });
+  });
+
+  it('does not report a check again whose call has already failed', async () => {
+    const scene = await Scene.start();
+    scene.health.a = 'hung';
+    await scene.allow(scene.clientOn('a'));
+    await scene.breakConnections();
+    await scene.stop();
+
+    assert.deepEqual(scene.uncertain, { no_reply: 1 });
+  });
+
+  it('delivers to a healthy node while another node hangs', async () => {
+    const scene = await Scene.start();
+    // Each node has more slots with units than a transfer sends at a time.
+    const onHung = Array.from({ length: 12 }, () => scene.clientOn('a'));
+    const onHealthy = Array.from({ length: 12 }, () => scene.clientOn('b'));
+    Object.assign(scene.health, { a: 'down', b: 'down' });
+    for (const client of [...onHung, ...onHealthy]) await scene.allow(client, 2);
+    Object.assign(scene.health, { a: 'hung', b: 'up' });
+    await scene.stop();
+
+    for (const client of onHealthy) assert.equal(await scene.charged(client), 2);
+    assert.deepEqual(scene.warnings, [{ charges: 12, units: 24 }]);
+  });
+});
