@@ -24,6 +24,8 @@ interface Call {
   readonly waits?: boolean;
   /** Whether the stream ends without its usage. */
   readonly breaks?: boolean;
+  /** The events of a stream in another format, which the server sends as they are. */
+  readonly events?: readonly object[];
 }
 
 interface UsageRow {
@@ -51,6 +53,11 @@ function generate(call: Call, response: ServerResponse): number {
 
   const event = (data: object): string => `data: ${JSON.stringify(data)}\n\n`;
   response.setHeader('Content-Type', 'text/event-stream');
+  if (call.events !== undefined) {
+    response.end(call.events.map(event).join(''));
+    return 0;
+  }
+
   response.write(event({ choices: [{ delta: { content: 'word' } }] }).repeat(words));
   response.end(call.breaks ? '' : `${event({ choices: [], usage })}data: [DONE]\n\n`);
   return total;
@@ -124,6 +131,23 @@ describe('charges of LLM calls', { concurrency: true }, () => {
       'the estimate is charged',
       async () => (await gateway.charged('a')) === row.estimatedUnits,
     );
+  });
+
+  it('input that turns out to be cached is charged and invoiced once, at its weight', async () => {
+    await using stack = new AsyncDisposableStack();
+    const redis = { url: stack.use(await startRedis()).url, timeout: PATIENCE };
+    const cost = { 'llm-tokens': { input: 1, cachedInput: 0.5, output: 1 } };
+    const gateway = await start(stack, { rate: '100000/1mo', cost }, { redis });
+    const usage = { input_tokens: 20, cache_read_input_tokens: 8_980, output_tokens: 400 };
+    const events = [
+      { type: 'message_start', message: { usage: { input_tokens: 9_000, output_tokens: 0 } } },
+      { type: 'message_delta', usage },
+    ];
+    assert.equal(await gateway.chat('a', { stream: true, events }), 200);
+
+    const row = await eventually('the call is listed', gateway.invoice);
+    assert.deepEqual([row.units, row.estimatedUnits], [20 + 4_490 + 400, 0]);
+    await eventually('the cost is charged', async () => (await gateway.charged('a')) === row.units);
   });
 
   it('a body that is only announced is reserved, but not charged', async () => {

@@ -59,6 +59,8 @@ export interface UsageForm {
   readonly webSearches?: string;
   /** Whether `input` includes the tokens of the cache. */
   readonly inputHasCache?: true;
+  /** The `type` of the events that can lower the input, because a part of it was in the cache. */
+  readonly inputCorrection?: string;
   /** The field that numbers the results of a request, if each result has its own usage. */
   readonly resultNumber?: string;
 }
@@ -221,6 +223,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
           'cacheWriteInputTokenCount',
         ],
         cacheWriteLong: 'cache_creation.ephemeral_1h_input_tokens',
+        inputCorrection: 'message_delta',
         // Transcriptions of OpenAI have this form, too.
         audioInput: 'input_token_details.audio_tokens',
         webSearches: 'server_tool_use.web_search_requests',

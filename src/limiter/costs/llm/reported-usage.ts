@@ -10,7 +10,7 @@ import { NO_EXTRAS } from './tokens.ts';
 /** Bounds the memory for one response. Further results are counted as one. */
 const MAX_RESULTS = 10_000;
 
-/** The largest number that each field of a form has had, by its name. */
+/** The number in each field of a form, by the field's name. */
 type Counts = Map<string, number>;
 
 /** The fields of each form that is in the body, with their paths. */
@@ -27,11 +27,13 @@ export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, fields }) => [
   ...(form.parents ?? []),
   ...fields.map(({ path }) => path),
   ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
+  ...(form.inputCorrection === undefined ? [] : ['type']),
 ]);
 
 /**
  * The usage of one response. Events report running totals, and some repeat earlier fields as zeros,
- * so the largest value of each field counts. A response with several forms is counted by the first.
+ * so the largest value of each field counts. The only exception is {@link correctInput}. A response
+ * with several forms is counted by the first.
  */
 export class ReportedUsage {
   /** The counts of each form, by the number of the result. Most responses have only result 0. */
@@ -42,7 +44,7 @@ export class ReportedUsage {
     for (const form of USAGE_FORMS.filter(({ isInHeader }) => isInHeader)) {
       for (const name of namesOf(form)) {
         const text = fieldValue(header, name) ?? '';
-        if (/^\d{1,9}$/.test(text)) this.#keep(form, 0, name, Number(text));
+        if (/^\d{1,9}$/.test(text)) keepLargest(this.#countsOf(form, 0), name, Number(text));
       }
     }
   }
@@ -53,23 +55,40 @@ export class ReportedUsage {
     for (const { form, fields } of BODY_FORMS) {
       if (form.parents?.every((parent) => json.field(parent).names === 0)) continue;
 
-      const result = form.resultNumber === undefined ? 0 : amountAt(json, form.resultNumber);
+      let reported: Counts | undefined;
       for (const { name, path } of fields) {
         const count = amountAt(json, path);
         if (count === undefined) continue;
 
-        this.#keep(form, Math.min(result ?? 0, MAX_RESULTS), name, count);
-        hasUsage = true;
+        reported ??= new Map();
+        keepLargest(reported, name, count);
       }
+      if (reported === undefined) continue;
+
+      this.#merge(form, reported, json);
+      hasUsage = true;
     }
     return hasUsage;
   }
 
-  #keep(form: UsageForm, result: number, name: string, count: number): void {
+  /** Merges the counts of one event into those of the earlier events. */
+  #merge(form: UsageForm, reported: Counts, event: JsonFields): void {
+    const { resultNumber, inputCorrection } = form;
+    const result = resultNumber === undefined ? 0 : amountAt(event, resultNumber);
+    const counts = this.#countsOf(form, Math.min(result ?? 0, MAX_RESULTS));
+
+    if (inputCorrection !== undefined && event.field('type').value === inputCorrection) {
+      correctInput(form, counts, reported);
+    }
+    for (const [name, count] of reported) keepLargest(counts, name, count);
+  }
+
+  /** Returns the counts of a result, which are empty at first. */
+  #countsOf(form: UsageForm, result: number): Counts {
     const results = this.#results.get(form) ?? new Map<number, Counts>();
     const counts: Counts = results.get(result) ?? new Map();
-    counts.set(name, Math.max(count, counts.get(name) ?? 0));
     this.#results.set(form, results.set(result, counts));
+    return counts;
   }
 
   /** Returns the tokens so far, or `undefined` if none have been reported. */
@@ -112,6 +131,35 @@ export class ReportedUsage {
     }
     return undefined;
   }
+}
+
+function keepLargest(counts: Counts, name: string, count: number): void {
+  counts.set(name, Math.max(count, counts.get(name) ?? 0));
+}
+
+/**
+ * Some servers announce the whole input in their first event, such as 9,000 tokens, and later split
+ * it into 20 fresh and 8,980 cached tokens. The largest values would count the cached tokens twice,
+ * so the later input replaces the earlier input in `counts`.
+ *
+ * An input of zero is ambiguous: the whole input was cached, or the server fills unchanged fields
+ * with zeros. A zero therefore lowers the input only by the cached tokens that the event adds.
+ */
+function correctInput(form: UsageForm, counts: Counts, reported: Counts): void {
+  const newlyCached = Math.max(0, cachedIn(form, reported) - cachedIn(form, counts));
+  for (const name of form.input) {
+    const earlier = counts.get(name);
+    const later = reported.get(name);
+    if (earlier === undefined || later === undefined) continue;
+
+    counts.set(name, later > 0 ? later : Math.max(0, earlier - newlyCached));
+  }
+}
+
+/** Returns the tokens that were read from the cache or written to it. */
+function cachedIn(form: UsageForm, counts: Counts): number {
+  const { cacheRead, cacheWrite, cacheWriteLong = 0 } = tokensOf(form, counts);
+  return cacheRead + cacheWrite + cacheWriteLong;
 }
 
 function namesOf(form: UsageForm): string[] {

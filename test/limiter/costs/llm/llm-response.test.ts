@@ -46,6 +46,14 @@ const GEMINI_LAST = {
 const LLAMA = { tokens_evaluated: 24, tokens_predicted: 8 };
 const TIMINGS = { cache_n: 20, prompt_n: 4, predicted_n: 8 };
 
+/** Returns a stream of Anthropic's API that announces 1,000 input tokens, and ends with `usage`. */
+function announcedInput(usage: object): string {
+  return events(
+    { type: 'message_start', message: { usage: { input_tokens: 1_000, output_tokens: 0 } } },
+    { type: 'message_delta', usage: { ...usage, output_tokens: 8 } },
+  );
+}
+
 const FORMS: [name: string, body: string, expected: Tokens | undefined][] = [
   ['chat', json({ usage: { ...CHAT, prompt_tokens_details: CACHED } }), tokens(1, 8, 23)],
   ['chat stream', `${events({ usage: null }, { usage: CHAT })}data: [DONE]\n\n`, tokens(24, 8)],
@@ -68,6 +76,37 @@ const FORMS: [name: string, body: string, expected: Tokens | undefined][] = [
   ['images and audio', json({ usage: RESPONSES }), tokens(24, 8)],
   ['reranking', json({ usage: { total_tokens: 24 } }), tokens(24, 0)],
   ['Anthropic stream that repeats zeros', events(START, DELTA), tokens(1, 8, 20, 3)],
+  [
+    'Anthropic stream that splits its input at the end',
+    announcedInput(ANTHROPIC),
+    tokens(1, 8, 20, 3),
+  ],
+  [
+    'Anthropic stream whose whole input turns out to be cached',
+    announcedInput({ ...ZEROS, cache_read_input_tokens: 900, cache_creation_input_tokens: 100 }),
+    tokens(0, 8, 900, 100),
+  ],
+  [
+    'Anthropic stream that repeats its cache, and a zero for its input',
+    events(START, { ...DELTA, usage: { ...ANTHROPIC, input_tokens: 0, output_tokens: 8 } }),
+    tokens(1, 8, 20, 3),
+  ],
+  [
+    'Anthropic stream that adds cached tokens, and does not repeat its input',
+    announcedInput({ cache_read_input_tokens: 900 }),
+    tokens(1_000, 8, 900),
+  ],
+  ['Anthropic stream whose input grows', announcedInput({ input_tokens: 1_500 }), tokens(1_500, 8)],
+  [
+    'chat stream with a smaller input after the usage',
+    events({ usage: CHAT }, { usage: { prompt_tokens: 1 } }),
+    tokens(24, 8),
+  ],
+  [
+    'responses with a smaller input after the usage',
+    events({ response: { usage: RESPONSES } }, { usage: { input_tokens: 1 } }),
+    tokens(24, 8),
+  ],
   [
     'Anthropic with a long cache',
     json({ usage: { ...ANTHROPIC, cache_creation: { ephemeral_1h_input_tokens: 2 } } }),
