@@ -59,7 +59,7 @@ async function startTeam(file: string) {
     '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
     'https://api.openai.com': provider.url,
     'http://127.0.0.1:8000': own.url,
-    'llm-price': COST,
+    'cost: llm-price': `cost: ${COST}`,
   });
   const app = stack.use(await startApp(config));
 
@@ -228,6 +228,31 @@ describe("the team's total", () => {
 
     await team.untilTeamHas(470);
     await team.untilPersonHas(20, 'sk-ada');
+  });
+});
+
+describe('the section about the Codex CLI', () => {
+  /** Gives the limits of the final file the costs that the section shows. */
+  function withDefaultPrice(): string {
+    const { limits } = parse(readRecipe('Use the Codex CLI', GUIDE, 'yaml partial'));
+    return readFinalFile(GUIDE).replace(
+      /^( {2}(\w+): .*cost:) llm-price/gm,
+      (_, start: string, name: string) => `${start} ${JSON.stringify(limits[name].cost)}`,
+    );
+  }
+
+  it('charges both budgets for a model without a list price', async () => {
+    await using team = await startTeam(withDefaultPrice());
+    const call = { model: 'unheard-of', input: 'Hi', stream: true as const };
+    const events = await team.clientOf('sk-ada').responses.create(call);
+
+    const usage = { input_tokens: 1_000_000, output_tokens: 100_000 };
+    const lastEvent = { type: 'response.completed', response: { model: call.model, usage } };
+    team.provider.streams[0]?.end(`data: ${JSON.stringify(lastEvent)}\n\n`);
+    await Array.fromAsync(events);
+
+    await team.untilPersonHas(35, 'sk-ada');
+    await team.untilTeamHas(485);
   });
 });
 
