@@ -15,7 +15,7 @@ import type { Env } from '../config/reading/env-references.ts';
 import { EnvMask } from '../config/reading/env-references.ts';
 import { offsetOf } from '../config/reading/settings-source.ts';
 import type { Logger } from '../core/logger.ts';
-import { accessOfClient } from './redis-client.ts';
+import { accessOfClient, withClient } from './redis-client.ts';
 import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
 
 /** The validated settings of one limiter. */
@@ -117,7 +117,7 @@ function readObject(options: LimiterOptions): LibraryConfig {
   const config = validateOptions(settings);
 
   if (access === undefined || config.redis?.url === undefined) return complete(config, logger);
-  return complete({ ...config, redis: { ...config.redis, ...access } }, logger);
+  return complete({ ...config, redis: withClient(config.redis, access, logger) }, logger);
 }
 
 /**

@@ -1,11 +1,25 @@
 /**
- * Reads the address and the credentials from an application's client of ioredis or node-redis. The
- * client itself is not used: by default, it queues commands and sends them again, which would
- * charge twice.
+ * Reads the address, the credentials and the key prefix from an application's client of ioredis or
+ * node-redis. The client itself is not used: by default, it queues commands and sends them again,
+ * which would charge twice.
  */
 import type { RedisOptions as IoredisOptions } from 'ioredis';
 import { readRedisUrl } from '../config/addresses.ts';
 import type { Address, RedisConfig } from '../config/config.ts';
+import { isKeyPrefix } from '../config/value-types.ts';
+import type { Logger } from '../core/logger.ts';
+
+/** A `redis` block for a single server. */
+type ServerConfig = Extract<RedisConfig, { readonly url: object }>;
+
+/** What the limiter reads from a client. */
+interface ClientAccess {
+  readonly settings: ClientSettings;
+  /** The string that the client puts before every key. It is empty if the client has no prefix. */
+  readonly keyPrefix: string;
+  /** The options that change how the client reaches its server, and that the limiter lacks. */
+  readonly ignoredOptions: readonly string[];
+}
 
 /** The settings of the `redis` block that a client replaces. */
 interface ClientSettings extends Pick<RedisConfig, 'username' | 'password' | 'tls'> {
@@ -29,6 +43,8 @@ interface NodeRedisOptions {
     readonly port?: number;
     readonly path?: string;
     readonly tls?: boolean;
+    readonly lookup?: unknown;
+    readonly localAddress?: string;
   };
   readonly database?: number;
   readonly username?: string;
@@ -59,14 +75,19 @@ const TLS_OPTIONS: ReadonlySet<string> = new Set([
   'servername',
   'rejectUnauthorized',
   'checkServerIdentity',
+  'crl',
+  'ciphers',
+  'minVersion',
+  'maxVersion',
+  'secureContext',
 ]);
 
 /**
  * Returns how to reach the server of a client. Returns undefined if the option `redis` is not a
  * client, but a URL or a block of settings.
- * @throws TypeError if the client is not one for a single server
+ * @throws TypeError if the client is not one for a single server, or its prefix has a hash tag
  */
-export function accessOfClient(redis: unknown): ClientSettings | undefined {
+export function accessOfClient(redis: unknown): ClientAccess | undefined {
   if (typeof redis !== 'object' || redis === null) return undefined;
   const { options, isCluster, isOpen }: Client = redis;
   if (options === undefined && isOpen === undefined) return undefined;
@@ -84,7 +105,68 @@ export function accessOfClient(redis: unknown): ClientSettings | undefined {
   // `pfx` or `checkServerIdentity`.
   const tls = server.tls as RedisConfig['tls'];
   const url = { address, database, tls: Boolean(tls), username: undefined, password: undefined };
-  return { url, username, password, tls };
+  return {
+    settings: { url, username, password, tls },
+    keyPrefix: keyPrefixOf(options),
+    ignoredOptions: ignoredOptionsOf(options),
+  };
+}
+
+/**
+ * Returns the `redis` block with the settings of a client, and warns about their consequences.
+ *
+ * The client's prefix precedes the prefix of Sluice without a separator, as it precedes every other
+ * key of the application: `staging:` results in `staging:sluice`.
+ */
+export function withClient(block: ServerConfig, client: ClientAccess, logger: Logger): RedisConfig {
+  const keyPrefix = client.keyPrefix + block.keyPrefix;
+  if (!isKeyPrefix(keyPrefix)) {
+    const hint =
+      'A gateway accepts only a prefix of up to 64 letters, digits and the characters ":._-". ' +
+      'If you need to share counters with a gateway, pass redis: { url, keyPrefix }.';
+    const message = 'a gateway cannot share these counters, because of the keyPrefix of the client';
+    logger.warn({ keyPrefix, hint }, message);
+  }
+
+  if (client.ignoredOptions.length > 0) {
+    const names = client.ignoredOptions.join(', ');
+    const fields = {
+      address: client.settings.url.address,
+      hint: 'The limiter connects directly to this address. For another one, pass redis: { url }.',
+    };
+    logger.warn(fields, `the limiter ignores options of the Redis client: ${names}`);
+  }
+
+  return { ...block, ...client.settings, keyPrefix };
+}
+
+/**
+ * Redis takes the hash slot of a key from its first pair of braces. Sluice puts its own braces into
+ * keys, to keep related keys together and to detect a server with several shards. A brace in the
+ * prefix would take their place.
+ *
+ * @throws TypeError if the prefix contains an opening brace
+ */
+function keyPrefixOf(options: IoredisOptions): string {
+  // node-redis also accepts a buffer.
+  const keyPrefix = String(options.keyPrefix ?? '');
+  if (!keyPrefix.includes('{')) return keyPrefix;
+
+  const problem = `the client's keyPrefix "${keyPrefix}" would change the hash slot of all keys`;
+  const hint = "pass client.duplicate({ keyPrefix: 'my-app:' }), with a prefix without braces";
+  throw new TypeError(`redis: ${problem} (${hint})`);
+}
+
+/** Timeouts, retries and queues are not listed, because the limiter deliberately has its own. */
+function ignoredOptionsOf({ Connector, socket }: IoredisOptions & NodeRedisOptions): string[] {
+  const options = {
+    Connector,
+    'socket.lookup': socket?.lookup,
+    'socket.localAddress': socket?.localAddress,
+  };
+  return Object.entries(options)
+    .filter(([, value]) => value !== undefined)
+    .map(([name]) => name);
 }
 
 /** In both libraries, the path of a Unix socket takes precedence over the host and the port. */

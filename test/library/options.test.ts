@@ -8,7 +8,7 @@ import { Redis } from 'ioredis';
 import { fileSettings } from '../../src/config/schema/file.ts';
 import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
-import type { Logger } from '../../src/library/types/index.d.ts';
+import type { Logger, RedisClient } from '../../src/library/types/index.d.ts';
 import { readPage } from '../docs/markdown.ts';
 
 const REDIS = 'redis://127.0.0.1:6379';
@@ -165,6 +165,60 @@ describe('options of a limiter', () => {
       readOptions({ name, rate: '1/1s', redis }, {}).shared;
     assert.equal(sharedOf(REDIS, 'a'), sharedOf(REDIS, 'b'));
     assert.notEqual(sharedOf(REDIS, 'a'), sharedOf(`${REDIS}/1`, 'a'));
+  });
+});
+
+describe('the options of a Redis client', () => {
+  const ioredis = (options: object) => new Redis({ lazyConnect: true, ...options });
+  const nodeRedis = (options: object) => ({ isOpen: false, options });
+  const optionsWith = (redis: RedisClient) => ({ name: 'api', rate: '1/1s', redis }) as const;
+  const read = (redis: RedisClient) => readOptions(optionsWith(redis), {});
+
+  for (const [name, clientWith] of Object.entries({ ioredis, 'node-redis': nodeRedis })) {
+    it(`put the keyPrefix of ${name} before the prefix of Sluice`, () => {
+      const prefixOf = (keyPrefix: unknown) =>
+        read(clientWith({ keyPrefix })).config.redis?.keyPrefix;
+      const prefixes = [undefined, '', 'staging:', Buffer.from('staging:')].map(prefixOf);
+      assert.deepEqual(prefixes, ['sluice', 'sluice', 'staging:sluice', 'staging:sluice']);
+
+      const [one, other] = ['a:', 'b:'].map((keyPrefix) => read(clientWith({ keyPrefix })).shared);
+      assert.notEqual(one, other);
+    });
+
+    it(`cannot have a keyPrefix of ${name} that changes the hash slot`, () => {
+      for (const keyPrefix of ['{app}:', 'app{', '{}']) {
+        const error = errorOf(optionsWith(clientWith({ keyPrefix })));
+        assert.match(error, /^redis: .* would change the hash slot .*duplicate/);
+      }
+    });
+
+    it(`cause a warning if a gateway cannot have the keyPrefix of ${name}`, () => {
+      const warningsWith = (keyPrefix: string) =>
+        warningsOf(optionsWith(clientWith({ keyPrefix })));
+      assert.deepEqual(warningsWith('a'.repeat(58)), []);
+      for (const keyPrefix of ['app/', 'a'.repeat(59)]) {
+        assert.match(warningsWith(keyPrefix).join(), /^a gateway cannot share these counters/);
+      }
+    });
+  }
+
+  it('cause a warning if they change the way to the server, but are not copied', () => {
+    const warningsWith = (redis: RedisClient) => warningsOf(optionsWith(redis));
+    assert.deepEqual(warningsWith(ioredis({ Connector: class {} })), [
+      'the limiter ignores options of the Redis client: Connector',
+    ]);
+    assert.deepEqual(warningsWith(nodeRedis({ socket: { lookup() {}, localAddress: '::1' } })), [
+      'the limiter ignores options of the Redis client: socket.lookup, socket.localAddress',
+    ]);
+    assert.deepEqual(warningsWith(ioredis({ family: 6, maxRetriesPerRequest: null })), []);
+    assert.deepEqual(warningsWith(nodeRedis({ socket: { keepAlive: true } })), []);
+  });
+
+  it('keep the restrictions of TLS', () => {
+    const tls = { minVersion: 'TLSv1.3', ciphers: 'HIGH', crl: 'x', secureContext: {} };
+    for (const client of [ioredis({ tls }), nodeRedis({ socket: { tls: true, ...tls } })]) {
+      assert.deepEqual(read(client).config.redis?.tls, tls);
+    }
   });
 });
 

@@ -180,7 +180,8 @@ export interface RedisOptions {
 
 /**
  * A client of ioredis or node-redis for a single server. Its address and credentials are used for
- * another connection; the client stays untouched.
+ * another connection; the client stays untouched. The client's `keyPrefix` precedes the prefix of
+ * Sluice: `staging:` results in `staging:sluice`.
  */
 export interface RedisClient {
   readonly options: object | undefined;
