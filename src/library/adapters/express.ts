@@ -37,7 +37,9 @@ export function expressAdapter(context: AdapterContext): Adapters['express'] {
           if (denial === undefined) return next();
           if (denial === CLIENT_LEFT) return undefined;
           if (options?.onDenied === undefined) {
-            return response.writeHead(denial.status, denial.headers).end(denial.body);
+            // These calls are not chained, because the `writeHead` of express-ws returns nothing.
+            response.writeHead(denial.status, denial.headers);
+            return response.end(denial.body);
           }
 
           response.statusCode = denial.status;

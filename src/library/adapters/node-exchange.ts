@@ -7,6 +7,8 @@ import type { AdaptedExchange } from '../request-limiter.ts';
 /** Express removes the mount path from `url`, and keeps the whole target in `originalUrl`. */
 interface NodeRequest extends IncomingMessage {
   readonly originalUrl?: string;
+  /** Whether Node.js has handed the connection to a listener for `upgrade`, such as `ws`. */
+  readonly upgrade?: boolean;
   /** Only requests of `node:http2` have a stream. */
   readonly stream?: { readonly endAfterHeaders: boolean };
 }
@@ -15,7 +17,7 @@ interface NodeRequest extends IncomingMessage {
 export function nodeExchange(request: NodeRequest, response: ServerResponse): AdaptedExchange {
   const { method = '', url = '', originalUrl = url } = request;
   const statusIfSent = () => (response.headersSent ? response.statusCode : undefined);
-  const ended = finished(response).then(statusIfSent, statusIfSent);
+  const ended = endOf(request, response).then(statusIfSent, statusIfSent);
 
   return {
     method,
@@ -27,7 +29,11 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
     departure() {
       const controller = new AbortController();
       // The default reason is an exception, whose stack would be captured for every request.
-      void ended.then(() => controller.abort('ended'));
+      const abort = (): void => controller.abort('ended');
+      void ended.then(abort);
+
+      // Node.js no longer closes the connection of an upgrade when the client closes its side.
+      if (request.upgrade) finished(request.socket, { writable: false }).then(abort, abort);
       return controller.signal;
     },
     setHeader(name, value) {
@@ -39,6 +45,15 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
       else response.setHeader(name, value);
     },
   };
+}
+
+/**
+ * Settles when the response has been sent, or the client has left. A WebSocket lasts as long as its
+ * connection, because frameworks give it a placeholder response that may never end.
+ */
+function endOf({ upgrade, socket }: NodeRequest, response: ServerResponse): Promise<void> {
+  if (!upgrade) return finished(response);
+  return Promise.race([finished(response), finished(socket)]);
 }
 
 /** Over HTTP/2, a body needs neither Content-Length nor Transfer-Encoding. */

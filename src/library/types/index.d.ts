@@ -384,6 +384,8 @@ export interface FastifyReplyLike {
 export interface HonoContextLike {
   readonly req: { readonly raw: Request; header(name: string): string | undefined };
   readonly env: unknown;
+  res: Response;
+  header(name: string, value: string, options: { append: boolean }): void;
 }
 
 /** Limit the requests of a framework. */
