@@ -80,15 +80,17 @@ export class IssuerKeys {
   }
 
   /**
-   * Finds the key that a JWT names. An unknown key may be new, so it can cause a download.
+   * Finds the keys that may have signed a JWT, in the order of the issuer. This is the key that the
+   * JWT names in `kid`, or else every key for its algorithm. An unknown key may be new, so it can
+   * cause a download.
    *
    * @param signal ends the wait for a download by throwing its reason. The download goes on,
    *   because other requests share it.
    */
-  async keyOf(jwt: string, signal?: AbortSignal): Promise<CryptoKey> {
+  async keysOf(jwt: string, signal?: AbortSignal): Promise<CryptoKey[]> {
     const header = headerOf(jwt);
     try {
-      return await this.#knownKey(header);
+      return await this.#knownKeys(header);
     } catch (error) {
       if (!(error instanceof errors.JWKSNoMatchingKey)) throw error;
     }
@@ -96,22 +98,32 @@ export class IssuerKeys {
     const isPaused = this.#clock.monotonic() - this.#downloadedAt < DOWNLOAD_PAUSE_MS;
     if (!isPaused) this.#download ??= this.#downloadKeys();
     if (this.#download !== undefined) await waitFor(this.#download, signal);
-    return this.#knownKey(header);
+    return this.#knownKeys(header);
   }
 
   /**
-   * Finds a key among those that were downloaded. Warns if the issuer has published an unusable
-   * key.
+   * Finds the matching keys among those that were downloaded. Skips unusable keys, with a warning.
+   *
    * @throws JOSEError
    */
-  async #knownKey(header: JWSHeaderParameters): Promise<CryptoKey> {
+  async #knownKeys(header: JWSHeaderParameters): Promise<CryptoKey[]> {
+    const keys = await this.#matchingKeys(header);
+    if (keys.some(isTooShort)) {
+      this.#unusableKeys.failed(`an RSA key must have at least ${MIN_RSA_BITS} bits`);
+    }
+    return keys.filter((key) => !isTooShort(key));
+  }
+
+  async #matchingKeys(header: JWSHeaderParameters): Promise<CryptoKey[]> {
     try {
-      const key = await this.#keys(header);
-      if ('modulusLength' in key.algorithm && Number(key.algorithm.modulusLength) < MIN_RSA_BITS) {
-        throw new RangeError(`an RSA key must have at least ${MIN_RSA_BITS} bits`);
-      }
-      return key;
+      return [await this.#keys(header)];
     } catch (error) {
+      if (error instanceof errors.JWKSMultipleMatchingKeys) {
+        // jose reports several matches as an error, which iterates over the keys.
+        const keys: CryptoKey[] = [];
+        for await (const key of error) keys.push(key);
+        return keys;
+      }
       if (error instanceof errors.JOSEError) throw error;
       // For a malformed key, jose and Web Crypto throw errors of general types.
       this.#unusableKeys.failed(reasonOf(error));
@@ -132,6 +144,10 @@ export class IssuerKeys {
     this.#downloadedAt = this.#clock.monotonic();
     this.#download = undefined;
   }
+}
+
+function isTooShort({ algorithm }: CryptoKey): boolean {
+  return 'modulusLength' in algorithm && Number(algorithm.modulusLength) < MIN_RSA_BITS;
 }
 
 /** Waits for a download, and throws the reason of the signal if that is aborted first. */

@@ -50,6 +50,12 @@ const MAX_VERIFIED = 10_000;
 const MAX_RUNNING_CHECKS = 16;
 /** Bounds how long a check waits. The check of a client that leaves gives up its place. */
 const MAX_WAITING_CHECKS = 10_000;
+/**
+ * A token without `kid` does not name its key, so the keys of its issuer are tried one by one. This
+ * bounds the signature checks for a forged token. During a rotation, an issuer has two or three
+ * keys.
+ */
+const MAX_TRIED_KEYS = 4;
 /** The addresses of an IPv6 block of this length belong to one client (RFC 6177). */
 const IPV6_PREFIX = 56;
 
@@ -66,6 +72,8 @@ interface Issuer extends IssuerConfig {
 }
 
 const NO_VALID_SIGNATURE = 'The token has no valid signature of its issuer.';
+const NEEDS_KEY_ID =
+  'The token needs a unique kid in its header, because its issuer has many keys.';
 
 /** Verifies each JWT with the keys and the audience of the issuer that it names, and no other. */
 export class JwtVerifier {
@@ -149,16 +157,24 @@ export class JwtVerifier {
     signal: AbortSignal | undefined,
   ): Promise<JwtResult> {
     try {
-      // The key comes first, because a download must not occupy a turn.
-      const key = await issuer.keys.keyOf(jwt, signal);
-      const checking = this.#checks.run(client, () => this.#check(jwt, id, issuer, key), signal);
-      return (await checking) ?? 'busy';
+      // The keys come first, because a download must not occupy a turn.
+      const keys = await issuer.keys.keysOf(jwt, signal);
+
+      // Each key takes a turn of its own, so that the additional checks only delay their sender.
+      for (const key of keys.slice(0, MAX_TRIED_KEYS)) {
+        const checking = this.#checks.run(client, () => this.#check(jwt, id, issuer, key), signal);
+        try {
+          return (await checking) ?? 'busy';
+        } catch (error) {
+          if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error;
+        }
+      }
+      return invalid(jwt, keys.length > MAX_TRIED_KEYS ? NEEDS_KEY_ID : NO_VALID_SIGNATURE);
     } catch (error) {
       if (signal?.aborted && error === signal.reason) return 'abandoned';
       if (!(error instanceof errors.JOSEError)) this.#errors.report('jwt', error);
 
-      const problem = problemOf(error);
-      return isCanonical(jwt) ? { problem } : { problem, isMisspelled: true };
+      return invalid(jwt, problemOf(error));
     }
   }
 
@@ -206,6 +222,11 @@ function unverifiedIssOf(text: string): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Returns the result for a JWT that has failed verification. */
+function invalid(jwt: string, problem: string): JwtResult {
+  return isCanonical(jwt) ? { problem } : { problem, isMisspelled: true };
 }
 
 /** Whether a JWT has three parts, each in the only Base64 encoding that RFC 7515 allows. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import type { GenerateKeyPairResult } from 'jose';
 import { CompactSign, decodeJwt, exportSPKI, generateKeyPair, SignJWT, UnsecuredJWT } from 'jose';
 import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
@@ -158,6 +159,58 @@ test('a key of the issuer that is too short causes one warning, and is no bug', 
 
   const jwt = withHeader('{"alg":"RS256","kid":"short"}', issuer.jwt.issuer);
   assert.deepEqual([await read(jwt), await read(jwt)], [UNSIGNED, UNSIGNED]);
+  assert.deepEqual(logged, ['a key of the issuer cannot verify tokens']);
+});
+
+/** Signs the claims of a JWT again, with a header that has no key ID. */
+function withoutKid(jwt: string, { privateKey }: GenerateKeyPairResult, alg = 'ES256') {
+  return new SignJWT(decodeJwt(jwt)).setProtectedHeader({ alg }).sign(privateKey);
+}
+
+test('a token without a key ID can be signed with any key of its issuer', async (t) => {
+  const { clock, issuer, tokens, read, isValid, logged } = await start(t);
+  await issuer.addKey(other, 'other');
+  await tokens.start();
+
+  const valid = await issuer.sign();
+  const expired = await issuer.sign({ exp: clock.now() / 1_000 - 31 });
+  for (const key of [issuer.key, other]) {
+    assert.ok(await isValid(await withoutKid(valid, key)));
+    assert.deepEqual(await read(await withoutKid(expired, key)), EXPIRED);
+  }
+
+  const unpublished = await generateKeyPair('ES256');
+  assert.deepEqual(await read(await withoutKid(valid, unpublished)), UNSIGNED);
+  assert.deepEqual(await read(await issuer.sign({}, other, 'first')), UNSIGNED);
+  assert.deepEqual(logged, []);
+});
+
+test('a token without a key ID costs at most four signature checks', async (t) => {
+  const { issuer, tokens, read, isValid } = await start(t);
+  for (let i = 0; i < 10; i++) await issuer.addKey(await generateKeyPair('ES256'), `key-${i}`);
+  await issuer.addKey(other, 'last');
+  await tokens.start();
+  const jwt = await issuer.sign({}, other, 'last');
+
+  const verify = t.mock.method(crypto.subtle, 'verify');
+  assert.deepEqual(await read(await withoutKid(jwt, other)), {
+    problem: 'The token needs a unique kid in its header, because its issuer has many keys.',
+  });
+  assert.equal(verify.mock.callCount(), 4);
+  assert.ok(await isValid(jwt));
+});
+
+test('a token without a key ID skips a key that is too short', async (t) => {
+  const { issuer, tokens, isValid, logged } = await start(t);
+  const exponent = Uint8Array.of(1, 0, 1);
+  const rsa = { name: 'RSASSA-PKCS1-v1_5', hash: 'SHA-256', publicExponent: exponent };
+  const short = await crypto.subtle.generateKey({ ...rsa, modulusLength: 1_024 }, true, ['sign']);
+  const long = await generateKeyPair('RS256');
+  await issuer.publish(short, 'short');
+  await issuer.addKey(long, 'long');
+  await tokens.start();
+
+  assert.ok(await isValid(await withoutKid(await issuer.sign(), long, 'RS256')));
   assert.deepEqual(logged, ['a key of the issuer cannot verify tokens']);
 });
 

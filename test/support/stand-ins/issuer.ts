@@ -15,6 +15,8 @@ export interface Issuer extends AsyncDisposable {
   requests: number;
   /** Replaces the published key. */
   publish(key: GenerateKeyPairResult, kid: string): Promise<void>;
+  /** Publishes an additional key, after the others. */
+  addKey(key: GenerateKeyPairResult, kid: string): Promise<void>;
   /**
    * @param claims added to valid ones for the user 42
    * @param key not necessarily published
@@ -39,6 +41,9 @@ export async function startIssuer(now: () => number = Date.now): Promise<Issuer>
     requests: 0,
     publish: async (key, kid) => {
       keys = [{ ...(await exportJWK(key.publicKey)), kid }];
+    },
+    addKey: async (key, kid) => {
+      keys = [...keys, { ...(await exportJWK(key.publicKey)), kid }];
     },
     sign: (claims, key = first, kid = 'first') => {
       const valid = { sub: '42', iss: url, aud: 'api', exp: Math.floor(now() / 1_000) + 3_600 };
