@@ -1,7 +1,7 @@
 /** Downloads and keeps the public keys of one issuer of JWTs. */
 import { once } from 'node:events';
 import type { CryptoKey, JWSHeaderParameters, RemoteJWKSet } from 'jose';
-import { createRemoteJWKSet, decodeProtectedHeader, errors } from 'jose';
+import { createRemoteJWKSet, customFetch, decodeProtectedHeader, errors } from 'jose';
 import type { Clock, Timer } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
 import type { Logger } from '../core/logger.ts';
@@ -41,6 +41,7 @@ export class IssuerKeys {
       cacheMaxAge: Number.POSITIVE_INFINITY,
       cooldownDuration: Number.POSITIVE_INFINITY,
       timeoutDuration: DOWNLOAD_TIMEOUT_MS,
+      [customFetch]: fetchKeys,
     });
 
     this.#outages = new OutageLog({
@@ -144,6 +145,29 @@ export class IssuerKeys {
     this.#downloadedAt = this.#clock.monotonic();
     this.#download = undefined;
   }
+}
+
+/**
+ * Requests the keys for jose, whose own error for an unexpected status does not name that status.
+ *
+ * @throws Error unless the status is 200
+ */
+async function fetchKeys(url: string, options: RequestInit): Promise<Response> {
+  const response = await fetch(url, options);
+  const { status, headers, body } = response;
+  if (status === 200) return response;
+  await body?.cancel();
+
+  const location = headers.get('location');
+  const isRedirect = status >= 300 && status < 400 && location !== null;
+  if (!isRedirect) throw new Error(`status ${status} instead of 200`);
+
+  // The query stays out of the log, because it can contain a secret, such as a signature.
+  const [target] = location.split('?', 1);
+  throw new Error(
+    `status ${status}, a redirect to ${target}; ` +
+      'Sluice follows no redirects, so set jwks to the final URL',
+  );
 }
 
 function isTooShort({ algorithm }: CryptoKey): boolean {

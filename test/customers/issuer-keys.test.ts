@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { test } from 'node:test';
+import { silentLogger } from '../../src/core/logger.ts';
+import { VirtualClock } from '../../src/core/virtual-clock.ts';
+import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
+import { startUpstream } from '../proxy/helpers.ts';
+
+/** Downloads keys from a server with this response, and returns the reasons in the warnings. */
+async function reasonsFor(t: TestContext, status: number, location?: string): Promise<unknown[]> {
+  const server = await startUpstream(t, (_request, response) => {
+    response.writeHead(status, location === undefined ? {} : { location }).end();
+  });
+  const reasons: unknown[] = [];
+  const keys = new IssuerKeys(`${server.origin}/jwks.json`, new VirtualClock(), {
+    ...silentLogger,
+    warn: (fields) => void reasons.push('reason' in fields && fields.reason),
+  });
+  t.after(() => keys.close());
+
+  await keys.start();
+  assert.equal(keys.isLoaded, false);
+  return reasons;
+}
+
+test('a redirect of the jwks URL is logged with its status and its target', async (t) => {
+  assert.deepEqual(await reasonsFor(t, 301, 'https://127.0.0.1:9/keys?session=secret'), [
+    'status 301, a redirect to https://127.0.0.1:9/keys; ' +
+      'Sluice follows no redirects, so set jwks to the final URL',
+  ]);
+});
+
+test('any other failure of the jwks URL is logged with its status', async (t) => {
+  assert.deepEqual(await reasonsFor(t, 404), ['status 404 instead of 200']);
+  assert.deepEqual(await reasonsFor(t, 204, '/keys'), ['status 204 instead of 200']);
+});
