@@ -242,8 +242,8 @@ export class Messenger {
     const message = isDuplicate
       ? 'peers: another instance uses the address of this one, ' +
         'set a different peers.advertise on each'
-      : 'peers: the clocks of a peer and this instance differ by more than 10 s, ' +
-        'rejecting its messages';
+      : 'peers: rejecting messages that seem to arrive more than 10 s late or early, ' +
+        'check both instances for a pause, a lack of CPU, or clocks that differ';
     logger.warn({ peer: from.address }, message);
   }
 }

@@ -7,9 +7,13 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 function observer() {
   const clock = new VirtualClock();
   const warned: object[] = [];
+  const lines: string[] = [];
   const clocks = new PeerClocks(clock, {
     ...silentLogger,
-    warn: (fields) => void warned.push(fields),
+    warn: (fields, message) => {
+      warned.push(fields);
+      lines.push(message);
+    },
   });
   /** Receives a message each second. */
   const receive = (
@@ -22,7 +26,7 @@ function observer() {
       clocks.received('b', clock.now() + aheadMs - latencyOf(second));
     }
   };
-  return { clock, clocks, warned, receive };
+  return { clock, clocks, warned, lines, receive };
 }
 
 describe('the clock of a peer', () => {
@@ -48,5 +52,18 @@ describe('the clock of a peer', () => {
       receive(30, aheadMs, () => 1);
       assert.equal(warned.length, 2);
     }
+  });
+
+  it('is not named as the only cause if all messages are late, as without enough CPU', () => {
+    const { lines, receive } = observer();
+    receive(11, 0, () => 3_000);
+    assert.match(lines.join(), /more than 1 s late.*CPU.*clocks/);
+  });
+
+  it('is named as the only cause if it is ahead, which no delay can explain', () => {
+    const { lines, receive } = observer();
+    receive(11, 3_000, () => 1);
+    assert.match(lines.join(), /clocks .* differ by more than 1 s/);
+    assert.doesNotMatch(lines.join(), /CPU/);
   });
 });
