@@ -113,6 +113,29 @@ export function hostsOf(certificate: string): readonly string[] {
   return Array.from(names.matchAll(/(?:^|, )DNS:([^,"]+)/g), ([, host = '']) => host.toLowerCase());
 }
 
+/** Returns the type of a certificate's key, such as `rsa` or `ec`. */
+export function keyTypeOf(certificate: string): string | undefined {
+  return new X509Certificate(certificate).publicKey.asymmetricKeyType;
+}
+
+/**
+ * Whether certificates are alternatives for one site, such as one with RSA and one with ECDSA: all
+ * have the same names, and each has another type of key.
+ */
+export function areAlternatives([first, ...others]: readonly string[]): boolean {
+  if (first === undefined) return false;
+
+  const names = sortedNamesOf(first);
+  if (others.some((other) => sortedNamesOf(other) !== names)) return false;
+  const keyTypes = new Set([first, ...others].map(keyTypeOf));
+  return keyTypes.size === others.length + 1;
+}
+
+function sortedNamesOf(certificate: string): string {
+  const names = new X509Certificate(certificate).subjectAltName ?? '';
+  return names.toLowerCase().split(', ').sort().join();
+}
+
 function readText(file: string, kind: string): PemReading {
   try {
     const found = statSync(file);

@@ -17,6 +17,8 @@ const WITHOUT_FIXTURE = [
   'too-large',
   'listener-tls',
   'expired-certificate',
+  'mixed-key-types',
+  'unused-certificate',
   'no-domains',
   'geoip-lacks-part',
 ];

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { LoadResult } from '../../src/config/load-config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import type { Certificates } from '../support/inputs/certificates.ts';
+import type { Certificates, KeyPair } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 
 describe('the certificates for clients', () => {
@@ -34,6 +34,25 @@ describe('the certificates for clients', () => {
     assert.deepEqual(certificate?.hosts, ['a.test', '*.b.test']);
     assert.match(certificate.cert, /BEGIN CERTIFICATE/);
     assert.match(certificate.key, /BEGIN PRIVATE KEY/);
+  });
+
+  it('cause a warning if they are never used, or if Node.js can mix them up', async () => {
+    const [a, aAgain, aRsa, aAndB, b, bRsa] = await Promise.all([
+      files.issue('a', 'DNS:a.test'),
+      files.issue('a-again', 'DNS:a.test'),
+      files.issueRsa('a-rsa', 'DNS:a.test'),
+      files.issue('a-and-b', 'DNS:a.test,DNS:b.test'),
+      files.issue('b', 'DNS:b.test'),
+      files.issueRsa('b-rsa', 'DNS:b.test'),
+    ]);
+    const warnings = (...certificates: readonly KeyPair[]) => messages({ certificates }).join('\n');
+
+    assert.equal(warnings(a, aRsa), '');
+    assert.equal(warnings(a, b), '');
+    assert.equal(warnings(a, aAndB), '');
+    assert.match(warnings(a, aAgain), /^tls\/certificates\/1\/cert: .* never used.*$/);
+    assert.match(warnings(a, b, bRsa), /^tls\/certificates\/2\/cert: .* never used.*$/);
+    assert.match(warnings(a, bRsa), /^tls\/certificates\/1\/cert: .* another type of key.*$/);
   });
 
   it('need their own keys, which must not be encrypted', () => {

@@ -2,7 +2,7 @@
 import { systemClock } from '../../core/clock.ts';
 import { socketPath } from '../addresses.ts';
 import type { Address, KeySource } from '../config.ts';
-import { belongTogether, expiredOn } from '../pem-files.ts';
+import { areAlternatives, belongTogether, expiredOn, hostsOf, keyTypeOf } from '../pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from '../schema/shapes.ts';
 import { checkIssuerNames } from './check-issuers.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -55,10 +55,51 @@ export function checkListenerTls(
   checkPrerequisite(block, 'clientAuth', 'clientCa', context);
   checkPrerequisite(block, 'publicPort', 'redirect', context);
 
+  const valid: string[] = [];
   for (const [i, files] of tls.certificates.entries()) {
     const path = `${block}/certificates/${i}`;
     const cert = checkKeyPair(path, files, 'listener-tls', context);
-    if (cert !== undefined) warnIfExpired(cert, `${path}/cert`, context);
+    if (cert === undefined) continue;
+    warnIfExpired(cert, `${path}/cert`, context);
+    valid.push(cert);
+  }
+  if (valid.length === tls.certificates.length) warnIfNotServed(block, valid, context);
+}
+
+/**
+ * Warns about certificates of a listener that clients do not get. Unless all are alternatives for
+ * one site, each host gets the first certificate that names it.
+ */
+function warnIfNotServed(
+  block: string,
+  certificates: readonly string[],
+  context: ValidationContext,
+): void {
+  const [first] = certificates;
+  if (first === undefined || areAlternatives(certificates)) return;
+
+  const defaultKeyType = keyTypeOf(first);
+  const servedHosts = new Set(hostsOf(first));
+  for (const [i, certificate] of certificates.entries()) {
+    if (i === 0) continue;
+    const path = `${block}/certificates/${i}/cert`;
+    const hosts = hostsOf(certificate);
+
+    if (hosts.every((host) => servedHosts.has(host))) {
+      const message = 'this certificate is never used, because it adds no host to the earlier ones';
+      const hint =
+        'remove it; RSA beside ECDSA works only if all listed certificates have the same hosts';
+      warner(context, 'unused-certificate').atValue(path, message, hint);
+    } else if (keyTypeOf(certificate) !== defaultKeyType) {
+      // Node.js replaces the default certificate of a connection only with one of the same type.
+      // Otherwise, OpenSSL has both, and chooses by the client's preference instead of the host.
+      const message =
+        'this certificate has another type of key than the first one, ' +
+        'so its clients can get the first certificate instead';
+      const hint = 'use the same type of key, RSA or ECDSA, for all hosts';
+      warner(context, 'mixed-key-types').atValue(path, message, hint);
+    }
+    for (const host of hosts) servedHosts.add(host);
   }
 }
 

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import type { SecureContext, Server, TLSSocket, TlsOptions } from 'node:tls';
 import { createSecureContext, createServer } from 'node:tls';
 import type { ListenerTls } from '../../config/config.ts';
+import { areAlternatives } from '../../config/pem-files.ts';
 import type { Clock } from '../../core/clock.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
@@ -53,17 +54,20 @@ export class TlsAcceptor {
    * @param ticketKeys 48 random bytes. Clients can resume sessions as long as these stay the same
    */
   constructor(tls: ListenerTls, ticketKeys: Buffer) {
-    const [first] = tls.certificates;
-    const { clientCa, clientAuth } = tls;
+    const { certificates, clientCa, clientAuth } = tls;
+    // OpenSSL chooses between RSA and ECDSA by what the client supports. In Node.js, this works
+    // only for the default certificates, because `SNICallback` can supply just one certificate.
+    const isOneSite = areAlternatives(certificates.map(({ cert }) => cert));
+    const defaults = isOneSite ? certificates : certificates.slice(0, 1);
     const server = createServer({
-      ...(first && contextOptions(first, clientCa)),
+      ...contextOptions(defaults, clientCa),
       requestCert: clientCa !== undefined,
       // Clients without a valid certificate get an HTTP response that explains the problem. Most
       // clients report a failed handshake without a reason.
       rejectUnauthorized: false,
       ALPNProtocols: ['h2', 'http/1.1'],
       ticketKeys,
-      ...(tls.certificates.length > 1 && { SNICallback: this.#sniCallback(tls) }),
+      ...(certificates.length > defaults.length && { SNICallback: this.#sniCallback(tls) }),
     });
 
     const requiresCertificate = clientCa !== undefined && clientAuth === 'required';
@@ -129,10 +133,10 @@ function addressesOf({ remoteAddress, remotePort, localAddress }: Socket): strin
 
 type Certificate = ListenerTls['certificates'][number];
 
-function contextOptions({ cert, key }: Certificate, clientCa: string | undefined) {
+function contextOptions(certificates: readonly Certificate[], clientCa: string | undefined) {
   return {
-    cert,
-    key,
+    cert: certificates.map(({ cert }) => cert),
+    key: certificates.map(({ key }) => key),
     ca: clientCa,
     // Sessions end when the authorities change, because a resumed one would skip the check of its
     // certificate.
@@ -177,7 +181,7 @@ function contextChooser({ certificates, clientCa }: ListenerTls) {
 
     let context = contexts.get(certificate);
     if (context === undefined) {
-      context = createSecureContext(contextOptions(certificate, clientCa));
+      context = createSecureContext(contextOptions([certificate], clientCa));
       contexts.set(certificate, context);
     }
     return context;

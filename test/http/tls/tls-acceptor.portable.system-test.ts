@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createCipheriv, createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import type { RequestOptions } from 'node:https';
 import { request } from 'node:https';
 import { dirname, join } from 'node:path';
@@ -124,6 +124,35 @@ describe('a TLS listener', () => {
     assert.equal(await subject('x.y.b.test'), 'server');
     assert.equal(await subject('b.test'), 'server');
     assert.equal(await subject('elsewhere.test'), 'server');
+  });
+
+  it('serves the RSA or the ECDSA certificate of a site, each with its own chain', async (t) => {
+    const otherAuthority = await createCertificates();
+    t.after(() => otherAuthority.remove());
+    const ecdsa = await files.issue('ecdsa', 'DNS:a.test,DNS:www.a.test');
+    const rsa = await otherAuthority.issueRsa('rsa', 'DNS:www.a.test,DNS:a.test');
+    appendFileSync(ecdsa.cert, ca);
+    appendFileSync(rsa.cert, readFileSync(otherAuthority.ca));
+    const clients = [
+      { sigalgs: 'ecdsa_secp256r1_sha256', chain: ecdsa.cert },
+      { sigalgs: 'rsa_pss_rsae_sha256', chain: rsa.cert },
+    ];
+
+    for (const pairs of [
+      [ecdsa, rsa],
+      [rsa, ecdsa],
+    ]) {
+      const { port } = await start(t, { tls: tlsWith(pairs) });
+      for (const { sigalgs, chain } of clients) {
+        for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+          for (const servername of ['a.test', '']) {
+            const options = { sigalgs, maxVersion, servername, rejectUnauthorized: false };
+            const sent = (await handshake(t, port, options)).getPeerX509Certificate();
+            assert.equal(`${sent}${sent?.issuerCertificate}`, readFileSync(chain, 'utf8'));
+          }
+        }
+      }
+    }
   });
 
   it('accepts TLS 1.2 and 1.3, but nothing older', async (t) => {

@@ -21,6 +21,8 @@ export interface Certificates {
    * @param days may be negative: the certificate has expired
    */
   issue(name: string, hosts: string, days?: number): Promise<KeyPair>;
+  /** Issues a certificate like `issue`, but with an RSA key instead of an ECDSA key. */
+  issueRsa(name: string, hosts: string): Promise<KeyPair>;
   remove(): void;
 }
 
@@ -74,11 +76,16 @@ export async function createCertificates(): Promise<Certificates> {
   );
   const file = (name: string): string => join(dir, name);
   let serial = 0;
-  const issue = async (name: string, hosts: string, days = 2): Promise<KeyPair> => {
+  const issue = async (
+    name: string,
+    hosts: string,
+    days = 2,
+    newKey = NEW_KEY,
+  ): Promise<KeyPair> => {
     const number = String(++serial);
     await openssl(
       'req',
-      ...NEW_KEY,
+      ...newKey,
       '-keyout',
       `${name}.key`,
       '-out',
@@ -112,6 +119,7 @@ export async function createCertificates(): Promise<Certificates> {
     ca: file('ca.pem'),
     ...(await issue('server', 'IP:127.0.0.1,DNS:redis.test')),
     issue,
+    issueRsa: (name, hosts) => issue(name, hosts, undefined, ['-newkey', 'rsa:2048', '-nodes']),
     remove: () => rmSync(dir, { recursive: true, force: true }),
   };
 }
