@@ -249,7 +249,7 @@ describe('the section about the Codex CLI', () => {
     const usage = { input_tokens: 1_000_000, output_tokens: 100_000 };
     const lastEvent = { type: 'response.completed', response: { model: call.model, usage } };
     team.provider.streams[0]?.end(`data: ${JSON.stringify(lastEvent)}\n\n`);
-    await Array.fromAsync(events);
+    for await (const { type } of events) assert.ok(type.startsWith('response.'));
 
     await team.untilPersonHas(35, 'sk-ada');
     await team.untilTeamHas(485);
