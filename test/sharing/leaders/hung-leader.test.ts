@@ -5,6 +5,7 @@ import type { Policy } from '../../../src/algorithms/policy.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
+import { partitionOf } from '../../../src/sharing/leaders/ledger.ts';
 import { PeerStore } from '../../../src/sharing/leaders/peer-store.ts';
 import { MAX_CALL_AGE_MS } from '../../../src/sharing/leaders/wire/overdue-calls.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
@@ -113,6 +114,20 @@ describe('after a leader has hung, and has dropped its calls', () => {
       assert.equal(scene.uncertainCharges, 0);
     });
   }
+
+  it('its successor adds the requests to its copy of the counter', async () => {
+    const scene = new Scene();
+    await scene.burst(1);
+    const partition = partitionOf(scene.check.counter);
+    const copy = [...scene.first.context.ledger.read(partition)];
+    scene.successor.context.ledger.merge(partition, copy, true);
+    scene.first.link = 'cut-off';
+    assert.equal(await scene.burst(9), 9);
+
+    await scene.replaceAndWake();
+
+    assert.equal(scene.used, 10);
+  });
 
   it('its successor counts the requests that were being delivered', async () => {
     const scene = new Scene();
