@@ -14,7 +14,7 @@ const BATCH = 250;
 
 // These scenarios choose their strategy themselves, and are only drawn without `--sharing`.
 const OF_FLEETS = ['fleets', 'data', 'peer-records'];
-const OF_PARTITIONS = ['partitions'];
+const OF_PARTITIONS = ['partitions', 'hung-leaders'];
 const OTHERS = SCENARIO_NAMES.filter(
   (name) => !OF_FLEETS.includes(name) && !OF_PARTITIONS.includes(name),
 );

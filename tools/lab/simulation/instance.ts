@@ -48,6 +48,8 @@ export class Instance {
   readonly links: readonly RedisLink[];
   /** Whether it receives requests. */
   isReady = false;
+  /** The number of charges that it has reported as uncertain. */
+  uncertainCharges = 0;
   #limits: LimitSet;
   #reconnected: (node: string) => void = () => {};
   /** Nodes to which it has tried to connect. */
@@ -80,7 +82,12 @@ export class Instance {
       {
         clock,
         random,
-        telemetry: silentTelemetry,
+        telemetry: {
+          ...silentTelemetry,
+          uncertainCharges: (_reason, count) => {
+            this.uncertainCharges += count;
+          },
+        },
         logger: { debug() {}, info() {}, warn() {}, error },
         instance: name,
         counterBytes: 1e9,

@@ -55,6 +55,8 @@ interface Datagram {
 const TICK_MS = 1 / 8;
 /** The first bytes of a claim, as leaders write it. */
 const CLAIM_START = Buffer.from('["claim"');
+/** The first bytes of a message with calls to a leader, or with their answers. */
+const CALL_START = Buffer.from('["call"');
 
 /** Returns the address at which peers reach the instance number `on`. */
 export function peerAddressOf(on: number): Address {
@@ -72,6 +74,8 @@ export class PeerNetwork {
   readonly messagesOf: number[] = [];
   /** The number of claims that leaders have sent, or have tried to send. */
   claims = 0;
+  /** When each instance has read a message with calls or answers. */
+  readonly callTimesOf: number[][] = [];
   readonly #world: World;
   readonly #random: Random;
   readonly #options: PeerNetworkOptions;
@@ -93,6 +97,7 @@ export class PeerNetwork {
     for (let on = 0; on < options.instances; on++) {
       this.#numbers.set(formatAddress(peerAddressOf(on)), on);
       this.messagesOf.push(0);
+      this.callTimesOf.push([]);
     }
   }
 
@@ -192,6 +197,9 @@ export class PeerNetwork {
     const sentAt = this.#world.clock.monotonic();
     const arrive = (target: PeerProcess): void => {
       if (this.#isTooOld(sentAt)) return;
+      if (CALL_START.equals(payload.subarray(0, CALL_START.length))) {
+        this.callTimesOf[to]?.push(this.#world.clock.monotonic());
+      }
       target.onReceived(from.self, true);
       this.#guard(() => target.receivers.get(subject)?.message(from.self, payload));
     };

@@ -9,6 +9,7 @@ import type { DrawOptions } from './draw-history.ts';
 import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
 import type { History } from './history.ts';
+import { checkHungLeader, drawHungLeader } from './hung-leader-scenario.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
@@ -44,6 +45,7 @@ export const SCENARIOS: readonly Scenario[] = [
   joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
   joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),
   joinedBySteadyClient({ name: 'partitions', draw: drawPartition, check: checkFleet }),
+  { name: 'hung-leaders', draw: drawHungLeader, check: checkHungLeader },
   ...andSteadyClientAlone({ name: 'waiting', draw: drawWaiting, check: checkWaiting }),
   ...andSteadyClientAlone({ name: 'bans', draw: drawBans, check: checkBans }),
 ];
