@@ -18,7 +18,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [random, system, redis, leader, random-leaders, fleets, partitions, modules, soak]
+        part:
+          - random
+          - system
+          - redis
+          - leader
+          - random-leaders
+          - fleets
+          - partitions
+          - modules
+          - redis-faults
+          - soak
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests install Debian packages as root, and need privileges for network namespaces and

@@ -21,6 +21,8 @@ export interface Network extends Disposable {
    * Drops packets between namespaces of different sides. A side is a list of indexes into `hosts`.
    */
   partition(...sides: readonly (readonly number[])[]): void;
+  /** Makes one namespace drop the packets from these IP addresses. Replaces its earlier rules. */
+  dropFrom(host: NetworkHost, senders: readonly string[]): void;
   /** Drops packets between namespaces at random, with a probability from 0 to 1. */
   lose(probability: number): void;
   /** Makes all namespaces reject TCP packets from each other, as `iptables -j REJECT` does. */
@@ -100,6 +102,8 @@ export function startNetwork(count: number, prefix = '10.203'): Network {
       stdio: ['pipe', 'ignore', 'pipe'],
     });
   };
+  const dropFrom = (host: NetworkHost, senders: readonly string[]): void =>
+    filter(host, senders.length === 0 ? [] : [`ip saddr { ${senders.join(', ')} } drop`]);
   const others = (host: NetworkHost): readonly string[] =>
     hosts.filter((other) => other !== host).map((other) => other.ip);
   try {
@@ -138,12 +142,10 @@ export function startNetwork(count: number, prefix = '10.203'): Network {
         const unreachable = hosts
           .filter((_, k) => k !== i && !side.includes(k))
           .map((other) => other.ip);
-        filter(
-          host,
-          unreachable.length === 0 ? [] : [`ip saddr { ${unreachable.join(', ')} } drop`],
-        );
+        dropFrom(host, unreachable);
       }
     },
+    dropFrom,
     lose(probability) {
       for (const host of hosts) {
         filter(host, [
