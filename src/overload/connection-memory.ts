@@ -29,6 +29,8 @@ interface Candidate extends MemoryUsage {
 
 /** The owner of the connections, as seen by {@link ConnectionMemory}. */
 interface MemoryOwner {
+  /** Returns the current time, on the clock of `Connection.idleSince`. */
+  now(): number;
   /** Returns whether a connection should stay open while it is idle. */
   isSpared(connection: Connection): boolean;
   /** Is called after each check, so also whenever much data has arrived. */
@@ -122,7 +124,7 @@ export class ConnectionMemory {
   /** Evicts connections until `bytes` are freed, and returns their number. */
   #free(bytes: number, connections: Iterable<Connection>): number {
     const candidates = Array.from(connections, (connection) => this.#measure(connection));
-    const { victims, dominant } = evictionOrder(candidates);
+    const { victims, dominant } = evictionOrder(candidates, this.#owner.now());
 
     let left = bytes;
     let evicted = 0;

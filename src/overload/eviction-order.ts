@@ -12,9 +12,16 @@
  * 2. Idle connections, beginning with the one that has been idle the longest.
  * 3. Active connections, beginning with the largest of the client whose active connections hold the
  *    most memory.
- * 4. Spared idle connections. If they hold more than half of the memory, they go before the active
+ * 4. Idle connections that have just had a request, because their next request may be on its way.
+ *    If they hold enough memory to matter, they belong to step 2 instead.
+ * 5. Spared idle connections. If they hold more than half of the memory, they go before the active
  *    connections instead, because they would otherwise leave no room for requests.
  */
+
+/** A connection that has been idle for less time is probably between two requests. */
+const RECENT_MS = 2_000;
+/** Closing such connections is worth the risk if they hold more than this share of the memory. */
+const RELEVANT_SHARE = 1 / 16;
 
 /** What a connection holds at the beginning of an eviction. */
 export interface MemoryUsage {
@@ -41,13 +48,21 @@ export interface EvictionOrder<Usage> {
   readonly dominant: string | undefined;
 }
 
-/** Sorts connections into the order of their eviction, in O(n log n) steps. */
+/**
+ * Sorts connections into the order of their eviction, in O(n log n) steps.
+ *
+ * @param now the current time, on the clock of `idleSince`
+ */
 export function evictionOrder<Usage extends MemoryUsage>(
   usages: readonly Usage[],
+  now: number,
 ): EvictionOrder<Usage> {
-  const half = totalBytes(usages) / 2;
+  const total = totalBytes(usages);
+  const half = total / 2;
   const allIdle = usages.filter(isIdle).sort((a, b) => a.idleSince - b.idleSince);
   const idle = allIdle.filter(({ isSpared }) => !isSpared);
+  const longIdle = idle.filter(({ idleSince }) => now - idleSince >= RECENT_MS);
+  const recent = idle.slice(longIdle.length);
   const spared = largestClientFirst(allIdle.filter(({ isSpared }) => isSpared));
   const active = largestClientFirst(usages.filter((usage) => !isIdle(usage)).sort(largestFirst));
 
@@ -57,9 +72,11 @@ export function evictionOrder<Usage extends MemoryUsage>(
   const groups = [
     idle.filter(isOfDominant),
     totalBytes(activeOfDominant) > half ? activeOfDominant : [],
-    idle,
+    longIdle,
+    totalBytes(recent) > total * RELEVANT_SHARE ? recent : [],
     totalBytes(spared) > half ? spared : [],
     active,
+    recent,
     spared,
   ];
   // A connection that is in two groups keeps its earlier position.

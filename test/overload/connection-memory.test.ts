@@ -210,6 +210,14 @@ describe('an eviction', () => {
     for (const upload of uploads) await assertServed(upload, 'b');
   });
 
+  it('spares a visitor between two requests if active clients hold the memory', async (t) => {
+    const { open, openIdle, fill } = await startSmallGateway(t, true);
+    const visitor = await openIdle();
+    await fill(() => open(UNFINISHED_POST));
+
+    await assertServed(visitor, GET);
+  });
+
   it('closes the idle connections of a service if they leave no room for requests', async (t) => {
     const { gateway, open, fill } = await startSmallGateway(t, true);
     const servicePort = await startService(gateway);
