@@ -5,10 +5,10 @@
  * Node.js ends the process if a callback throws. A handler for `uncaughtException` cannot help,
  * because it does not know whose work was interrupted: that could be one connection, or state that
  * all requests share, such as the client of Redis. Instead, each client connection, upstream
- * connection and request has a {@link Guard}, which is told about its bugs. Three rules bring every
+ * connection and request has a {@link Guard}, which receives its bugs. Three rules bring every
  * exception to the right guard:
  *
- * 1. The listeners of a socket are guarded by {@link guardSocket}, whoever adds them.
+ * 1. The listeners of a socket are guarded by {@link guardSocket}, wherever they are added.
  * 2. Other callbacks, such as timers, evictions and completed writes, use {@link runGuarded}.
  * 3. A call into another connection or request never throws, because the callee guards itself.
  *    Otherwise, a failed write to one client would unwind the HTTP/2 connection to the upstream

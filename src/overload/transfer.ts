@@ -18,7 +18,7 @@ import type { ReadTurns } from './read-turns.ts';
 export const SMALL_BODY_BYTES = 65_536;
 /**
  * While other transfers are waiting, a transfer moves this much before it has to wait, too. With
- * half of it, small requests waited a third less, but 100 downloads lost 28% of their throughput.
+ * half of it, small requests waited less, but 100 downloads lost about a quarter of their speed.
  */
 export const QUANTUM_BYTES = 2_097_152;
 /**
