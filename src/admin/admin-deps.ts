@@ -9,7 +9,7 @@ import type { OverrideId } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import type { RedisUsage } from '../customers/usage/redis-usage.ts';
 import type { CrowdSummary } from '../diagnosis/crowds/crowd-summary.ts';
-import type { LeadingClient } from '../diagnosis/leading-clients/leading-clients.ts';
+import type { NoisyNeighbor } from '../diagnosis/noisy-neighbors/noisy-neighbors.ts';
 import type { SlowUpstream } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
 import type { FleetTop } from '../diagnosis/top-keys/fleet-top.ts';
 import type { TopSummary } from '../diagnosis/top-keys/top-summary.ts';
@@ -63,7 +63,7 @@ export interface AdminDeps {
   /** Returns the busiest keys on this instance, or undefined if the limit is unknown. */
   top(limit: string): TopSummary | undefined;
   /** Returns the client that uses an unusual share of an upstream's time on this instance. */
-  leadingClient(upstream: string): LeadingClient | undefined;
+  noisyNeighbor(upstream: string): NoisyNeighbor | undefined;
   /** Describes the clients that this instance has had in the last minute. */
   crowd(): CrowdSummary;
   /**

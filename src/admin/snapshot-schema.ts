@@ -10,7 +10,7 @@ import { Type } from 'typebox';
 import { ADMIN_SCOPES } from '../core/vocabulary/admin-scopes.ts';
 import { CrowdGroup, CrowdSchema } from './routes/crowd-routes.ts';
 import { PeersReport } from './routes/peer-routes.ts';
-import { LeadingClientSchema, TopWithBansSchema } from './routes/top-routes.ts';
+import { NoisyNeighborSchema, TopWithBansSchema } from './routes/top-routes.ts';
 import { ServerReport } from './routes/upstream-routes.ts';
 import { LimitSummarySchema, Quantiles } from './schemas.ts';
 import {
@@ -63,7 +63,7 @@ const Slowness = Type.Object(
     }),
     usualSeconds: Type.Number({ description: 'The usual median wait on that route.' }),
     unanswered: Type.Integer({ description: 'Requests that wait for a response header now.' }),
-    client: Type.Optional(LeadingClientSchema),
+    client: Type.Optional(NoisyNeighborSchema),
   },
   { description: 'Only while the upstream is much slower than usual.' },
 );

@@ -18,7 +18,7 @@ import type { Rates } from './rates.ts';
 import { sum } from './rates.ts';
 import { crowdReport } from './routes/crowd-routes.ts';
 import { peersReport } from './routes/peer-routes.ts';
-import { leadingClientReport, topReport } from './routes/top-routes.ts';
+import { noisyNeighborReport, topReport } from './routes/top-routes.ts';
 import { serverReport } from './routes/upstream-routes.ts';
 import type { Snapshot, SnapshotLimit } from './snapshot-schema.ts';
 
@@ -327,7 +327,7 @@ function slownessOf(deps: AdminDeps, upstream: string): Snapshot['upstreams'][nu
     ...slow,
     since: timeText(slow.since),
     ...boundedRoutes(slow.routes),
-    ...definedFields({ client: leadingClientReport(upstream, deps) }),
+    ...definedFields({ client: noisyNeighborReport(upstream, deps) }),
   };
 }
 

@@ -12,7 +12,7 @@ import type { Address, RedisConfig } from '../config/config.ts';
 import type { Timer } from '../core/clock.ts';
 import { withDeadline } from '../core/clock.ts';
 import { reasonOf } from '../core/errors.ts';
-import { LeadingClients, REMEMBER_MS } from '../diagnosis/leading-clients/leading-clients.ts';
+import { NoisyNeighbors, REMEMBER_MS } from '../diagnosis/noisy-neighbors/noisy-neighbors.ts';
 import { SlowUpstreams } from '../diagnosis/slow-upstreams/slow-upstreams.ts';
 import { removeUnusedSocket } from '../http/connections/listener.ts';
 import { createTicketKeys, TICKET_KEY_ROTATION_MS } from '../http/tls/ticket-keys.ts';
@@ -43,8 +43,8 @@ export class App {
   readonly #dataPlane: DataPlane;
   readonly #workers: WorkerPool | undefined;
   readonly #reloader: Reloader;
-  readonly #leadingClients: LeadingClients;
-  #leadingClientsTimer: Timer | undefined;
+  readonly #noisyNeighbors: NoisyNeighbors;
+  #noisyNeighborsTimer: Timer | undefined;
   #ticketKeysTimer: Timer | undefined;
   readonly #slowUpstreams: SlowUpstreams;
   #admin: Awaited<ReturnType<typeof createAdmin>> | undefined;
@@ -71,7 +71,7 @@ export class App {
     this.#options = options;
     this.#dataPlane = dataPlane;
     this.#workers = workers;
-    this.#leadingClients = new LeadingClients(() => (workers ?? dataPlane.gateway).upstreamLoads());
+    this.#noisyNeighbors = new NoisyNeighbors(() => (workers ?? dataPlane.gateway).upstreamLoads());
     this.#slowUpstreams = new SlowUpstreams(clock, dataPlane.metrics);
     dataPlane.metrics.watch({ isSlow: (name) => this.#slowUpstreams.get(name) !== undefined });
     dataPlane.envoy?.countInitialLimits();
@@ -110,7 +110,7 @@ export class App {
     const gateway = await (this.#workers?.start() ?? this.#dataPlane.listen());
 
     const { clock } = this.#options;
-    this.#leadingClientsTimer = clock.every(REMEMBER_MS, () => this.#leadingClients.remember());
+    this.#noisyNeighborsTimer = clock.every(REMEMBER_MS, () => this.#noisyNeighbors.remember());
     this.#ticketKeysTimer = clock.every(TICKET_KEY_ROTATION_MS, () =>
       (this.#workers ?? this.#dataPlane.gateway).useTicketKeys(createTicketKeys()),
     );
@@ -146,7 +146,7 @@ export class App {
    */
   async stop(): Promise<boolean> {
     this.#state = 'draining';
-    this.#leadingClientsTimer?.cancel();
+    this.#noisyNeighborsTimer?.cancel();
     this.#ticketKeysTimer?.cancel();
     const finished = await (this.#workers?.stop() ?? this.#dataPlane.drain());
     this.#slowUpstreams.close();
@@ -189,7 +189,7 @@ export class App {
         return explainRequest(gateway.router, request);
       },
       top: (limit) => limiter.top(limit),
-      leadingClient: (upstream) => this.#leadingClients.of(upstream),
+      noisyNeighbor: (upstream) => this.#noisyNeighbors.of(upstream),
       crowd: () => crowd.ofInstance(),
       fleetTop: limiter.sharing.fleetTop,
       usage: limiter.usage,

@@ -130,7 +130,7 @@ export async function startAdmin({
       limits: [],
     }),
     top: () => undefined,
-    leadingClient: () => undefined,
+    noisyNeighbor: () => undefined,
     crowd: () => mergeCrowds([]),
     fleetTop: undefined,
     usage: undefined,

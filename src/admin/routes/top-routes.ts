@@ -118,18 +118,18 @@ export const TopWithBansSchema = Type.Object({
 });
 
 /** The schema of a client that stands out for an upstream. */
-export const LeadingClientSchema = Type.Object({
+export const NoisyNeighborSchema = Type.Object({
   limit: Type.Optional(Type.String({ description: 'Without it, the key is an address.' })),
   ...Type.Omit(Key, ['count', 'error']).properties,
   share: Type.Number({ description: 'Its part of the time of the upstream, from 0 to 1.' }),
 });
 
 /** Describes the client that stands out for an upstream, with the names that its key has. */
-export function leadingClientReport(
+export function noisyNeighborReport(
   upstream: string,
   deps: AdminDeps,
-): Static<typeof LeadingClientSchema> | undefined {
-  const client = deps.leadingClient(upstream);
+): Static<typeof NoisyNeighborSchema> | undefined {
+  const client = deps.noisyNeighbor(upstream);
   // The address of a load balancer stands for many clients.
   if (client === undefined || deps.untrustedProxies().includes(client.key)) return undefined;
 

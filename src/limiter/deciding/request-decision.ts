@@ -3,7 +3,7 @@
 import type { FailurePolicy, Mode, Priority } from '../../core/vocabulary/limit-options.ts';
 import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import type { BilledUnits, DeniedKey } from '../../core/vocabulary/telemetry.ts';
-import type { Sender } from '../../diagnosis/leading-clients/upstream-work.ts';
+import type { Sender } from '../../diagnosis/noisy-neighbors/upstream-work.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 
 /** What an application that uses the library knows about the sender of a request. */

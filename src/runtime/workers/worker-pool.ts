@@ -19,8 +19,8 @@ import type { CircuitState, ServerState, UpstreamState } from '../../core/vocabu
 import { readCrowd } from '../../diagnosis/crowds/crowd-messages.ts';
 import type { CrowdSummary } from '../../diagnosis/crowds/crowd-summary.ts';
 import { CROWD_SECONDS } from '../../diagnosis/crowds/crowd-summary.ts';
-import type { UpstreamLoad } from '../../diagnosis/leading-clients/upstream-clients.ts';
-import { mergeLoads } from '../../diagnosis/leading-clients/upstream-clients.ts';
+import type { UpstreamLoad } from '../../diagnosis/noisy-neighbors/upstream-clients.ts';
+import { mergeLoads } from '../../diagnosis/noisy-neighbors/upstream-clients.ts';
 import { readTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 import { createTicketKeys } from '../../http/tls/ticket-keys.ts';

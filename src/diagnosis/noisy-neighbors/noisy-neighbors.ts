@@ -1,9 +1,9 @@
-/** Finds the client that stands out among those that keep an upstream busy. */
+/** Finds the noisy neighbor of an upstream: a client whose load slows down all other clients. */
 import { medianOf } from '../../core/quantiles.ts';
 import type { ClientLoad, UpstreamLoad } from './upstream-clients.ts';
 import { loadIdOf } from './upstream-clients.ts';
 
-/** How often {@link LeadingClients.remember} is called. */
+/** How often {@link NoisyNeighbors.remember} is called. */
 export const REMEMBER_MS = 10_000;
 /** Earlier loads are kept for a quarter of an hour. */
 const REMEMBERED_LOADS = (15 * 60_000) / REMEMBER_MS;
@@ -18,7 +18,7 @@ const MIN_SHARE = 0.05;
 const FAR_MORE = 2;
 
 /** A client that uses an unusual share of the time of an upstream. */
-export interface LeadingClient extends Pick<ClientLoad, 'limit' | 'key'> {
+export interface NoisyNeighbor extends Pick<ClientLoad, 'limit' | 'key'> {
   /** Its part of the upstream's time in the last one to two minutes, from 0 to 1. */
   readonly share: number;
 }
@@ -33,7 +33,7 @@ export interface LeadingClient extends Pick<ClientLoad, 'limit' | 'key'> {
  * As the queue of the upstream grows, all requests take about equally long, and that evidence
  * fades. A client that took the lead with expensive requests stands out until it loses the lead.
  */
-export class LeadingClients {
+export class NoisyNeighbors {
   readonly #loads: () => readonly UpstreamLoad[];
   /** Loads of earlier times, the oldest first. */
   readonly #earlier: (readonly UpstreamLoad[])[] = [];
@@ -50,7 +50,7 @@ export class LeadingClients {
   }
 
   /** Returns the client that stands out for an upstream, if there is one. */
-  of(upstream: string): LeadingClient | undefined {
+  of(upstream: string): NoisyNeighbor | undefined {
     const load = this.#loads().find((each) => each.upstream === upstream);
     const first = load?.clients[0];
     if (load === undefined || first === undefined) return undefined;
@@ -58,13 +58,13 @@ export class LeadingClients {
     const share = first.ms / load.ms;
     const earlier = this.#earlier.flat().filter((each) => each.upstream === upstream);
     const isUnusual = hasExpensiveRequests(first, load) || hasGrown(first, share, earlier);
-    const standsOut = (hasClearLeader(load) && isUnusual) || tookLeadByExpense(first, earlier);
+    const standsOut = (hasDominantClient(load) && isUnusual) || tookLeadByExpense(first, earlier);
     return standsOut ? { limit: first.limit, key: first.key, share } : undefined;
   }
 }
 
 /** Returns whether the first client leads by far. The only client of an upstream does not lead. */
-function hasClearLeader({ clients: [first, second], ms }: UpstreamLoad): boolean {
+function hasDominantClient({ clients: [first, second], ms }: UpstreamLoad): boolean {
   if (first === undefined || second === undefined) return false;
   return first.ms >= MIN_SHARE * ms && first.ms >= FAR_MORE * second.ms;
 }
@@ -89,7 +89,7 @@ function tookLeadByExpense(client: ClientLoad, earlier: readonly UpstreamLoad[])
 
   return earlier.slice(lastBehind + 1).some((load) => {
     const [first] = load.clients;
-    return first !== undefined && hasClearLeader(load) && hasExpensiveRequests(first, load);
+    return first !== undefined && hasDominantClient(load) && hasExpensiveRequests(first, load);
   });
 }
 
