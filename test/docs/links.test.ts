@@ -14,6 +14,8 @@ const HTTPS_OR_LOOPBACK = /^(https:|http:\/\/(127\.0\.0\.1|localhost)(:\d+)?([/?
 const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
 /** Matches a path from the root of the repository, such as `test/vectors/<name>.json`. */
 const PATH_IN_CODE = /`((?:src|test|tools|lua|helm|docs)\/[\w./*<>-]*)`/g;
+/** Matches a file with at least one folder, such as `proxy/router.ts`. */
+const FILE_WITH_FOLDER = /`((?:[\w-]+\/)+[\w.-]+\.\w+)`/g;
 const PAGE_PATH = /(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g;
 
 /** The error of a link; undefined if it is valid. Does not follow links to other sites. */
@@ -87,6 +89,17 @@ describe('links in the documentation', () => {
         .map((path) => `${page}: ${path}`),
     );
     assert.deepEqual(errors, []);
+  });
+
+  it('and the files that ARCHITECTURE.md names exist in src/ or in the root', () => {
+    const matches = readPage('ARCHITECTURE.md').text.matchAll(FILE_WITH_FOLDER);
+    const files = Array.from(matches, ([, file = '']) => file);
+    const missing = files.filter(
+      (file) => !existsSync(join(ROOT, 'src', file)) && !existsSync(join(ROOT, file)),
+    );
+
+    assert.ok(files.length > 50);
+    assert.deepEqual(missing, []);
   });
 
   it('from messages, alerts, the dashboard and comments lead to pages and headings', () => {
