@@ -2,7 +2,7 @@
 import type { KeySource } from '../../config/config.ts';
 import { KEY_SOURCES } from '../../config/key-sources.ts';
 import type { KeyReader } from '../../request/keys/key.ts';
-import type { KeyBreadth } from '../../sharing/strategy.ts';
+import type { KeyGranularity } from '../../sharing/strategy.ts';
 
 /**
  * How well the key of a limit identifies a client. A higher number is better. `partOfClient` is a
@@ -10,7 +10,7 @@ import type { KeyBreadth } from '../../sharing/strategy.ts';
  */
 const RANKS = { shared: 0, address: 1, partOfClient: 2, client: 3 } as const;
 
-const NARROWEST_FIRST: readonly KeyBreadth[] = ['client', 'address', 'team', 'shared'];
+const NARROWEST_FIRST: readonly KeyGranularity[] = ['client', 'address', 'team', 'shared'];
 
 /** Matches the names of fields that say what is requested, and not by whom. */
 const ABOUT_REQUEST = /model|^(?:user-agent|accept|content-type|origin|referer)/i;
@@ -37,23 +37,23 @@ export function isSharedSource(source: KeySource): boolean {
  * Returns the function that finds who uses a key of these parts, from the text of the key. The
  * source that has supplied a part decides: in `header:x-key|global`, either is possible.
  */
-export function compileBreadth(
+export function compileGranularity(
   parts: readonly (readonly KeySource[])[],
   reader: KeyReader,
-): (key: string) => KeyBreadth {
+): (key: string) => KeyGranularity {
   // Only a tag, such as `ip=`, shows that a part does not come from its first source.
   const untagged = narrowestOf(parts.map(([first]) => first));
   return (key) => (key.includes('=') ? narrowestOf(reader.sourcesIn(key)) : untagged);
 }
 
 /** Returns who uses a key whose parts come from these sources. The narrowest part decides. */
-function narrowestOf(sources: readonly (KeySource | undefined)[]): KeyBreadth {
-  const breadths = sources.map(breadthOf);
-  return NARROWEST_FIRST.find((breadth) => breadths.includes(breadth)) ?? 'shared';
+function narrowestOf(sources: readonly (KeySource | undefined)[]): KeyGranularity {
+  const granularities = sources.map(granularityOf);
+  return NARROWEST_FIRST.find((granularity) => granularities.includes(granularity)) ?? 'shared';
 }
 
 /** A part without a source is the address that stands in for a missing credential. */
-function breadthOf(source: KeySource | undefined): KeyBreadth {
+function granularityOf(source: KeySource | undefined): KeyGranularity {
   if (source === undefined || source.kind === 'ip') return 'address';
   if (source.kind === 'customer') return 'team';
   return isSharedSource(source) ? 'shared' : 'client';

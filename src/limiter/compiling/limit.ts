@@ -6,7 +6,7 @@ import type { SharingName } from '../../core/vocabulary/sharings.ts';
 import { SHARINGS } from '../../core/vocabulary/sharings.ts';
 import type { CredentialNames } from '../../http/credential-names.ts';
 import { KeyReader } from '../../request/keys/key.ts';
-import type { KeyBreadth, Strategy } from '../../sharing/strategy.ts';
+import type { KeyGranularity, Strategy } from '../../sharing/strategy.ts';
 import type { Ban } from '../bans/ban.ts';
 import { compileBan } from '../bans/ban.ts';
 import { Condition } from '../conditions/condition.ts';
@@ -18,7 +18,7 @@ import type { PlanDeps } from '../plans/plan-selector.ts';
 import { PlanSelector } from '../plans/plan-selector.ts';
 import type { ThrottledResponse } from '../responses/problem.ts';
 import { throttledResponse } from '../responses/problem.ts';
-import { clientRankOf, compileBreadth, isSharedSource, namesRoute } from './client-rank.ts';
+import { clientRankOf, compileGranularity, isSharedSource, namesRoute } from './client-rank.ts';
 
 /** A compiled limit: everything that does not depend on a request is precomputed. */
 export interface Limit {
@@ -40,7 +40,7 @@ export interface Limit {
   /** Whether no source of the key identifies a client, so that clients share the counters. */
   readonly isSharedByClients: boolean;
   /** Returns who uses the counters of the key with this text. */
-  readonly breadthOf: (key: string) => KeyBreadth;
+  readonly granularityOf: (key: string) => KeyGranularity;
   /** Whether requests without the key are denied. Otherwise, the limit does not apply to them. */
   readonly requiresKey: boolean;
   /** The longest time that a request waits for the limit. It is 0 in shadow mode. */
@@ -106,7 +106,7 @@ export function compileLimit(config: LimitConfig, strategy: Strategy, deps: Plan
     key,
     clientRank: clientRankOf(config.key),
     isSharedByClients: config.key.flat().every(isSharedSource),
-    breadthOf: compileBreadth(config.key, key),
+    granularityOf: compileGranularity(config.key, key),
     requiresKey,
     waitMs: shadow ? 0 : config.waitMs,
     follow: config.follow && !shadow,

@@ -1,6 +1,6 @@
 /** A demand during its evaluation: one check for each rate, and what the decisions on them mean. */
 import type { FailurePolicy } from '../../core/vocabulary/limit-options.ts';
-import type { Check, Decision, KeyBreadth, Strategy } from '../../sharing/strategy.ts';
+import type { Check, Decision, KeyGranularity, Strategy } from '../../sharing/strategy.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { Ban } from '../bans/ban.ts';
 import type { PlannedRate } from '../compiling/plan.ts';
@@ -60,13 +60,13 @@ export interface AppliedRate extends Check {
 /** Creates the checks for a demand. */
 export function applyDemand(demand: Demand): AppliedLimit {
   const { limit, keyId, cost, needs } = demand;
-  const breadth = breadthOfDemand(demand);
+  const granularity = granularityOfDemand(demand);
   const rates: AppliedRate[] = [];
   for (const planned of demand.rates) {
     rates.push({
       limit: limit.name,
       counter: planned.counterPrefix + keyId,
-      breadth,
+      granularity,
       unit: limit.unit,
       policy: planned.policy,
       cost,
@@ -86,10 +86,10 @@ export function applyDemand(demand: Demand): AppliedLimit {
 }
 
 /** Returns who uses the key of a demand. */
-export function breadthOfDemand({ limit, key, isKeyGiven }: Demand): KeyBreadth {
-  const breadth = limit.breadthOf(key);
+export function granularityOfDemand({ limit, key, isKeyGiven }: Demand): KeyGranularity {
+  const granularity = limit.granularityOf(key);
   // `ip` is the default key in the library, whether an application gives addresses or names.
-  return isKeyGiven && breadth === 'address' ? 'client' : breadth;
+  return isKeyGiven && granularity === 'address' ? 'client' : granularity;
 }
 
 /** Combines the decisions on the rates of a limit. A denial by a counter outweighs all others. */

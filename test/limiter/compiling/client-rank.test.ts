@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { readKeyPart } from '../../../src/config/key-sources.ts';
-import { compileBreadth } from '../../../src/limiter/compiling/client-rank.ts';
+import { compileGranularity } from '../../../src/limiter/compiling/client-rank.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 
-describe('the breadth of a key', () => {
+describe('the granularity of a key', () => {
   for (const [written, key, expected] of [
     [['ip'], '203.0.113.7', 'address'],
     [['ip', 'path'], '203.0.113.7,/search', 'address'],
@@ -31,7 +31,7 @@ describe('the breadth of a key', () => {
         assert.ok('value' in part);
         return part.value;
       });
-      assert.equal(compileBreadth(parts, new KeyReader(parts, 56))(key), expected);
+      assert.equal(compileGranularity(parts, new KeyReader(parts, 56))(key), expected);
     });
   }
 });

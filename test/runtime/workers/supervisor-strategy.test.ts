@@ -74,14 +74,14 @@ describe('a strategy of the supervisor', () => {
   it('learns which counters clients share', async (t) => {
     const inSupervisor = local();
     const reserve = t.mock.method(inSupervisor, 'reserve');
-    const breadths = ['client', 'address', 'team', 'shared', undefined] as const;
-    const checks = breadths.map((breadth) => check(SLIDING, { breadth }));
+    const granularities = ['client', 'address', 'team', 'shared', undefined] as const;
+    const checks = granularities.map((granularity) => check(SLIDING, { granularity }));
 
     await share(inSupervisor).strategy.reserve(checks);
     const received = reserve.mock.calls[0]?.arguments[0];
     assert.deepEqual(
-      received?.map(({ breadth }) => breadth),
-      breadths,
+      received?.map(({ granularity }) => granularity),
+      granularities,
     );
   });
 

@@ -12,13 +12,13 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import { stepsOf } from '../../../src/sharing/remote/steps.ts';
-import type { Check, KeyBreadth } from '../../../src/sharing/strategy.ts';
+import type { Check, KeyGranularity } from '../../../src/sharing/strategy.ts';
 import { checkOf, forever } from '../../integration/redis/redis-gateways.ts';
 
 const TIMEOUT_MS = 50;
 
-function check(counter: string, breadth: KeyBreadth, extra: Partial<Check> = {}): Check {
-  return { ...checkOf(counter, forever(10)), breadth, ...extra };
+function check(counter: string, granularity: KeyGranularity, extra: Partial<Check> = {}): Check {
+  return { ...checkOf(counter, forever(10)), granularity, ...extra };
 }
 
 const OWN = check('own:f:ann', 'client');
@@ -36,7 +36,7 @@ describe('the steps of a request', () => {
     ['take no shadow limit for a narrower key', [shadow, TEAM, GLOBAL], [shadow, TEAM], [GLOBAL]],
     ['take no ban for a narrower key', [ban, TEAM, GLOBAL], [ban, TEAM], [GLOBAL]],
     ['are one if all keys are shared', [GLOBAL, GLOBAL], [GLOBAL, GLOBAL], []],
-    ['are one without a breadth', [ofEnvoy, ofEnvoy], [ofEnvoy, ofEnvoy], []],
+    ['are one without a granularity', [ofEnvoy, ofEnvoy], [ofEnvoy, ofEnvoy], []],
   ] as const) {
     it(name, () => {
       const steps = stepsOf(checks).map((step) => step.map((numbered) => numbered.check));
@@ -61,7 +61,7 @@ describe('the steps of keys that are not known to be shared', () => {
   const [user, org] = [rate('ann', 10), rate('acme', 100)];
   const tokens = { unit: 'tokens' };
   const money = { unit: 'money' };
-  const team = { breadth: 'team' } as const;
+  const team = { granularity: 'team' } as const;
   const bucket = { algorithm: 'token-bucket', limit: 10, windowMs: MINUTE, burst: 500 } as const;
 
   // Each row has the expected first and second step.
@@ -82,11 +82,11 @@ describe('the steps of keys that are not known to be shared', () => {
       [org, permits('acme', 5)],
     ],
     ['put only the lowest of three levels first', [user], [rate('search', 50), org]],
-    ['keep an address first', [user, rate('::1', 50, MINUTE, { breadth: 'address' })], [org]],
+    ['keep an address first', [user, rate('::1', 50, MINUTE, { granularity: 'address' })], [org]],
     ['keep a ban first', [user, rate('acme', 1, DAY, { onlyReads: true })], [org]],
     ['are not changed by a shared shadow limit', [user], [org, { ...GLOBAL, shadow: true }]],
     ['are one beside a key that is known to be shared', [user, org], [GLOBAL]],
-    ['are one for a lower address', [rate('::1', 1, MINUTE, { breadth: 'address' }), user], []],
+    ['are one for a lower address', [rate('::1', 1, MINUTE, { granularity: 'address' }), user], []],
     ['are one for a lower shadow limit', [{ ...user, shadow: true }, org], []],
     ['are one for equal limits', [user, rate('acme', 10, DAY)], []],
     ['are one for different units', [user, rate('acme', 100, MINUTE, tokens)], []],
