@@ -39,7 +39,7 @@ class Scene {
   /** The counters that were reported as missing. */
   readonly missing: string[] = [];
 
-  async start(live = 1): Promise<RemoteStrategy> {
+  async start(live = 1, seed = live): Promise<RemoteStrategy> {
     const runner: ScriptRunner = {
       slotOf: () => 0,
       nodeOf: () => 'redis',
@@ -64,10 +64,10 @@ class Scene {
     };
     const strategy = new RemoteStrategy({
       clock: this.clock,
-      random: seededRandom(live),
+      random: seededRandom(seed),
       sharing: 'redis',
       store: new RedisStore(runner, redisKeys('test')),
-      instance: `i${live}`,
+      instance: `i${seed}`,
       liveInstances: () => live,
       timeoutMs: 50,
       telemetry: {
@@ -424,6 +424,28 @@ describe('a check whose reply is late', () => {
 });
 
 describe('while Redis is down', () => {
+  for (const limit of [12, 18]) {
+    it(`ten instances together allow a limit of ${limit} on average`, async () => {
+      const scene = new Scene();
+      const fleet = await Promise.all(Array.from({ length: 10 }, (_, i) => scene.start(10, i)));
+      const policy = { ...WINDOW, limit };
+      const keys = 100;
+      scene.isDown = true;
+
+      // Each instance has a share of one request, may win a second, and must deny the third.
+      let allowed = 0;
+      for (let key = 0; key < keys; key++) {
+        const c = check(policy, { counter: `key-${key}`, onFailure: 'local' });
+        for (const strategy of [...fleet, ...fleet, ...fleet]) {
+          if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
+        }
+      }
+
+      // The seeds are fixed. Over all seeds, the average has a standard deviation of 0.13.
+      assert.equal(Math.round(allowed / keys), limit);
+    });
+  }
+
   /** The number of requests that an instance allows for a key. */
   async function allowed(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
     let count = 0;
