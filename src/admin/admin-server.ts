@@ -116,7 +116,7 @@ export async function createServer(deps: AdminDeps): Promise<AdminApp> {
   limitPipelining(app.server);
   handleInOrder(app);
   requireHost(app);
-  readOncePerTurn(app.server, deps);
+  readOncePerIteration(app.server, deps);
   app.decorateReply('problem', function problem(this: FastifyReply, what: Problem) {
     return sendProblem(this, what);
   });
@@ -321,12 +321,12 @@ function requireHost(app: AdminApp): void {
 }
 
 /**
- * Lets a connection read 64 KiB in a turn of the event loop. Node.js would read 2 MiB, which takes
- * a second to parse if it is a body in tiny chunks.
+ * Lets a connection read 64 KiB in an iteration of the event loop. Node.js would read 2 MiB, which
+ * takes a second to parse if it is a body in tiny chunks.
  */
-function readOncePerTurn(server: Server, { clock }: AdminDeps): void {
+function readOncePerIteration(server: Server, { clock }: AdminDeps): void {
   onConnection(server, (socket) => {
-    socket.on('data', () => clock.endOfTurn(stopReading(socket)));
+    socket.on('data', () => clock.endOfIteration(stopReading(socket)));
   });
 }
 

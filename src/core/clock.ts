@@ -21,8 +21,8 @@ export interface Clock {
   after(ms: number, fn: () => void): Timer;
   /** Runs `fn` every `ms` milliseconds until canceled. Does not keep the process alive. */
   every(ms: number, fn: () => void): Timer;
-  /** Runs `fn` after the current turn of the event loop has delivered all available input. */
-  endOfTurn(fn: () => void): void;
+  /** Runs `fn` after the current iteration of the event loop has delivered all available input. */
+  endOfIteration(fn: () => void): void;
 }
 
 /**
@@ -45,8 +45,8 @@ export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
 }
 
 /**
- * The pause between two steps. A request needs several turns of the event loop, and would otherwise
- * wait for all steps.
+ * The pause between two steps. A request needs several iterations of the event loop, and would
+ * otherwise wait for all steps.
  */
 const PAUSE_MS = 10;
 
@@ -81,7 +81,7 @@ class SystemClock implements Clock {
     handle.unref();
     return { cancel: () => clearInterval(handle) };
   }
-  endOfTurn(fn: () => void): void {
+  endOfIteration(fn: () => void): void {
     setImmediate(fn);
   }
 }
@@ -125,8 +125,8 @@ export function afterTimeout(clock: Clock, timeoutMs: number, late: () => void):
 /** Calls `late` for a deadline that has passed, after the waits of {@link afterTimeout}. */
 function afterPause(clock: Clock, deadline: number, timeoutMs: number, late: () => void): void {
   const overdueMs = clock.monotonic() - deadline;
-  if (overdueMs < MIN_PAUSE_MS) clock.endOfTurn(late);
-  else clock.after(Math.min(overdueMs, timeoutMs), () => clock.endOfTurn(late));
+  if (overdueMs < MIN_PAUSE_MS) clock.endOfIteration(late);
+  else clock.after(Math.min(overdueMs, timeoutMs), () => clock.endOfIteration(late));
 }
 
 /**

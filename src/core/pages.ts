@@ -16,13 +16,13 @@ export function* pagesOf<T>(items: Iterable<T>, size: number): Generator<readonl
 }
 
 /** Like {@link pagesOf}, but the event loop serves other requests after each full page. */
-export async function* pagesInTurns<T>(
+export async function* yieldingPages<T>(
   clock: Clock,
   items: Iterable<T>,
   size: number,
 ): AsyncGenerator<readonly T[], undefined> {
   for (const page of pagesOf(items, size)) {
     yield page;
-    if (page.length === size) await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+    if (page.length === size) await new Promise<void>((resolve) => clock.endOfIteration(resolve));
   }
 }

@@ -54,7 +54,7 @@ export class VirtualClock implements Clock {
     return repeating(this, ms, fn);
   }
 
-  endOfTurn(fn: () => void): void {
+  endOfIteration(fn: () => void): void {
     this.after(0, fn);
   }
 

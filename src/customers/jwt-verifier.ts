@@ -11,7 +11,7 @@ import type { Clock } from '../core/clock.ts';
 import type { Logger } from '../core/logger.ts';
 import { ErrorLog } from '../core/logger.ts';
 import { countedAddress } from '../core/network/counted-address.ts';
-import { Turns } from '../overload/turns.ts';
+import { FairQueue } from '../overload/fair-queue.ts';
 import { parseAuthorization, possibleKeys } from '../request/authorization.ts';
 import { Claims } from '../request/claims.ts';
 import type { LimitedRequest } from '../request/limited-request.ts';
@@ -81,9 +81,12 @@ export class JwtVerifier {
   /** The issuers by their value of `iss`. */
   readonly #issuers = new Map<string, Issuer>();
   readonly #errors: ErrorLog;
-  // Addresses take turns, because the thread pool of Node.js serves a flood of signature checks in
-  // the order of arrival, and other clients would wait behind it.
-  readonly #checks = new Turns({ maxRunning: MAX_RUNNING_CHECKS, maxWaiting: MAX_WAITING_CHECKS });
+  // Addresses are served in round-robin order, because the thread pool of Node.js serves a flood of
+  // signature checks in the order of arrival, and other clients would wait behind it.
+  readonly #checks = new FairQueue({
+    maxRunning: MAX_RUNNING_CHECKS,
+    maxWaiting: MAX_WAITING_CHECKS,
+  });
   /** The valid JWTs that were used recently, by their SHA-256 hash. */
   readonly #verified = new BoundedCache<string, VerifiedJwt>(MAX_VERIFIED);
 
@@ -110,9 +113,10 @@ export class JwtVerifier {
    * Reads the JWT in an Authorization header. The result is a promise only if a signature must be
    * checked, and that promise never rejects.
    *
-   * Client addresses take turns for signature checks, so a flood only delays its sender.
+   * Client addresses are served in round-robin order for signature checks, so a flood only delays
+   * its sender.
    *
-   * @param request its signal ends a wait for a turn or for keys
+   * @param request its signal ends a wait in the queue or for keys
    */
   read(
     authorization: string | undefined,
@@ -148,7 +152,7 @@ export class JwtVerifier {
     });
   }
 
-  /** Verifies a JWT that is not remembered, in the turn of the client. */
+  /** Verifies a JWT that is not remembered, as a task of the client in the fair queue. */
   async #verify(
     jwt: string,
     id: string,
@@ -157,10 +161,10 @@ export class JwtVerifier {
     signal: AbortSignal | undefined,
   ): Promise<JwtResult> {
     try {
-      // The keys come first, because a download must not occupy a turn.
+      // The keys come first, because a download must not count as a running check.
       const keys = await issuer.keys.keysOf(jwt, signal);
 
-      // Each key takes a turn of its own, so that the additional checks only delay their sender.
+      // Each key is queued separately, so that the additional checks only delay their sender.
       for (const key of keys.slice(0, MAX_TRIED_KEYS)) {
         const checking = this.#checks.run(client, () => this.#check(jwt, id, issuer, key), signal);
         try {

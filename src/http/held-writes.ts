@@ -1,10 +1,10 @@
-/** Combines the writes of one turn of the event loop, to save system calls. */
+/** Combines the writes of one iteration of the event loop, to save system calls. */
 import type { Socket } from 'node:net';
 import type { Clock } from '../core/clock.ts';
 import { guardOf } from './guard.ts';
 
 /**
- * Holds back the writes to some sockets until the end of this turn of the event loop, in their
+ * Holds back the writes to some sockets until the end of this iteration of the event loop, in their
  * order.
  *
  * A write to a process that waits for data wakes it up, which can cost more than everything else
@@ -25,15 +25,15 @@ export class HeldWrites {
   hold(socket: Socket): void {
     if (socket.writableCorked > 0) return;
     socket.cork();
-    if (this.#sockets.push(socket) === 1) this.#clock.endOfTurn(this.#release);
+    if (this.#sockets.push(socket) === 1) this.#clock.endOfIteration(this.#release);
   }
 
   /**
-   * Runs `callback` at the end of this turn, after the writes that are held now. This costs less
-   * than a task of the event loop for each request. The callback must not throw.
+   * Runs `callback` at the end of this iteration, after the writes that are held now. This costs
+   * less than a task of the event loop for each request. The callback must not throw.
    */
   afterRelease(callback: () => void): void {
-    if (this.#sockets.length === 0) this.#clock.endOfTurn(callback);
+    if (this.#sockets.length === 0) this.#clock.endOfIteration(callback);
     else this.#callbacks.push(callback);
   }
 

@@ -100,7 +100,7 @@ export function openSocket(
   };
   // If the event loop was blocked, the server may have accepted the connection in the meantime.
   const timer = clock.after(timeoutMs, () =>
-    clock.endOfTurn(() => runGuarded(guardOf(socket), giveUp)),
+    clock.endOfIteration(() => runGuarded(guardOf(socket), giveUp)),
   );
 
   setUpSocket(socket, () => {

@@ -3,9 +3,9 @@ import type { Clock } from '../core/clock.ts';
 import type { AcceptPriority } from './accept-priority.ts';
 import { RoundRobin } from './round-robin.ts';
 
-// The bounds of the time for handshakes in one turn of the event loop, in milliseconds.
-const MIN_TURN_MS = 2;
-const MAX_TURN_MS = 10;
+// The bounds of the time for handshakes in one iteration of the event loop, in milliseconds.
+const MIN_BUDGET_MS = 2;
+const MAX_BUDGET_MS = 10;
 /**
  * An address may have this many unfinished handshakes. Their later messages can take 5 ms each. A
  * much smaller number would let a few stalled phones block all others behind their NAT.
@@ -24,12 +24,14 @@ interface AddressHandshakes {
 }
 
 /**
- * Spreads the beginnings of TLS handshakes over the turns of the event loop. Answering a
- * ClientHello takes about a millisecond, so hundreds in one turn would stall all other clients.
+ * Spreads the beginnings of TLS handshakes over the iterations of the event loop. Answering a
+ * ClientHello takes about a millisecond, so hundreds in one iteration would stall all other
+ * clients.
  *
- * In each turn, handshakes get as much time as all other work took since their previous turn,
+ * In each iteration, handshakes get as much time as all other work took since they last ran,
  * within bounds. Requests on a quiet gateway therefore hardly wait, and a busy gateway still admits
- * new clients. Addresses take turns, so a flood from one address delays mostly its own handshakes.
+ * new clients. Addresses are served in round-robin order, so a flood from one address delays mostly
+ * its own handshakes.
  *
  * Later messages of a handshake are not queued: Node.js reads them without JavaScript. After a
  * HelloRetryRequest they cause all the work, so the unfinished handshakes of each address are
@@ -49,7 +51,7 @@ export class HandshakeQueue {
   }
 
   /**
-   * Calls `begin` when it is the turn of `address`, which is at once if the queue is idle. The
+   * Calls `begin` when `address` is next, or immediately if the queue is idle. The
    * handshake is unfinished until {@link remove} is called.
    *
    * @param isProxy whether the address stands for many clients, so that it has no bound
@@ -113,7 +115,7 @@ export class HandshakeQueue {
     this.#priority.afterAccepts(() => {
       const now = this.#clock.monotonic();
       const otherWorkMs = now - scheduledAt;
-      this.#runUntil(now + Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, otherWorkMs)));
+      this.#runUntil(now + Math.min(MAX_BUDGET_MS, Math.max(MIN_BUDGET_MS, otherWorkMs)));
     });
   }
 

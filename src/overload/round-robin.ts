@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 
 /**
- * A queue in which addresses take turns, and so do the items of each address. A new address waits
- * for one item of each other address, however many items these have queued.
+ * A queue in which addresses are served in round-robin order, and so are the items of each address.
+ * A new address waits for one item of each other address, however many items these have queued.
  */
 export class RoundRobin<Item> {
   /** The items by address. What is next comes first, and no set is empty. */
@@ -36,7 +36,7 @@ export class RoundRobin<Item> {
   }
 
   /**
-   * Returns the item whose turn it is, and moves both the item and its address to the back. The
+   * Returns the next item, and moves both the item and its address to the back. The
    * queue must not be empty.
    */
   rotate(): { readonly address: string; readonly item: Item } {
@@ -52,7 +52,7 @@ export class RoundRobin<Item> {
     return { address, item };
   }
 
-  /** Removes and returns the item whose turn it is. The queue must not be empty. */
+  /** Removes and returns the next item. The queue must not be empty. */
   shift(): Item {
     const { address, item } = this.rotate();
     this.delete(address, item);

@@ -1,20 +1,20 @@
 /**
  * Keeps large request bodies from blocking the event loop. They are read in steps after they have
- * arrived. Reading each chunk on arrival would not be enough, because one turn of the event loop
- * can deliver megabytes from each connection.
+ * arrived. Reading each chunk on arrival would not be enough, because one iteration of the event
+ * loop can deliver megabytes from each connection.
  */
 import type { Clock } from '../core/clock.ts';
 import type { AcceptPriority } from './accept-priority.ts';
 import { RoundRobin } from './round-robin.ts';
 
 /** Time after which the queue lets the event loop continue, in milliseconds. */
-const TURN_MS = 4;
+const BUDGET_MS = 4;
 
 /**
- * Runs long computations, such as reading large request bodies, between the turns of the event
+ * Runs long computations, such as reading large request bodies, between the iterations of the event
  * loop. All computations share one budget of time, so neither their size nor their number delays
- * other requests. Client addresses take turns, and so do the computations of each address: many
- * bodies from one address delay another address no more than one body does.
+ * other requests. Client addresses are served in round-robin order, and so are the computations of
+ * each address: many bodies from one address delay another address no more than one body does.
  */
 export class StepQueue {
   readonly #clock: Clock;
@@ -28,7 +28,7 @@ export class StepQueue {
   }
 
   /**
-   * Runs a computation to its end, beginning after this turn.
+   * Runs a computation to its end, beginning after this iteration.
    *
    * @param address the client address, as `countedAddress` returns it
    * @param steps yields after a few milliseconds at most, and never throws
@@ -51,7 +51,7 @@ export class StepQueue {
 
   #run(): void {
     this.#isScheduled = false;
-    const deadline = this.#clock.monotonic() + TURN_MS;
+    const deadline = this.#clock.monotonic() + BUDGET_MS;
     while (this.#waiting.size > 0) {
       const { address, item: steps } = this.#waiting.rotate();
       if (steps.next().done) this.#waiting.delete(address, steps);

@@ -10,9 +10,9 @@
  * grow with the number of transfers. It also costs up to two thirds of the throughput. Instead,
  * only a few transfers run at a time, and each moves a large quantum before it makes room for the
  * next, as in the round robin of an operating system. The data of the others stays in the kernel or
- * at its sender. `ReadTurns` has the queue of the transfers that wait.
+ * at its sender. `ReadScheduler` has the queue of the transfers that wait.
  */
-import type { ReadTurns } from './read-turns.ts';
+import type { ReadScheduler } from './read-scheduler.ts';
 
 /** A body of up to this size is not a transfer, and never waits. */
 export const SMALL_BODY_BYTES = 65_536;
@@ -42,9 +42,9 @@ export interface TransferSource {
   stopReading(): () => void;
 }
 
-/** One direction of a body or a tunnel, which takes turns with the other transfers. */
+/** One direction of a body or a tunnel, which shares a budget with the other transfers. */
 export class Transfer {
-  readonly #turns: ReadTurns;
+  readonly #scheduler: ReadScheduler;
   readonly #address: string;
   readonly #source: TransferSource;
   #totalBytes = 0;
@@ -57,9 +57,9 @@ export class Transfer {
   #continueReading: (() => void) | undefined = undefined;
   #isOver = false;
 
-  /** @param address the counted address of the client, because addresses take turns */
-  constructor(turns: ReadTurns, address: string, source: TransferSource) {
-    this.#turns = turns;
+  /** @param address the counted address of the client, by which waiting transfers are grouped */
+  constructor(scheduler: ReadScheduler, address: string, source: TransferSource) {
+    this.#scheduler = scheduler;
     this.#address = address;
     this.#source = source;
   }
@@ -74,24 +74,24 @@ export class Transfer {
     this.#totalBytes += bytes;
     if (this.#totalBytes <= SMALL_BODY_BYTES || this.#isOver) return;
 
-    const turns = this.#turns;
-    if (this.#iteration !== turns.iteration) {
-      this.#iteration = turns.iteration;
+    const scheduler = this.#scheduler;
+    if (this.#iteration !== scheduler.iteration) {
+      this.#iteration = scheduler.iteration;
       this.#bytesInIteration = 0;
     }
     this.#bytesInIteration += bytes;
     this.#creditBytes -= bytes;
-    turns.chargeTransfer(bytes);
+    scheduler.chargeTransfer(bytes);
 
-    const hasToYield = this.#creditBytes <= 0 && turns.hasWaitingTransfers;
+    const hasToYield = this.#creditBytes <= 0 && scheduler.hasWaitingTransfers;
     const isFast = this.#bytesInIteration >= MIN_STOPPED_BYTES;
-    if (isFast && !this.isWaiting && (hasToYield || turns.isTransferBudgetUsed)) {
+    if (isFast && !this.isWaiting && (hasToYield || scheduler.isTransferBudgetUsed)) {
       this.#continueReading = this.#source.stopReading();
-      turns.queueTransfer(this.#address, this);
+      scheduler.queueTransfer(this.#address, this);
     }
   }
 
-  /** Lets the transfer continue with a new quantum. `ReadTurns` calls this method. */
+  /** Lets the transfer continue with a new quantum. `ReadScheduler` calls this method. */
   resume(): void {
     const continueReading = this.#continueReading;
     this.#continueReading = undefined;
@@ -102,7 +102,7 @@ export class Transfer {
   /** Leaves the queue and lets the source continue, because the body has ended or was aborted. */
   end(): void {
     this.#isOver = true;
-    this.#turns.removeTransfer(this.#address, this);
+    this.#scheduler.removeTransfer(this.#address, this);
     this.resume();
   }
 }

@@ -2,9 +2,10 @@
  * The step "receive body" of an exchange: the decision waits, because a limit reads the body, or
  * because a limit has `fair`, whose capacity a client must not hold while it is still sending.
  *
- * A request whose body takes longer than one turn of the event loop is first checked by the limits
- * that do not need the body, so that a denied client cannot make Sluice buffer and parse megabytes.
- * Redis and leaders are not asked for this, so allowed requests never cost a second round trip.
+ * A request whose body takes longer than one iteration of the event loop is first checked by the
+ * limits that do not need the body, so that a denied client cannot make Sluice buffer and parse
+ * megabytes. Redis and leaders are not asked for this, so allowed requests never cost a second
+ * round trip.
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../core/clock.ts';
@@ -69,13 +70,16 @@ export class AwaitedBody implements BodyReader {
   readonly #handler: AwaitedBodyHandler;
   readonly #context: AwaitedBodyContext;
   readonly #route: Route;
-  /** The address in whose turns a large body is read. */
+  /** The address under which the reading of a large body is queued. */
   readonly #address: string;
   /** Without `parsing`, the body is only received, up to {@link FAIR_BUFFER_BYTES}. */
   readonly #parsing: BodyParsing | undefined;
   /** The steps that read the fields. They exist once the body is complete. */
   #steps: Steps<void> | undefined = undefined;
-  /** The check without the body, which begins at the end of the request's first turn. */
+  /**
+   * The check without the body, which begins at the end of the iteration in which the request
+   * arrives.
+   */
   #earlyCheck: Promise<void> | undefined = undefined;
   #isAborted = false;
   /** When the client last sent a part of the body, rounded up to the next tick. */
@@ -99,11 +103,11 @@ export class AwaitedBody implements BodyReader {
 
   /** Begins to collect the body. */
   start(body: RequestBody): void {
-    // Most bodies are small and arrive in this turn. Their requests need only one check.
+    // Most bodies are small and arrive in this iteration. Their requests need only one check.
     const checkEarly = (): void => {
       if (this.#isAwaited()) this.#earlyCheck = this.#checkWithoutBody();
     };
-    this.#context.clock.endOfTurn(() => runGuarded(this.#handler, checkEarly));
+    this.#context.clock.endOfIteration(() => runGuarded(this.#handler, checkEarly));
     body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
   }
 

@@ -23,7 +23,7 @@ const NO_FIELDS: readonly string[] = [];
 
 /** What Sluice responds, whatever the protocol of the client is. */
 export type GeneratedResponse = (ProblemResponse | WithoutBody) & {
-  /** Further header fields, names and values in turn. */
+  /** Further header fields, as alternating names and values. */
   readonly fields?: readonly string[];
 };
 

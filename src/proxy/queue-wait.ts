@@ -94,7 +94,7 @@ export class QueueWait implements Waiting, BodyReader {
       memory.added(WAIT_BYTES);
       if (this.#waiter !== undefined) this.#keepReading(this.#waiter.downstream);
     };
-    clock.endOfTurn(() => {
+    clock.endOfIteration(() => {
       if (this.#waiter !== undefined) runGuarded(this.#waiter.handler, beginWait);
     });
   };

@@ -35,9 +35,9 @@ const PENDING_BYTES = 3_000;
  * Sends the complete response of a service. A bug closes the connection if the response has begun.
  * Otherwise it is thrown, so that the service can choose the status that its caller gets.
  *
- * @param fields names and values in turn, without Content-Length
+ * @param fields alternating names and values, without Content-Length
  * @param body the bytes of the body, as Latin-1 text
- * @param trailers names and values in turn, which only HTTP/2 sends
+ * @param trailers alternating names and values, which only HTTP/2 sends
  */
 export type Respond = (
   status: number,

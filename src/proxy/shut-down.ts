@@ -37,7 +37,7 @@ export async function shutDown(
   const graceMs = Math.min(MAX_GRACE_MS, timeoutMs * MAX_GRACE_SHARE);
   await poll(clock, timeoutMs, (waitedMs) => {
     // Timers run before input is read. After a stall, a connection with a request still looks idle.
-    if (waitedMs >= graceMs) clock.endOfTurn(() => closeIdle(connections));
+    if (waitedMs >= graceMs) clock.endOfIteration(() => closeIdle(connections));
     return connections.size === 0 && active.size === 0;
   });
 

@@ -1,6 +1,6 @@
 /** The virtual time of a replay. */
 import assert from 'node:assert/strict';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { VirtualClock } from '../core/virtual-clock.ts';
 
 /**
@@ -50,7 +50,7 @@ export class ReplayTime {
 
   /** Runs one timer after the other, until no request waits or the monotonic time is `until`. */
   async #runWhileWaiting(until: number): Promise<void> {
-    do await nextTurn();
+    do await nextIteration();
     while (this.#waiting > 0 && this.clock.step(until));
   }
 }

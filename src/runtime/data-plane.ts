@@ -251,7 +251,8 @@ export class DataPlane {
   }
 
   /**
-   * Finishes the requests in flight. Requests in queues are denied if their turn comes too late.
+   * Finishes the requests in flight. Requests in queues are denied if they are not admitted in
+   * time.
    * @returns whether all of them finished within `shutdownTimeout`
    */
   async drain(): Promise<boolean> {

@@ -48,7 +48,7 @@ export class Reloader {
   #last: TimedReload | undefined;
   /** Settles when all reloads that were requested so far have finished. */
   #current: Promise<unknown> = Promise.resolve();
-  /** The reload that waits for its turn, which further requests share. */
+  /** The reload that waits for earlier reloads, which further requests share. */
   #next: Promise<ReloadReport> | undefined;
   /** The watchers of the files that the configuration refers to, by path. */
   readonly #watchers = new Map<string, FileWatcher>();
@@ -72,13 +72,13 @@ export class Reloader {
   }
 
   /**
-   * Changes the running configuration without reading its source. The change waits for its turn,
-   * and is logged and counted like a reload. Never rejects.
+   * Changes the running configuration without reading its source. The change waits for earlier
+   * reloads, and is logged and counted like a reload. Never rejects.
    *
    * @param description names what has changed, for the report
    */
   amend(description: string, change: (running: Config) => Config): Promise<ReloadReport> {
-    return this.#inTurn('amendment', async () => {
+    return this.#enqueue('amendment', async () => {
       const config = change(this.#running);
       await this.#options.apply(config);
       this.#running = config;
@@ -96,14 +96,14 @@ export class Reloader {
    * All calls during a reload share one further reload, which starts afterwards. Never rejects.
    */
   reload(): Promise<ReloadReport> {
-    this.#next ??= this.#inTurn('source', () => {
+    this.#next ??= this.#enqueue('source', () => {
       this.#next = undefined;
       return this.#load();
     });
     return this.#next;
   }
 
-  #inTurn(origin: ReloadOrigin, load: () => Promise<ReloadReport>): Promise<ReloadReport> {
+  #enqueue(origin: ReloadOrigin, load: () => Promise<ReloadReport>): Promise<ReloadReport> {
     const report = this.#current.then(() => this.#report(origin, load));
     this.#current = report;
     return report;

@@ -64,7 +64,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     assert.equal(problemOf(await read('2026-01-01')).status, 404);
   });
 
-  it('writes a long list over many turns of the event loop, with each row once', async (t) => {
+  it('writes a long list over many iterations of the event loop, with each row once', async (t) => {
     const keys = Array.from({ length: 3_000 }, (_, i) => `key-${i}`);
     const daily = limit({
       name: 'daily',
@@ -75,7 +75,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       config: () => ({ limits: new Map([[daily.name, daily]]) }) as never,
       usage: { read: async () => keys.map(usageOf), completeness },
     });
-    const turns = t.mock.method(systemClock, 'endOfTurn');
+    const yields = t.mock.method(systemClock, 'endOfIteration');
     const path = '/v1/limits/daily/usage';
 
     const { usage } = (await admin.call({ path })).json() as { usage: { key: string }[] };
@@ -83,7 +83,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       usage.map(({ key }) => key),
       keys,
     );
-    assert.ok(turns.mock.callCount() >= 10);
+    assert.ok(yields.mock.callCount() >= 10);
 
     const csv = await request({ port: admin.port, path, headers: { accept: 'text/csv' } });
     const cells = csv
@@ -91,7 +91,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       .split('\r\n')
       .map((line) => line.split(',')[0]);
     assert.deepEqual(cells, ['key', ...keys.map((key) => `"${key}"`), '']);
-    assert.ok(turns.mock.callCount() >= 20);
+    assert.ok(yields.mock.callCount() >= 20);
   });
 
   it('has estimates and models in columns of their own, and no formula in the CSV', async () => {

@@ -31,8 +31,8 @@ const LONGER: SlidingWindowPolicy = {
 const BUCKET_MS = 1_715;
 
 /**
- * Requests in one turn of the event loop, a refund, or a peek at a counter, with the results of
- * `local`.
+ * Requests in one iteration of the event loop, a refund, or a peek at a counter, with the results
+ * of `local`.
  */
 type Event =
   | {

@@ -20,7 +20,7 @@ const { loadConfig } = await import('../../src/config/load-config.ts');
 
 const BY_CUSTOMER = { key: 'header:x-tenant', rate: '100/1m' };
 
-/** The limits take turns, so that each check of a limit has something to look at. */
+/** These limits are used in rotation, so that each check of a limit has something to look at. */
 const LIMITS = [
   { key: 'ip', rate: '100/1m' },
   { ...BY_CUSTOMER, plans: { pro: { rate: '900/1m', priority: 'high' } } },

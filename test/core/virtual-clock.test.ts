@@ -54,7 +54,7 @@ describe('the virtual clock', () => {
     const self: Timer = clock.after(5, () => {
       self.cancel();
       later.cancel();
-      clock.endOfTurn(() => events.push(`same ${clock.monotonic()}`));
+      clock.endOfIteration(() => events.push(`same ${clock.monotonic()}`));
       clock.after(2.5, () => events.push(`next ${clock.monotonic()}`));
     });
     const ticks = clock.every(4, () => {

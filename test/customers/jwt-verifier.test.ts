@@ -332,7 +332,7 @@ test('a client that leaves does not wait for a download, which goes on for other
   const controller = new AbortController();
   const leaving = tokens.read(`Bearer ${jwt}`, CLIENT, controller);
   const staying = isValid(jwt);
-  // Both wait for the download by now, which needs several turns of the event loop.
+  // Both wait for the download by now, which needs several iterations of the event loop.
   await new Promise(setImmediate);
   controller.abort();
 

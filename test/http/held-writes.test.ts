@@ -5,7 +5,7 @@ import { systemClock } from '../../src/core/clock.ts';
 import { HeldWrites } from '../../src/http/held-writes.ts';
 
 it('callbacks run after all held writes, in the same task of the event loop', async (t) => {
-  const tasks = t.mock.method(systemClock, 'endOfTurn');
+  const tasks = t.mock.method(systemClock, 'endOfIteration');
   const writes = new HeldWrites(systemClock);
   const sockets = [new Socket(), new Socket(), new Socket()];
   const countHeld = (): number => sockets.filter((socket) => socket.writableCorked > 0).length;

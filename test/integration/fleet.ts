@@ -53,7 +53,7 @@ const CLOCK: Clock = {
   monotonic: () => systemClock.monotonic(),
   after: (ms, fn) => systemClock.after(ms, fn),
   every: (ms, fn) => systemClock.every(ms, fn),
-  endOfTurn: (fn) => systemClock.endOfTurn(fn),
+  endOfIteration: (fn) => systemClock.endOfIteration(fn),
 };
 
 export async function startFleet(options: FleetOptions): Promise<Fleet> {

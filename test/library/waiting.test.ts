@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { createLimiter } from '../../src/library/index.ts';
 import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -23,7 +23,7 @@ async function orderOf(limiter: Limiter, calls: Record<string, CallOptions>): Pr
     call.settle();
   });
 
-  await nextTurn();
+  await nextIteration();
   first.settle();
   await Promise.all(all);
   return order;
@@ -49,13 +49,13 @@ describe('a call with wait', () => {
     assert.equal(allowed.filter(Boolean).length, 3_000);
   });
 
-  it('begins a large batch over several turns, so that it does not overload a store', async () => {
+  it('begins a large batch over several iterations, so that it does not overload a store', async () => {
     const { take } = createLimiter({ rate: '5000/1h', ...LONG });
     await take('a');
 
     const order: number[] = [];
     const calls = Array.from({ length: 1_500 }, (_, i) => take('a').then(() => order.push(i)));
-    await nextTurn();
+    await nextIteration();
     assert.ok(order.length < calls.length);
     await Promise.all(calls);
     assert.deepEqual(order, [...calls.keys()]);
@@ -116,7 +116,7 @@ describe('a call with wait', () => {
     const first = await staying.reserve('a');
     const [ended, admitted] = [closing.reserve('a', LONG), staying.reserve('a', LONG)];
 
-    await nextTurn();
+    await nextIteration();
     await closing.close();
     assert.equal((await ended).allowed, false);
 
@@ -134,7 +134,7 @@ describe('a signal', () => {
     const { signal } = controller;
     const calls = Array.from({ length: 20 }, () => reserve('a', { signal }));
 
-    await nextTurn();
+    await nextIteration();
     assert.equal(getEventListeners(signal, 'abort').length, 1);
     controller.abort('enough');
     const expected = { name: 'AbortError', code: 'ABORT_ERR', cause: 'enough' };
@@ -154,7 +154,7 @@ describe('a signal', () => {
     await assert.rejects(during, { name: 'AbortError' });
     await assert.rejects(take('a', { signal: controller.signal }), { name: 'AbortError' });
 
-    await nextTurn();
+    await nextIteration();
     assert.equal((await take('a')).remaining, 4);
   });
 });
@@ -210,7 +210,7 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
       return { limiter, permit, app, response, seen };
     }
 
-    it('reaches the handler when its turn comes', async () => {
+    it('reaches the handler when it is admitted', async () => {
       const { permit, app, response } = await startWaiting();
       await using _ = app;
 

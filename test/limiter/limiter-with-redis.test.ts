@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { LimitConfig } from '../../src/config/config.ts';
 import type { Clock } from '../../src/core/clock.ts';
 import { systemClock } from '../../src/core/clock.ts';
@@ -104,9 +104,9 @@ describe('with a real Redis', () => {
       for (let i = 0; i < 20; i++) {
         void Promise.resolve(set.decide(facts())).then((outcome) => outcomes.push(outcome));
       }
-      await nextTurn();
+      await nextIteration();
       clock.advance(TIMEOUT_MS);
-      await nextTurn();
+      await nextIteration();
       assert.equal(outcomes.length, 20);
       assert.equal(outcomes.filter((outcome) => outcome.response === undefined).length, 5);
     } finally {

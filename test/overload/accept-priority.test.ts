@@ -1,7 +1,7 @@
 /** The share of the event loop that new connections get while queued work is waiting. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { stoppedClock } from '../proxy/helpers.ts';
 
@@ -19,14 +19,14 @@ async function acceptsBetweenRuns(workMs: number, acceptMs: number): Promise<num
     process.nextTick(skip, workMs);
   }
   priority.afterAccepts(run);
-  await nextTurn();
+  await nextIteration();
 
   let accepted = 0;
   while (runs < 2) {
     priority.onAccepted();
     accepted++;
     skip(acceptMs);
-    await nextTurn();
+    await nextIteration();
   }
   // The first connection arrives before the pause begins.
   return accepted - 1;

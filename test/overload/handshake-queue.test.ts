@@ -6,7 +6,7 @@ import { createConnection } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { validityOf } from '../../src/config/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
@@ -25,11 +25,11 @@ describe('HandshakeQueue', () => {
     return new HandshakeQueue(clock, new AcceptPriority(clock));
   }
 
-  /** Returns the addresses that are served in each turn, if a handshake takes 1 ms. */
-  async function turnsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
+  /** Returns the addresses that are served in each iteration, if a handshake takes 1 ms. */
+  async function iterationsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
     const { clock, skip } = stoppedClock();
     const queue = createQueue(clock);
-    // The first handshake of a turn does not wait.
+    // The first handshake of an iteration does not wait.
     queue.add('first', () => {});
     let served = '';
     for (const address of addresses) {
@@ -39,23 +39,23 @@ describe('HandshakeQueue', () => {
       });
     }
 
-    const turns: string[] = [];
-    while (turns.join('').length < addresses.length) {
+    const iterations: string[] = [];
+    while (iterations.join('').length < addresses.length) {
       skip(otherWorkMs);
-      await nextTurn();
-      turns.push(served);
+      await nextIteration();
+      iterations.push(served);
       served = '';
     }
-    return turns;
+    return iterations;
   }
 
-  it('begins few handshakes per turn, and lets addresses take turns', async () => {
-    assert.deepEqual(await turnsOf('aaaabbc', 0), ['ab', 'ca', 'ba', 'a']);
+  it('begins few handshakes per iteration, and alternates between addresses', async () => {
+    assert.deepEqual(await iterationsOf('aaaabbc', 0), ['ab', 'ca', 'ba', 'a']);
   });
 
   it('gives handshakes as much time as other work takes, up to a limit', async () => {
     const counts = async (otherWorkMs: number): Promise<number[]> =>
-      (await turnsOf('a'.repeat(12), otherWorkMs)).map((turn) => turn.length);
+      (await iterationsOf('a'.repeat(12), otherWorkMs)).map((iteration) => iteration.length);
     assert.deepEqual(await counts(5), [5, 5, 2]);
     assert.deepEqual(await counts(100), [10, 2]);
   });
@@ -66,7 +66,7 @@ describe('HandshakeQueue', () => {
     const queue = new HandshakeQueue(clock, priority);
     queue.add('first', () => {});
     let served = '';
-    // Like Node.js, the test accepts one connection in each turn.
+    // Like Node.js, the test accepts one connection in each iteration.
     for (const address of 'aaaaaaaaab') {
       priority.onAccepted();
       queue.add(address, () => {
@@ -74,11 +74,11 @@ describe('HandshakeQueue', () => {
         process.nextTick(skip, 1);
       });
       skip(1);
-      await nextTurn();
+      await nextIteration();
     }
     assert.equal(served, '');
 
-    await nextTurn();
+    await nextIteration();
     assert.equal(served, 'abaaaaaaaa');
   });
 
@@ -89,7 +89,7 @@ describe('HandshakeQueue', () => {
     queue.add('a', () => begun.push('first'));
     queue.add('a', abandoned);
     queue.remove('a', abandoned);
-    await nextTurn();
+    await nextIteration();
     queue.add('a', () => begun.push('later'));
     assert.deepEqual(begun, ['first', 'later']);
   });
@@ -100,14 +100,14 @@ describe('HandshakeQueue', () => {
     const handshakes = Array.from({ length: MAX_UNFINISHED + 3 }, (_, i) => () => begun.push(i));
     for (const begin of [...handshakes, ...handshakes]) queue.add('a', begin);
     queue.add('b', () => begun.push(-1));
-    await nextTurn();
+    await nextIteration();
     assert.equal(begun.length, MAX_UNFINISHED + 1);
     assert.ok(begun.includes(-1));
 
     // One that leaves while it waits frees no place, and one that ends twice frees one place.
     begun.length = 0;
     for (const i of [MAX_UNFINISHED, 0, 0]) queue.remove('a', handshakes[i] ?? assert.fail());
-    await nextTurn();
+    await nextIteration();
     assert.deepEqual(begun, [MAX_UNFINISHED + 1]);
   });
 });
@@ -182,7 +182,7 @@ describe('a burst of TLS handshakes', () => {
     assert.ok(stalled.every(({ readableEnded }) => !readableEnded));
   });
 
-  it('takes turns by the network in the PROXY header', async (t) => {
+  it('queues handshakes by the network in the PROXY header', async (t) => {
     const { port, queued } = await start(t, {
       server: { proxyProtocol: true },
       trustedProxies: ['127.0.0.1/32'],
@@ -199,11 +199,11 @@ describe('a burst of TLS handshakes', () => {
     const closed: string[] = [];
     const { clock, skip } = stoppedClock();
     const { port, gateway, queued } = await start(t, {
-      clock: { ...clock, endOfTurn: () => {} },
+      clock: { ...clock, endOfIteration: () => {} },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
       server: { headersTimeoutMs: 100 },
     });
-    // The turn never ends, so all handshakes stay in the queue.
+    // The iteration never ends, so all handshakes stay in the queue.
     const first = await RawClient.open(t, port);
     first.socket.end(hello);
     await first.closed();

@@ -1,4 +1,4 @@
-/** Tests that long computations take turns, and let the event loop continue. */
+/** Tests that long computations alternate, and let the event loop continue. */
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
@@ -10,10 +10,10 @@ import { StepQueue } from '../../src/overload/step-queue.ts';
 /** A queue in which each step takes one millisecond, and adds its name to `ran`. */
 function startQueue(t: TestContext) {
   const clock = new VirtualClock();
-  const turns: (() => void)[] = [];
+  const tasks: (() => void)[] = [];
   let ran = '';
   t.mock.method(clock, 'monotonic', () => ran.length);
-  t.mock.method(clock, 'endOfTurn', (run: () => void) => void turns.push(run));
+  t.mock.method(clock, 'endOfIteration', (run: () => void) => void tasks.push(run));
 
   function* count(name: string): Steps<void> {
     for (let i = 0; i < 3; i++) {
@@ -22,38 +22,38 @@ function startQueue(t: TestContext) {
     }
   }
   const priority = new AcceptPriority(clock);
-  return { queue: new StepQueue(clock, priority), priority, turns, count, ran: () => ran };
+  return { queue: new StepQueue(clock, priority), priority, tasks, count, ran: () => ran };
 }
 
-test('computations take turns, share the time of a turn, and can be abandoned', (t) => {
-  const { queue, turns, count, ran } = startQueue(t);
+test('computations alternate, share the time of an iteration, and can be abandoned', (t) => {
+  const { queue, tasks, count, ran } = startQueue(t);
   const abandoned = count('c');
   for (const steps of [count('a'), count('b'), abandoned]) queue.add('192.0.2.1', steps);
-  turns.shift()?.();
+  tasks.shift()?.();
   assert.equal(ran(), 'abca');
 
   queue.remove('192.0.2.1', abandoned);
-  while (turns.length > 0) turns.shift()?.();
+  while (tasks.length > 0) tasks.shift()?.();
   assert.equal(ran(), 'abcabab');
 });
 
 test('an address gets every second step, however many computations another one has', (t) => {
-  const { queue, turns, count, ran } = startQueue(t);
+  const { queue, tasks, count, ran } = startQueue(t);
   for (const name of 'abc') queue.add('192.0.2.1', count(name));
   queue.add('192.0.2.2', count('X'));
 
-  while (turns.length > 0) turns.shift()?.();
+  while (tasks.length > 0) tasks.shift()?.();
   assert.equal(ran(), 'aXbXcXabcabc');
 });
 
 test('computations pause while new connections arrive', (t) => {
-  const { queue, priority, turns, count, ran } = startQueue(t);
+  const { queue, priority, tasks, count, ran } = startQueue(t);
   queue.add('192.0.2.1', count('a'));
 
   priority.onAccepted();
-  turns.shift()?.();
+  tasks.shift()?.();
   assert.equal(ran(), '');
 
-  turns.shift()?.();
+  tasks.shift()?.();
   assert.equal(ran(), 'aaa');
 });

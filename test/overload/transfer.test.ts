@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/core/clock.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
-import { ReadTurns, TRANSFER_BUDGET_BYTES } from '../../src/overload/read-turns.ts';
+import { ReadScheduler, TRANSFER_BUDGET_BYTES } from '../../src/overload/read-scheduler.ts';
 import { QUANTUM_BYTES, SMALL_BODY_BYTES, Transfer } from '../../src/overload/transfer.ts';
 
 const READ_BYTES = 65_536;
@@ -18,8 +18,13 @@ class Source {
   stops = 0;
   bytes = 0;
 
-  constructor(turns: ReadTurns, address: string, reads = MAX_READS, readBytes = READ_BYTES) {
-    this.transfer = new Transfer(turns, address, this);
+  constructor(
+    scheduler: ReadScheduler,
+    address: string,
+    reads = MAX_READS,
+    readBytes = READ_BYTES,
+  ) {
+    this.transfer = new Transfer(scheduler, address, this);
     this.#readsPerIteration = reads;
     this.#readBytes = readBytes;
   }
@@ -47,10 +52,10 @@ function createLoop() {
   const tasks: (() => void)[] = [];
   const clock = Object.create(systemClock, {
     monotonic: { value: () => 0 },
-    endOfTurn: { value: (task: () => void) => tasks.push(task) },
+    endOfIteration: { value: (task: () => void) => tasks.push(task) },
   });
   const priority = new AcceptPriority(clock);
-  const turns = new ReadTurns(priority);
+  const scheduler = new ReadScheduler(priority);
 
   /** Runs iterations of the event loop, and returns the bytes of each. */
   const run = (sources: readonly Source[], count: number, onIteration = () => {}): number[] =>
@@ -60,7 +65,7 @@ function createLoop() {
       for (const task of tasks.splice(0)) task();
       return bytes;
     });
-  return { priority, turns, run };
+  return { priority, scheduler, run };
 }
 
 function sum(numbers: readonly number[]): number {
@@ -70,8 +75,8 @@ function sum(numbers: readonly number[]): number {
 // With TLS, a socket is read only once in each iteration, because its writes complete later.
 for (const reads of [1, MAX_READS]) {
   test(`900 transfers with ${reads} reads per iteration share one budget equally`, () => {
-    const { turns, run } = createLoop();
-    const sources = Array.from({ length: 900 }, (_, i) => new Source(turns, `a${i}`, reads));
+    const { scheduler, run } = createLoop();
+    const sources = Array.from({ length: 900 }, (_, i) => new Source(scheduler, `a${i}`, reads));
 
     // A transfer has to be read before it can be stopped, so the start exceeds the budget.
     run(sources, 2);
@@ -86,9 +91,9 @@ for (const reads of [1, MAX_READS]) {
 }
 
 test('an address with 100 transfers gets no more than an address with one', () => {
-  const { turns, run } = createLoop();
-  const many = Array.from({ length: 100 }, () => new Source(turns, 'many'));
-  const one = new Source(turns, 'one');
+  const { scheduler, run } = createLoop();
+  const many = Array.from({ length: 100 }, () => new Source(scheduler, 'many'));
+  const one = new Source(scheduler, 'one');
 
   run([...many, one], 1_000);
 
@@ -97,8 +102,8 @@ test('an address with 100 transfers gets no more than an address with one', () =
 });
 
 test('a lone transfer is never stopped', () => {
-  const { turns, run } = createLoop();
-  const source = new Source(turns, 'a');
+  const { scheduler, run } = createLoop();
+  const source = new Source(scheduler, 'a');
 
   run([source], 10);
 
@@ -106,10 +111,10 @@ test('a lone transfer is never stopped', () => {
 });
 
 test('small bodies and slow streams never wait', () => {
-  const { turns, run } = createLoop();
-  const fast = Array.from({ length: 100 }, () => new Source(turns, 'a'));
-  const events = new Source(turns, 'a', 1, 2_000);
-  const small = new Source(turns, 'a', 1, SMALL_BODY_BYTES);
+  const { scheduler, run } = createLoop();
+  const fast = Array.from({ length: 100 }, () => new Source(scheduler, 'a'));
+  const events = new Source(scheduler, 'a', 1, 2_000);
+  const small = new Source(scheduler, 'a', 1, SMALL_BODY_BYTES);
 
   run([...fast, small], 1);
   run([...fast, events], 1_000);
@@ -119,8 +124,8 @@ test('small bodies and slow streams never wait', () => {
 });
 
 test('transfers go on during a flood of new connections', () => {
-  const { priority, turns, run } = createLoop();
-  const sources = Array.from({ length: 10 }, () => new Source(turns, 'a'));
+  const { priority, scheduler, run } = createLoop();
+  const sources = Array.from({ length: 10 }, () => new Source(scheduler, 'a'));
   run(sources, 2);
 
   const iterations = run(sources, 200, () => priority.onAccepted());
@@ -129,13 +134,13 @@ test('transfers go on during a flood of new connections', () => {
 });
 
 test('a transfer that ends leaves the queue, and its socket is read again', () => {
-  const { turns } = createLoop();
-  const source = new Source(turns, 'a');
+  const { scheduler } = createLoop();
+  const source = new Source(scheduler, 'a');
   while (!source.isStopped) source.poll();
   assert.equal(source.transfer.isWaiting, true);
 
   source.transfer.end();
 
   assert.equal(source.isStopped, false);
-  assert.equal(turns.hasWaitingTransfers, false);
+  assert.equal(scheduler.hasWaitingTransfers, false);
 });

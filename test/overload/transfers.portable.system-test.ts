@@ -1,4 +1,4 @@
-/** Real transfers through a gateway take turns, whatever their protocol and direction. */
+/** Real transfers through a gateway share a budget, whatever their protocol and direction. */
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
@@ -11,7 +11,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { ReadTurns, TRANSFER_BUDGET_BYTES } from '../../src/overload/read-turns.ts';
+import { ReadScheduler, TRANSFER_BUDGET_BYTES } from '../../src/overload/read-scheduler.ts';
 import { PARTIAL_HEADER_BYTES, QUANTUM_BYTES } from '../../src/overload/transfer.ts';
 import { FRAMES, frame, GET, headers, PREFACE } from '../http/http2/raw-client.ts';
 import type { GatewayOptions } from '../proxy/helpers.ts';
@@ -157,8 +157,8 @@ function stallingClock() {
 
 /** Stands in for other transfers, which use the whole budget and keep the queue from advancing. */
 function occupyBudget(t: TestContext) {
-  const isUsed = t.mock.getter(ReadTurns.prototype, 'isTransferBudgetUsed', () => true);
-  const queue = t.mock.method(ReadTurns.prototype, 'queueTransfer', () => {});
+  const isUsed = t.mock.getter(ReadScheduler.prototype, 'isTransferBudgetUsed', () => true);
+  const queue = t.mock.method(ReadScheduler.prototype, 'queueTransfer', () => {});
   return {
     isKeepingOneWaiting: (): boolean => queue.mock.callCount() === 1,
     leave(): void {
@@ -227,7 +227,7 @@ describe('no timeout ends', () => {
   }
 });
 
-describe('headers that arrive byte by byte take turns, and are served', () => {
+describe('headers that arrive byte by byte are queued like transfers, and are served', () => {
   const COUNT = 300;
   const padding = 'x'.repeat(200);
   const protocols = {

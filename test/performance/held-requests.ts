@@ -13,7 +13,7 @@ import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
 
 export type Version = 'HTTP/1.1' | 'HTTP/2';
 
-/** Describes a request. Lists of fields have names and values in turn. */
+/** Describes a request. Lists of fields have alternating names and values. */
 export interface Shape {
   readonly name: string;
   readonly method?: string;

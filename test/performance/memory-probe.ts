@@ -69,7 +69,7 @@ function writeReading(): void {
 
 process.on('SIGWINCH', writeReading);
 process.on('SIGALRM', () => {
-  // The callbacks at the end of this turn may still refer to requests.
+  // The callbacks at the end of this iteration may still refer to requests.
   setImmediate(() => {
     collectGarbage();
     writeReading();

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -198,11 +198,11 @@ test('messages to a peer that does not read occupy little memory', async (t) => 
   for (let i = 0; i < 2_000; i++) {
     // The queue does not copy messages, so each needs its own buffer to occupy memory.
     transport.send(address, Buffer.alloc(60_000));
-    // This flushes the messages of the turn.
+    // This flushes the messages of the iteration.
     clock.advance(0);
     if (i % 100 !== 0) continue;
     most = Math.max(most, usedMemory().arrayBuffers - before);
-    await turn();
+    await nextIteration();
   }
   assert.equal(peer.sockets.size, 1);
   assert.ok(most < 4 << 20, `${most} bytes held of 120 MB sent`);

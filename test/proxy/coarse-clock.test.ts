@@ -17,7 +17,7 @@ const TIMEOUT_MS = 4_000;
 /** Starts a gateway that begins to listen a minute after it was created, and connects to it. */
 async function startSlowly(t: TestContext) {
   const clock = new VirtualClock();
-  clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+  clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
   const responses: ServerResponse[] = [];
   const { origin } = await startUpstream(t, (request, response) => {
     request.resume().on('end', () => responses.push(response));

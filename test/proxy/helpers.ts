@@ -411,7 +411,7 @@ export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
     monotonic: () => now,
     after: (ms, fn) => systemClock.after(ms, fn),
     every: (ms, fn) => systemClock.every(ms, fn),
-    endOfTurn: (fn) => systemClock.endOfTurn(fn),
+    endOfIteration: (fn) => systemClock.endOfIteration(fn),
   };
   const skip = (ms: number): void => {
     now += ms;

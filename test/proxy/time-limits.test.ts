@@ -32,7 +32,7 @@ async function start(
   options: GatewayOptions = {},
 ): Promise<RunningGateway & { pass(ms: number): void }> {
   const clock = new VirtualClock();
-  clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+  clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
   const server = { ...defaultsOf(serverSettings.settings), maxConnectionsPerClient: 100 };
   const upstream = { ...defaultsOf(upstreamSettings.settings), servers };
   const gateway = await startGateway(t, { server, upstream, clock, ...options });

@@ -12,7 +12,9 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 const script = loadScript('permissions');
 const keys = redisKeys('team');
 
-/** Simulates nodes, to which the slots are assigned in turn, with the given responses. */
+/**
+ * Simulates nodes, to which the slots are assigned in round-robin order, with the given responses.
+ */
 function runnerOf(responses: Readonly<Record<string, () => unknown>>): ScriptRunner {
   const servers = Object.keys(responses);
   const slotOf = (key: string): number => Number(/\d+/.exec(key));

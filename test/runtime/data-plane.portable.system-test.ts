@@ -24,9 +24,9 @@ test('a reload compiles at most 500 limits in one step', async () => {
     now: () => systemClock.now(),
     monotonic: () => systemClock.monotonic(),
     every: (ms, fn) => systemClock.every(ms, fn),
-    endOfTurn: (fn) => systemClock.endOfTurn(fn),
+    endOfIteration: (fn) => systemClock.endOfIteration(fn),
     after: (_, fn) => {
-      systemClock.endOfTurn(() => {
+      systemClock.endOfIteration(() => {
         steps.push(new Set());
         fn();
       });

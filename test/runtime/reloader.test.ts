@@ -28,7 +28,7 @@ test('reloads run one at a time, and the last one reads the latest file', async 
     const apply = async ({ routes }: Config): Promise<void> => {
       assert.equal(++running, 1);
       applied.push(routes[0]?.match.path);
-      await new Promise<void>((resolve) => systemClock.endOfTurn(resolve));
+      await new Promise<void>((resolve) => systemClock.endOfIteration(resolve));
       running--;
     };
     const reloader = new Reloader({

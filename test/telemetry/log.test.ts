@@ -123,10 +123,10 @@ describe('the logger', () => {
     const child = script(
       `
       for (let i = 0; i < 500; i++) sink.writeAccess(i + '\\n');
-      let turns = 0;
+      let iterations = 0;
       const more = () => {
-        sink.writeAccess(turns + '\\n');
-        if (++turns < 100) setTimeout(more, 1);
+        sink.writeAccess(iterations + '\\n');
+        if (++iterations < 100) setTimeout(more, 1);
         else process.exit(0);
       };
       more();

@@ -36,7 +36,7 @@ export class Fleet implements AsyncDisposable {
   readonly #resources = new AsyncDisposableStack();
   /** The instances to which the load balancer sends requests, with their requests in progress. */
   readonly #inRotation = new Map<Gateway, Set<Promise<unknown>>>();
-  #turn = 0;
+  #position = 0;
 
   constructor(sharing: Sharing) {
     this.sharing = sharing;
@@ -71,7 +71,10 @@ export class Fleet implements AsyncDisposable {
     await this.#waitUntilFormed();
   }
 
-  /** Sends a request to `instance`, or else to the next one in turn. Returns the status. */
+  /**
+   * Sends a request to `instance`, or else to the next one in round-robin order. Returns the
+   * status.
+   */
   async send(apiKey: string, instance = this.#next()): Promise<number> {
     const response = request({ port: instance.port, headers: { 'x-api-key': apiKey } });
     const inProgress = this.#inRotation.get(instance);
@@ -92,7 +95,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   #next(): Gateway {
-    const instance = [...this.#inRotation.keys()][this.#turn++ % this.#inRotation.size];
+    const instance = [...this.#inRotation.keys()][this.#position++ % this.#inRotation.size];
     assert.ok(instance);
     return instance;
   }

@@ -220,9 +220,9 @@ interface Client {
 }
 
 /**
- * Starts new clients of each strategy until `signal` aborts. A third uses all instances in turn, a
- * third only one, like clients that keep a connection, and a third changes to another instance
- * after as many requests as the limit allows.
+ * Starts new clients of each strategy until `signal` aborts. A third uses all instances in
+ * rotation, a third only one, like clients that keep a connection, and a third changes to another
+ * instance after as many requests as the limit allows.
  */
 async function sendRequests(
   sharings: readonly Sharing[],

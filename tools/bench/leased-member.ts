@@ -66,8 +66,8 @@ export interface Pressed {
 }
 
 /**
- * Sends checks for one key to all members in turn, evenly, `perSecond` per second in total, for
- * `ms`.
+ * Sends checks for one key to all members in round-robin order, evenly, `perSecond` per second in
+ * total, for `ms`.
  */
 export async function pressure(
   members: readonly Member[],

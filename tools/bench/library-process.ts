@@ -18,7 +18,7 @@ export interface LibrarySetting {
   readonly redisUrl: string;
 }
 
-/** Parallel checks: for a thousand users in turn until `ms` have passed, or once for `key`. */
+/** Parallel checks: for a thousand users in rotation until `ms` have passed, or once for `key`. */
 export interface Load {
   readonly atOnce: number;
   readonly ms?: number;

@@ -127,7 +127,7 @@ function print(head: readonly string[], rows: readonly (readonly string[])[]): v
   process.stdout.write(`${lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}\n\n`);
 }
 
-/** The libraries are measured in turn, and ratios calculated within a round. */
+/** The libraries are measured one after another, and ratios calculated within a round. */
 async function compareCosts(): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const libraries: Library[] = [];

@@ -1,8 +1,9 @@
--- The load of wrk. Arguments: a file of URLs that are requested in turn, with the API key after the
--- question mark; the mean delay before a request in milliseconds, or 0: many connections with
--- delays result in an even load; the number of connections; a file with the text of a request, in
--- whose header {path} and {client} are replaced. With a delay, all connections are open before the
--- first request. Prints one line at the end: BENCH and the results, with latencies in microseconds.
+-- The load of wrk. Arguments: a file of URLs that are requested in round-robin order, with the API
+-- key after the question mark; the mean delay before a request in milliseconds, or 0: many
+-- connections with delays result in an even load; the number of connections; a file with the text
+-- of a request, in whose header {path} and {client} are replaced. With a delay, all connections are
+-- open before the first request. Prints one line at the end: BENCH and the results, with latencies
+-- in microseconds.
 local requests, at = {}, 0
 -- The time to open one connection. A longer wait would add idle time to the measurement.
 local CONNECT_MS = 1

@@ -50,7 +50,9 @@ const THROTTLING = {
   all: { limit: 10, deniedShare: 1 },
 };
 
-/** Returns the paths that are requested in turn. The query of each names its client. */
+/**
+ * Returns the paths that are requested in round-robin order. The query of each names its client.
+ */
 function paths({ large, throttled }: Scenario): string[] {
   const path = large === true ? '/64k' : '/';
   if (throttled === 'all') return [`${path}?busy`];

@@ -26,7 +26,7 @@ const POLICIES: readonly (readonly [name: string, policy: Policy])[] = [
 const KEYS = 20_000;
 const CHECKS = 60_000;
 const IN_FLIGHT = 50;
-/** The number of checks that a busy instance collects in one turn of its event loop. */
+/** The number of checks that a busy instance collects in one iteration of its event loop. */
 const BATCH = 20;
 
 const scripts = { check: loadScript('check'), checkSliding: loadScript('check_sliding') };
@@ -58,8 +58,8 @@ const cpuSeconds = (redis: Redis): Promise<number> =>
   info(redis, 'cpu', 'used_cpu_user', 'used_cpu_sys');
 
 /**
- * Sends `count` checks, `size` per call, with keys in turn. Returns CPU microseconds of Redis per
- * check.
+ * Sends `count` checks, `size` per call, with keys in rotation. Returns CPU microseconds of Redis
+ * per check.
  */
 async function cost(
   redis: Redis,

@@ -25,8 +25,8 @@ export interface Load {
   /** An empty folder for temporary files. */
   readonly dir: string;
   /**
-   * Requested in turn. Over HTTP/1.1, the query is also the header x-api-key; over HTTP/2, all have
-   * the same one.
+   * Requested in round-robin order. Over HTTP/1.1, the query is also the header x-api-key; over
+   * HTTP/2, all have the same one.
    */
   readonly urls: readonly string[];
   readonly http2: boolean;

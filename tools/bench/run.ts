@@ -91,8 +91,9 @@ function say(line: string): void {
 }
 
 /**
- * Measures the proxies of a scenario in turn, so that a change of the machine's load affects them
- * alike. Each round starts with the next proxy, because the position in a round affects a result.
+ * Measures the proxies of a scenario one after another, so that a change of the machine's load
+ * affects them alike. Each round starts with the next proxy, because the position in a round
+ * affects a result.
  */
 async function runScenario(
   bench: Bench,

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 export interface Traffic {
   readonly url: string;
-  /** The values of `x-api-key`, which requests use in turn. */
+  /** The values of `x-api-key`, which requests use in rotation. */
   readonly keys: readonly string[];
   /** The rate of requests until the standard input closes. */
   readonly perSecond: number;

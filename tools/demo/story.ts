@@ -37,7 +37,7 @@ export class Story {
     const { redis } = this.#stack;
     if (redis.kind === 'cluster') await this.#crashOfShard(redis.cluster);
 
-    return this.#yourTurn();
+    return this.#handOverToUser();
   }
 
   async #normalDay(): Promise<void> {
@@ -120,10 +120,10 @@ export class Story {
     await eventually(condition, check, { every: POLL_EVERY_MS, signal: this.#stop });
   }
 
-  async #yourTurn(): Promise<never> {
+  async #handOverToUser(): Promise<never> {
     const [first] = this.#stack.instances;
     this.#screen.printChapter(
-      'Your turn',
+      'Try it yourself',
       `${GREEDY_CLIENT} now attacks only search, without a pause. Shoppers browse elsewhere.`,
       `Open ${first?.adminUrl}, click ${GREEDY_CLIENT} and block it,`,
       `or try: curl -i ${first?.url}/search`,

@@ -1,8 +1,8 @@
 /**
- * Sends the requests of the shop's clients in rounds, to each instance in turn, and counts the
- * responses. Shoppers browse all the time. In an attack, the greedy client sends one wave per round
- * against each limit, a second client sends one against the limit in Redis, and another bot guesses
- * passwords.
+ * Sends the requests of the shop's clients in rounds, rotating through the instances, and
+ * counts the responses. Shoppers browse all the time. In an attack, the greedy client sends one
+ * wave per round against each limit, a second client sends one against the limit in Redis, and
+ * another bot guesses passwords.
  *
  * A wave starts with an unused quota and lasts for one window. Its allowed requests therefore add
  * up to the limit, if the instances share their counts correctly. The steady attack has no waves,

@@ -6,7 +6,7 @@
 import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
-import { pagesInTurns } from '../../core/pages.ts';
+import { yieldingPages } from '../../core/pages.ts';
 import type { AdminScope } from '../../core/vocabulary/admin-scopes.ts';
 import { blockId, clientId, networksAround, shownId } from '../../customers/client-id.ts';
 import type {
@@ -67,8 +67,8 @@ const BlockQuery = Type.Object({
 const PAGE_SIZE = 1_000;
 const IMPORT_SIZE = 5_000;
 const IMPORT_BYTES = 2 * 1024 * 1024;
-/** Records of an import that are checked or logged in one turn of the event loop. */
-const RECORDS_PER_TURN = 100;
+/** Records of an import that are checked or logged in one iteration of the event loop. */
+const RECORDS_PER_ITERATION = 100;
 
 /** The parameters in the path of a record: a limit and a key, or a client. */
 type Params = Readonly<Partial<Record<'limit' | 'key' | 'client', string>>>;
@@ -329,7 +329,7 @@ function addImport(app: AdminApp, deps: AdminDeps): void {
   app.put('/v1/customers', options, async ({ body, by }) => {
     const entries = Object.entries(body.customers);
     const changes: RecordChange[] = [];
-    for await (const page of pagesInTurns(deps.clock, entries, RECORDS_PER_TURN)) {
+    for await (const page of yieldingPages(deps.clock, entries, RECORDS_PER_ITERATION)) {
       for (const [client, value] of page) {
         changes.push({ ...idOfClient('customer', client, value, deps), value });
       }
@@ -380,7 +380,7 @@ async function write(
   changes: readonly RecordChange[],
 ): Promise<Static<typeof Outcome>> {
   await orUnavailable(records.put(changes));
-  for await (const page of pagesInTurns(clock, changes, RECORDS_PER_TURN)) {
+  for await (const page of yieldingPages(clock, changes, RECORDS_PER_ITERATION)) {
     for (const change of page) {
       logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
     }

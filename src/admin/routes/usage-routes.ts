@@ -11,7 +11,7 @@ import { countsMoney, customersOf } from '../../config/config.ts';
 import type { CalendarUnit, Period } from '../../core/calendar.ts';
 import { periodAt, startOfDate } from '../../core/calendar.ts';
 import { decimalDollars } from '../../core/money.ts';
-import { pagesInTurns } from '../../core/pages.ts';
+import { yieldingPages } from '../../core/pages.ts';
 import { ownerLookup } from '../../customers/key-owners.ts';
 import { USAGE_LIFETIME_MS } from '../../customers/usage/redis-usage.ts';
 import type { KeyUsage } from '../../customers/usage/usage-counts.ts';
@@ -96,8 +96,8 @@ const CSV_COLUMNS = [
   'estimatedRequests',
 ] as const;
 
-/** Rows that are written in one turn of the event loop, which takes a few milliseconds. */
-const ROWS_PER_TURN = 250;
+/** Rows that are written in one iteration of the event loop, which takes a few milliseconds. */
+const ROWS_PER_ITERATION = 250;
 const LONGEST_MONTH_DAYS = 31;
 
 /** Adds `GET /v1/limits/:limit/usage`. */
@@ -157,7 +157,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       const { totals, countedSince } = await orUnavailable(readTotals(usage, listing, periods));
       if (countedSince !== undefined) reply.header('Sluice-Counted-Since', inUtc(countedSince));
 
-      const pages = pagesInTurns(clock, rowsOf(totals, listing, deps), ROWS_PER_TURN);
+      const pages = yieldingPages(clock, rowsOf(totals, listing, deps), ROWS_PER_ITERATION);
       if (headers.accept?.includes('text/csv')) {
         return reply.type('text/csv').send(Readable.from(asCsv(pages, totals, listing)));
       }

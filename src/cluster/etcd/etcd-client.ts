@@ -155,7 +155,10 @@ export class EtcdClient {
     this.#session = undefined;
   }
 
-  /** Calls a method of etcd. After errors of the connection, it tries each endpoint in turn. */
+  /**
+   * Calls a method of etcd. After errors of the connection, it tries the endpoints one after
+   * another.
+   */
   async #call(method: string, body: object): Promise<Reply> {
     for (let attempts = 1; ; attempts++) {
       const session = this.#connect();

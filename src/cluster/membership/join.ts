@@ -68,7 +68,7 @@ export interface JoinOptions {
 export class Join {
   readonly #options: JoinOptions;
   readonly #seeds = new Map<string, Seed>();
-  readonly #turns: RoundRobin<Seed>;
+  readonly #rotation: RoundRobin<Seed>;
   /** Number of seeds that lead to each peer. */
   readonly #discovered = new Map<string, number>();
   /** Seeds that led back to this instance, even if they are not listed now. */
@@ -83,7 +83,7 @@ export class Join {
 
   constructor(options: JoinOptions) {
     this.#options = options;
-    this.#turns = new RoundRobin(options.random);
+    this.#rotation = new RoundRobin(options.random);
   }
 
   /** Whether another process has responded with the address of this instance. */
@@ -136,11 +136,11 @@ export class Join {
   /** Sends a request to the next seed that is due. */
   tick(): void {
     for (
-      let looks = Math.min(LOOKS, this.#turns.size);
+      let looks = Math.min(LOOKS, this.#rotation.size);
       looks > 0 && this.#requests < MAX_REQUESTS;
       looks--
     ) {
-      const seed = this.#turns.next();
+      const seed = this.#rotation.next();
       if (seed === undefined || !this.#isDue(seed)) continue;
       void this.#request(seed);
       return;
@@ -247,7 +247,7 @@ export class Join {
       isCounted: false,
     };
     this.#seeds.set(address, seed);
-    this.#turns.add(seed);
+    this.#rotation.add(seed);
     this.#undecided.add(seed);
     this.#untried++;
     if (this.#selfSeeds.has(address)) this.#linkToSelf(seed);
@@ -257,7 +257,7 @@ export class Join {
   #remove(seed: Seed): void {
     this.#seeds.delete(seed.address);
     this.#options.isolation.forget(seed.address);
-    this.#turns.remove(seed);
+    this.#rotation.remove(seed);
     this.#undecided.delete(seed);
     this.#tried(seed);
     this.#unlink(seed);

@@ -276,10 +276,10 @@ export class MemberRecord {
  */
 export class RoundRobin<T> {
   readonly #random: Random;
-  /** Those before `#turn` have been selected in this round. */
+  /** The items before `#position` have been selected in this round. */
   readonly #items: T[] = [];
   readonly #places = new Map<T, number>();
-  #turn = 0;
+  #position = 0;
 
   constructor(random: Random) {
     this.#random = random;
@@ -300,11 +300,11 @@ export class RoundRobin<T> {
     let hole = this.#places.get(item);
     if (hole === undefined) return;
     this.#places.delete(item);
-    if (hole < this.#turn) {
+    if (hole < this.#position) {
       // The last selected item fills the hole, so that no item is skipped or selected twice.
-      this.#turn--;
-      this.#put(hole, this.#items[this.#turn]);
-      hole = this.#turn;
+      this.#position--;
+      this.#put(hole, this.#items[this.#position]);
+      hole = this.#position;
     }
     const last = this.#items.pop();
     if (hole < this.#items.length) this.#put(hole, last);
@@ -312,8 +312,8 @@ export class RoundRobin<T> {
 
   next(): T | undefined {
     if (this.#items.length === 0) return undefined;
-    if (this.#turn >= this.#items.length) this.#turn = 0;
-    const at = this.#turn++;
+    if (this.#position >= this.#items.length) this.#position = 0;
+    const at = this.#position++;
     const chosen = at + this.#random.below(this.#items.length - at);
     const item = this.#items[chosen];
     const other = this.#items[at];

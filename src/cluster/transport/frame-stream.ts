@@ -82,7 +82,7 @@ export class FrameStream {
     return this.#reader.push(chunk) ?? this.#partRejection;
   }
 
-  /** Sends a request or response. A large one is dropped if it times out before its turn. */
+  /** Sends a request or response. A large one is dropped if it times out while it is queued. */
   write(bytes: Buffer): void {
     if (bytes.length <= PART_BYTES) {
       this.#socket.write(bytes);

@@ -128,7 +128,7 @@ export class TcpConnection {
    */
   async request(bytes: Uint8Array): Promise<Uint8Array> {
     this.#usedAt = this.#options.clock.monotonic();
-    // The request should not overtake the messages of this turn.
+    // The request should not overtake the messages of this iteration.
     if (this.#state === 'open') this.#flush();
     const response = this.#requests.add(bytes, this.#stream);
 
@@ -291,11 +291,11 @@ export class TcpConnection {
     this.#broke('the peer is silent');
   }
 
-  /** Everything that is sent in one turn of the event loop goes out in one write. */
+  /** Everything that is sent in one iteration of the event loop goes out in one write. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    this.#options.clock.endOfTurn(() => {
+    this.#options.clock.endOfIteration(() => {
       this.#isFlushScheduled = false;
       if (this.#state === 'open') this.#flush();
     });

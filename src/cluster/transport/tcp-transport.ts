@@ -131,7 +131,9 @@ export class TcpEndpoint {
         this.#timers = [
           clock.every(ACK_INTERVAL_MS, () => this.#tickAccepted()),
           // After a pause of this process, acknowledgments may have arrived that are not read yet.
-          clock.every(CONNECTION_TICK_MS, () => clock.endOfTurn(() => this.#tickConnections())),
+          clock.every(CONNECTION_TICK_MS, () =>
+            clock.endOfIteration(() => this.#tickConnections()),
+          ),
         ];
         resolve((server.address() as AddressInfo).port);
       });

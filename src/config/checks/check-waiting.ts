@@ -1,7 +1,7 @@
 /**
  * Part of the validation of a configuration: reports the settings for queues where they have no
  * effect. With `wait`, a request over its limit waits in a queue instead of being denied. `fair`
- * says who takes turns in that queue, and `priority` who goes first. With `follow`, a 429 of the
+ * says which clients share that queue, and `priority` who goes first. With `follow`, a 429 of the
  * upstream pauses the key.
  */
 

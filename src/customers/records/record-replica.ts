@@ -1,6 +1,6 @@
 /** The copy of all records that each process has in memory, in the form that stores exchange. */
 import type { Clock } from '../../core/clock.ts';
-import { pagesInTurns } from '../../core/pages.ts';
+import { yieldingPages } from '../../core/pages.ts';
 import type { RecordValue } from './record.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { addToDigest, fingerprintOf, winsOver } from './record-order.ts';
@@ -10,8 +10,8 @@ import { addToDigest, fingerprintOf, winsOver } from './record-order.ts';
  * instance could have an older version that does not expire.
  */
 const KEEP_MS = 30 * 86_400_000;
-/** The number of records that a search examines in one turn of the event loop. */
-export const RECORDS_PER_TURN = 5_000;
+/** The number of records that a search examines in one iteration of the event loop. */
+export const RECORDS_PER_ITERATION = 5_000;
 
 /**
  * Keeps the winning version of each record, so replicas agree in whatever order they receive
@@ -113,7 +113,11 @@ export class RecordReplica {
 
   /** Removes all obsolete records. Requests are served in between. */
   async removeObsolete(): Promise<void> {
-    for await (const page of pagesInTurns(this.#clock, this.#versions.keys(), RECORDS_PER_TURN)) {
+    for await (const page of yieldingPages(
+      this.#clock,
+      this.#versions.keys(),
+      RECORDS_PER_ITERATION,
+    )) {
       for (const storedId of page) {
         const record = this.#versions.get(storedId);
         if (record !== undefined && this.#isObsolete(record)) this.#remove(record);

@@ -4,7 +4,7 @@ import { withDeadline } from '../../core/clock.ts';
 import { reasonOf } from '../../core/errors.ts';
 import type { Logger } from '../../core/logger.ts';
 import { ErrorLog } from '../../core/logger.ts';
-import { pagesInTurns } from '../../core/pages.ts';
+import { yieldingPages } from '../../core/pages.ts';
 import type {
   ClientRecordId,
   ClientRecordKind,
@@ -17,7 +17,7 @@ import type {
 } from './record.ts';
 import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
-import { hasExpired, RECORDS_PER_TURN } from './record-replica.ts';
+import { hasExpired, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore } from './record-store.ts';
 import { TeamIndex } from './team-index.ts';
@@ -224,7 +224,7 @@ export class Records {
    */
   async list(kind: ClientRecordKind, after: string, count: number): Promise<ClientRecord[]> {
     const cursor = after === '' ? '' : formatRecordId({ kind, client: after });
-    const pages = pagesInTurns(this.#clock, this.replica.versions(cursor), RECORDS_PER_TURN);
+    const pages = yieldingPages(this.#clock, this.replica.versions(cursor), RECORDS_PER_ITERATION);
 
     const listed: ClientRecord[] = [];
     for await (const page of pages) {

@@ -32,7 +32,9 @@ interface PeriodUsage {
   unconfirmed: Batch[];
   /** The number of the last batch that Redis had in its latest reply. */
   stored: number;
-  /** While a large fleet repeats lost batches: the monotonic time of this process's next turn. */
+  /**
+   * While a large fleet repeats lost batches: the monotonic time at which this process continues.
+   */
   repeatAt: number | undefined;
 }
 
@@ -245,7 +247,7 @@ export class RedisUsage {
       }
       usage.stored = stored;
       usage.unconfirmed = usage.unconfirmed.filter(({ number }) => number > stored);
-      if (isLoss || usage.repeatAt !== undefined) usage.repeatAt = this.#nextTurn(usage);
+      if (isLoss || usage.repeatAt !== undefined) usage.repeatAt = this.#nextRepeatAt(usage);
     } while (usage.unconfirmed.length > 0 || needsBatch());
   }
 
@@ -255,7 +257,7 @@ export class RedisUsage {
   }
 
   /** Returns when to repeat further lost batches, or undefined if no pause is needed. */
-  #nextTurn({ unconfirmed }: PeriodUsage): number | undefined {
+  #nextRepeatAt({ unconfirmed }: PeriodUsage): number | undefined {
     const { clock, fleet } = this.#options;
     if (fleet === undefined || unconfirmed.length === 0) return undefined;
 

@@ -19,7 +19,7 @@ export type UsageOptions = Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 
   readonly marks: Pick<Marks, 'fleetCall' | 'onFleetEvidence'>;
   /** While heartbeats look for losses, a process without new units makes no calls. */
   readonly heartbeat?: QuestionCarrier;
-  /** Lets the processes of a large fleet take turns in repeating lost batches. */
+  /** Staggers the times at which the processes of a large fleet repeat lost batches. */
   readonly fleet?: FleetSpread;
 };
 

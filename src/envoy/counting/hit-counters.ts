@@ -107,7 +107,7 @@ export class HitCounters {
   readonly #counters: CounterMap<Counter>;
   readonly #unsent = new Set<Counter>();
   readonly #sweeper: { cancel(): void };
-  /** The calls that are sent at the end of this turn of the event loop, by slot. */
+  /** The calls that are sent at the end of this iteration of the event loop, by slot. */
   #calls = new Map<number, Call>();
   /** How long the most recent client waits, if it has said so. */
   #timeoutMs: number | undefined;
@@ -237,7 +237,7 @@ export class HitCounters {
     if (known !== undefined && known.keys.length < MAX_KEYS_PER_CALL) return known;
 
     if (known !== undefined) this.#send(known);
-    else if (this.#calls.size === 0) clock.endOfTurn(this.#flush);
+    else if (this.#calls.size === 0) clock.endOfIteration(this.#flush);
     const call = { slot, keys: [], args: [], ...Promise.withResolvers<Reply>() };
     this.#calls.set(slot, call);
     return call;

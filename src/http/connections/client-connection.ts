@@ -11,7 +11,7 @@ import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { OpenConnection } from '../../overload/connection-limits.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 import type { HandshakeQueue } from '../../overload/handshake-queue.ts';
-import type { ReadTurns } from '../../overload/read-turns.ts';
+import type { ReadScheduler } from '../../overload/read-scheduler.ts';
 import type { Guard } from '../guard.ts';
 import { guardSocket, runGuarded } from '../guard.ts';
 import type { ClientRequest, ClientResponse, ResponseContext } from '../http-message.ts';
@@ -44,8 +44,8 @@ export class ClientConnection implements Guard {
   isRedirected = false;
   /** From this time on, the client is asked to open a new connection. In monotonic milliseconds. */
   readonly expiresAt: number;
-  /** Input waits unread, because the address has caused enough work for this turn. */
-  awaitsTurn = false;
+  /** Input waits unread, because the address has used up its work budget. */
+  awaitsBudget = false;
   /** The TCP or Unix socket, which is the same as `socket` unless the connection uses TLS. */
   readonly #transport: Socket;
   /** Whether Sluice has closed the connection because of a bug, so the client is not to blame. */
@@ -83,7 +83,7 @@ export class ClientConnection implements Guard {
 
   /** No request is being served, and none waits unread. */
   get idle(): boolean {
-    return !this.awaitsTurn && (this.protocol?.idle ?? true);
+    return !this.awaitsBudget && (this.protocol?.idle ?? true);
   }
 
   /**
@@ -108,12 +108,12 @@ export class ClientConnection implements Guard {
    * Calls `resume` when the connection may read again, unless it is closed by then. Until then, it
    * is not closed to make room for another connection.
    */
-  awaitTurn(owner: ConnectionOwner, resume: (waitedMs: number) => void): void {
+  awaitBudget(owner: ConnectionOwner, resume: (waitedMs: number) => void): void {
     const since = owner.clock.monotonic();
     this.registration.begin();
-    this.awaitsTurn = true;
-    this.#abandonWait = owner.turns.wait(this.address, () => {
-      this.awaitsTurn = false;
+    this.awaitsBudget = true;
+    this.#abandonWait = owner.readScheduler.wait(this.address, () => {
+      this.awaitsBudget = false;
       this.#abandonWait = undefined;
       if (this.socket.destroyed) return;
       runGuarded(this, () => resume(owner.clock.monotonic() - since));
@@ -284,15 +284,15 @@ export interface ConnectionOwner extends ResponseContext {
   readonly limits: ReadingLimits;
   /** All listeners of a process share this queue, because they share the event loop. */
   readonly handshakes: HandshakeQueue;
-  /** Each service has turns of its own, so that proxied requests do not delay its callers. */
-  readonly turns: ReadTurns;
+  /** Each service has its own scheduler, so that proxied requests do not delay its callers. */
+  readonly readScheduler: ReadScheduler;
   /** Monotonic milliseconds as of the last tick. Reading it is cheaper than reading the clock. */
   readonly coarseNow: number;
   /** The gateway is shutting down: all clients are asked to open new connections. */
   readonly draining: boolean;
   /** Counts a new connection toward the connection limits. */
   register(client: ClientConnection): OpenConnection;
-  /** Reads nothing more from the connections of an address in this turn of the event loop. */
+  /** Reads nothing more from the connections of an address in this iteration of the event loop. */
   pauseAddress(address: string): void;
   /** The header of a request is complete. */
   serve(carrier: RequestCarrier, request: ClientRequest, response: ClientResponse): void;

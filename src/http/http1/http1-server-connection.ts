@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
-import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-turns.ts';
+import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-scheduler.ts';
 import type { TransferSource } from '../../overload/transfer.ts';
 import { PARTIAL_HEADER_BYTES, Transfer } from '../../overload/transfer.ts';
 import { HEAD_END } from '../characters.ts';
@@ -79,7 +79,7 @@ export class Http1ServerConnection
   #isReadClosed = false;
   /** The last response was complete at this time, and the client may still be sending. */
   #lingersSince: number | undefined = undefined;
-  /** The client has ended its input while requests were waiting for their turn. */
+  /** The client has ended its input while requests were waiting for a new work budget. */
   #hasEndWaiting = false;
   #reading = false;
   #paused = false;
@@ -111,7 +111,7 @@ export class Http1ServerConnection
    * unless a normal close would make an incomplete response look complete.
    */
   readonly #finished = (): void => {
-    if (this.client.awaitsTurn) this.#hasEndWaiting = true;
+    if (this.client.awaitsBudget) this.#hasEndWaiting = true;
     else if (this.#request !== undefined) this.#socket.destroy();
     else if (this.#response === undefined) this.#socket.destroySoon();
     else if (this.#response.isCloseDelimited && !this.#response.ended) this.cutOff();
@@ -158,7 +158,7 @@ export class Http1ServerConnection
   endExchange(user: CarrierUser): void {
     if (this.#user !== user) return;
     this.#user = undefined;
-    if (!this.client.awaitsTurn) this.client.registration.end();
+    if (!this.client.awaitsBudget) this.client.registration.end();
   }
 
   /**
@@ -175,7 +175,7 @@ export class Http1ServerConnection
   }
 
   #countRead(bytes: number): void {
-    this.#transfer ??= new Transfer(this.#owner.turns, this.client.address, this);
+    this.#transfer ??= new Transfer(this.#owner.readScheduler, this.client.address, this);
     this.#transfer.onRead(bytes);
   }
 
@@ -212,7 +212,7 @@ export class Http1ServerConnection
 
   /** Ends what has exceeded its time limit. Recorded times may be up to `slackMs` too early. */
   checkTimeouts(now: number, slackMs: number): void {
-    if (this.client.awaitsTurn) return;
+    if (this.client.awaitsBudget) return;
 
     const timer = this.#timer;
     if (this.#lingersSince !== undefined) {
@@ -332,23 +332,27 @@ export class Http1ServerConnection
     while (this.#input !== undefined && !this.#isReadClosed) {
       if (this.#request !== undefined) {
         if (!this.#readBody(this.#request, this.#input)) return;
-      } else if (this.#response !== undefined || !this.#takeTurn() || !this.#readHead(this.#input))
+      } else if (
+        this.#response !== undefined ||
+        !this.#checkBudget() ||
+        !this.#readHead(this.#input)
+      )
         return;
     }
   }
 
-  /** Returns whether input may be parsed now. If not, reading continues in a later turn. */
-  #takeTurn(): boolean {
+  /** Returns whether input may be parsed now. If not, reading continues with a new work budget. */
+  #checkBudget(): boolean {
     const { client } = this;
-    if (client.awaitsTurn) return false;
-    if (!this.#owner.turns.mustWait(client.address)) return true;
+    if (client.awaitsBudget) return false;
+    if (!this.#owner.readScheduler.mustWait(client.address)) return true;
 
-    this.#awaitTurn();
+    this.#awaitBudget();
     return false;
   }
 
-  #awaitTurn(): void {
-    this.client.awaitTurn(this.#owner, (waitedMs) => {
+  #awaitBudget(): void {
+    this.client.awaitBudget(this.#owner, (waitedMs) => {
       this.#timer.postpone(waitedMs);
       this.#read();
       if (this.#hasEndWaiting) this.#finished();
@@ -356,8 +360,8 @@ export class Http1ServerConnection
   }
 
   /**
-   * Bounds the unparsed input: pauses the body of a request and requests that wait for their turn,
-   * or rejects pipelined requests.
+   * Bounds the unparsed input: pauses the body of a request and requests that wait for a new work
+   * budget, or rejects pipelined requests.
    */
   #limitInput(): void {
     const heldBytes = this.#input?.length ?? 0;
@@ -369,7 +373,7 @@ export class Http1ServerConnection
     }
 
     const isBodyHeld = heldBytes >= HELD_BYTES && this.#request !== undefined;
-    const pause = !this.#isReadClosed && (isBodyHeld || this.client.awaitsTurn);
+    const pause = !this.#isReadClosed && (isBodyHeld || this.client.awaitsBudget);
     if (pause === this.#paused) return;
     this.#paused = pause;
     if (pause) this.#socket.pause();
@@ -413,7 +417,10 @@ export class Http1ServerConnection
 
     const bodyAt = end + HEAD_END.length;
     this.#input = bytes.length === bodyAt ? undefined : bytes.subarray(bodyAt);
-    this.#owner.turns.charge(this.client.address, REQUEST_WORK + headerWork(bodyAt, parsed.target));
+    this.#owner.readScheduler.charge(
+      this.client.address,
+      REQUEST_WORK + headerWork(bodyAt, parsed.target),
+    );
     this.#begin(parsed);
     return true;
   }
@@ -467,7 +474,7 @@ export class Http1ServerConnection
     const body = this.#body;
     assert(body !== undefined, 'an incomplete request has no decoder');
     if (!request.isFlowing) return false;
-    if (request.framing === 'chunked' && !this.#takeTurn()) return false;
+    if (request.framing === 'chunked' && !this.#checkBudget()) return false;
 
     // The consumer may close the connection.
     this.#input = undefined;
@@ -475,7 +482,7 @@ export class Http1ServerConnection
     const used = body.decode(bytes, this.#take);
     const framingBytes = (used === -1 ? bytes.length : used) - (request.received - receivedBefore);
     if (framingBytes > 0)
-      this.#owner.turns.charge(this.client.address, framingBytes / FRAMING_BYTES_PER_UNIT);
+      this.#owner.readScheduler.charge(this.client.address, framingBytes / FRAMING_BYTES_PER_UNIT);
 
     if (used === -1) {
       this.#break(HTTP_ERRORS.malformed);

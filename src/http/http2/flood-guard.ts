@@ -39,7 +39,7 @@ export class FloodGuard {
   #framesFullAt = 0;
   #resetsFullAt = 0;
   #deadlinesFullAt = 0;
-  /** Until this time, the frames that are read may have waited for their turn. */
+  /** Until this time, the frames that are read may have waited for a new work budget. */
   #catchesUpAt = 0;
 
   /** @param onFlood is called whenever a charge for frames or resets exceeds its allowance */

@@ -7,31 +7,31 @@ import { SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { DATA, END_STREAM, frameHeader, MAX_FRAME_BYTES } from './frames.ts';
 import { HpackEncoder } from './hpack.ts';
 
-/** The maximum bytes of output that are collected within a turn of the event loop. */
+/** The maximum bytes of output that are collected within an iteration of the event loop. */
 const MAX_COLLECTED = 65_536;
 
 /**
- * Writes frames to a socket. All frames of one turn of the event loop leave in one write, as
+ * Writes frames to a socket. All frames of one iteration of the event loop leave in one write, as
  * Latin-1 text: that is the fastest way through the streams of Node.js, and encoded headers are
  * cached strings.
  */
 export class FrameWriter {
   readonly #socket: Socket;
   readonly #clock: Clock;
-  readonly #onTurnEnd: () => void;
+  readonly #onIterationEnd: () => void;
   /** Encodes header blocks, which have to be sent in the order of their encoding. */
   readonly encoder = new HpackEncoder();
-  /** Frames to send at the end of this turn. */
+  /** Frames to send at the end of this iteration. */
   #output = '';
   #isScheduled = false;
   /** The last frame of the connection was sent. Further frames are dropped. */
   isClosed = false;
 
-  /** @param onTurnEnd is called after each write that {@link schedule} has asked for */
-  constructor(socket: Socket, clock: Clock, onTurnEnd: () => void) {
+  /** @param onIterationEnd is called after each write that {@link schedule} has asked for */
+  constructor(socket: Socket, clock: Clock, onIterationEnd: () => void) {
     this.#socket = socket;
     this.#clock = clock;
-    this.#onTurnEnd = onTurnEnd;
+    this.#onIterationEnd = onIterationEnd;
   }
 
   /** Whether the socket has more output than it should buffer. */
@@ -39,7 +39,7 @@ export class FrameWriter {
     return this.#socket.writableNeedDrain;
   }
 
-  /** Sends encoded frames, at the latest at the end of this turn. */
+  /** Sends encoded frames, at the latest at the end of this iteration. */
   send(frames: string): void {
     if (this.isClosed) return;
     this.#output += frames;
@@ -80,18 +80,18 @@ export class FrameWriter {
     return !isCopied && socket.writableLength > 0;
   }
 
-  /** Writes the collected frames at the end of this turn. */
+  /** Writes the collected frames at the end of this iteration. */
   schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#clock.endOfTurn(this.#flushScheduled);
+    this.#clock.endOfIteration(this.#flushScheduled);
   }
 
   readonly #flushScheduled = (): void => {
     this.#isScheduled = false;
     this.flush();
     try {
-      this.#onTurnEnd();
+      this.#onIterationEnd();
     } catch (error) {
       guardOf(this.#socket).onBug(error);
     }

@@ -20,7 +20,7 @@ const CONTINUE = 100;
 
 /**
  * A response on a stream of HTTP/2. The header and the body leave in one write if they are sent in
- * the same turn of the event loop.
+ * the same iteration of the event loop.
  */
 export class Http2Response implements ClientResponse {
   readonly #stream: Http2Stream;

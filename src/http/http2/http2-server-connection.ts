@@ -150,7 +150,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
 
     this.#checkInput(now);
     if (this.owner.draining || now >= this.client.expiresAt) this.#announceEnd();
-    if (this.client.awaitsTurn) return;
+    if (this.client.awaitsBudget) return;
 
     if (this.idle && !this.#session.isLingering) {
       const timer = this.#timer;
@@ -220,20 +220,20 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   }
 
   onWork(work: number): void {
-    this.owner.turns.charge(this.client.address, work);
+    this.owner.readScheduler.charge(this.client.address, work);
   }
 
-  takeTurn(): boolean {
-    if (!this.owner.turns.mustWait(this.client.address)) return true;
-    this.#awaitTurn();
+  checkBudget(): boolean {
+    if (!this.owner.readScheduler.mustWait(this.client.address)) return true;
+    this.#awaitBudget();
     return false;
   }
 
-  #awaitTurn(): void {
-    this.client.awaitTurn(this.owner, (waitedMs) => {
+  #awaitBudget(): void {
+    this.client.awaitBudget(this.owner, (waitedMs) => {
       this.#timer.postpone(waitedMs);
       for (const request of this.#requests) request.postpone(waitedMs);
-      this.#session.onTurn(waitedMs);
+      this.#session.onBudgetRenewed(waitedMs);
     });
   }
 
@@ -257,7 +257,7 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
   /** Forgets a request whose exchange has ended. */
   leave(request: Http2Request): void {
     if (!this.#requests.delete(request) || !this.idle) return;
-    if (!this.client.awaitsTurn) this.client.registration.end();
+    if (!this.client.awaitsBudget) this.client.registration.end();
     this.#timer.idle(this.owner.coarseNow);
     if (this.client.registration.isOverLimit) this.close();
   }
@@ -274,10 +274,10 @@ export class Http2ServerConnection implements ConnectionProtocol, SessionOwner {
     }
   }
 
-  /** Lets a client that sends its header byte by byte take turns with the large transfers. */
+  /** Lets a client that sends its header byte by byte share a budget with the large transfers. */
   #countPartialHeader(): void {
     const source = { stopReading: () => this.#stopSocket() };
-    this.#headerTransfer ??= new Transfer(this.owner.turns, this.client.address, source);
+    this.#headerTransfer ??= new Transfer(this.owner.readScheduler, this.client.address, source);
     this.#headerTransfer.onRead(PARTIAL_HEADER_BYTES);
   }
 
@@ -484,7 +484,11 @@ class Http2Request implements StreamHandler, BodySource, RequestCarrier, Transfe
     const { contentLength } = this.received.head;
     this.#arrived += chunk.length;
     if (this.#arrived > SMALL_BODY_BYTES && this.#user !== undefined) {
-      this.#transfer ??= new Transfer(this.#connection.owner.turns, this.client.address, this);
+      this.#transfer ??= new Transfer(
+        this.#connection.owner.readScheduler,
+        this.client.address,
+        this,
+      );
       this.#transfer.onRead(chunk.length);
     }
 

@@ -46,7 +46,7 @@ export class Multiplexer<S extends { readonly id: number }> {
   readonly #owner: MultiplexerOwner;
   /** The open streams, by their ID. */
   readonly streams = new Map<number, S>();
-  /** Streams that have something to send, and a window for it. Each sends one frame in turn. */
+  /** Streams that have something to send, and a window for it. Each sends one frame per round. */
   readonly waiting = new Set<S>();
   /**
    * Streams whose peer still sends a message that was answered, and until when it may do so. Oldest

@@ -28,7 +28,8 @@ export class PendingHello implements ConnectionProtocol {
 
   /**
    * Becomes the protocol of a connection.
-   * @param beginHandshake called on the client's turn, with all received bytes back in the socket
+   * @param beginHandshake called when the client leaves the queue, with all received bytes back in
+   *   the socket
    * @returns a function to call when the handshake has ended, which frees its place in the queue
    */
   static read(

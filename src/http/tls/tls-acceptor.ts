@@ -102,7 +102,7 @@ export class TlsAcceptor {
   }
 
   /**
-   * Begins a handshake, as soon as the ClientHello has arrived and it is the client's turn.
+   * Begins a handshake, as soon as the ClientHello has arrived and the client is next in the queue.
    * @param startHttp1 called after the handshake, unless the client chose HTTP/2
    */
   accept(
@@ -275,7 +275,7 @@ function closeOnMisuse(socket: TLSSocket, client: ClientConnection, owner: Conne
     telemetry.connectionClosed('tls');
     socket.destroy();
     // OpenSSL still handles the 64 KiB that were read, which can take 100 ms. The other connections
-    // of the address must not do the same in this turn, unless they belong to a trusted proxy.
+    // of the address must not do the same in this iteration, unless they belong to a trusted proxy.
     const address = client.registration.client;
     if (address !== undefined) owner.pauseAddress(address);
   };
@@ -298,35 +298,35 @@ function closeOnMisuse(socket: TLSSocket, client: ClientConnection, owner: Conne
 /** Larger records are not joined, because copying them would cost more than it saves. */
 const SMALL_RECORD_BYTES = 1_024;
 /**
- * After that many records in one turn of the event loop, reading from the connection pauses until
- * the next one.
+ * After that many records in one iteration of the event loop, reading from the connection pauses
+ * until the next one.
  */
-const RECORDS_PER_TURN = 64;
+const RECORDS_PER_ITERATION = 64;
 
 /**
- * Joins the small records that arrive in the same turn of the event loop. Otherwise a client could
- * send records of one byte, and each would cost as much as a large one.
+ * Joins the small records that arrive in the same iteration of the event loop. Otherwise a client
+ * could send records of one byte, and each would cost as much as a large one.
  */
 function joinRecords(socket: TLSSocket, clock: Clock): void {
   const push = socket.push.bind(socket);
   const held = new HeldBytes();
-  let recordsInTurn = 0;
+  let recordsInIteration = 0;
 
   const release = (): void => {
     for (let chunk = held.shift(); chunk !== undefined; chunk = held.shift())
       if (!socket.destroyed) push(chunk);
   };
-  const turnEnded = (): void => {
-    recordsInTurn = 0;
+  const iterationEnded = (): void => {
+    recordsInIteration = 0;
     runGuarded(guardOf(socket), release);
   };
 
   socket.push = (chunk: Buffer | null): boolean => {
-    recordsInTurn++;
-    if (recordsInTurn === 1) clock.endOfTurn(turnEnded);
+    recordsInIteration++;
+    if (recordsInIteration === 1) clock.endOfIteration(iterationEnded);
     else if (chunk !== null && chunk.length < SMALL_RECORD_BYTES) {
       held.push(chunk);
-      return recordsInTurn < RECORDS_PER_TURN;
+      return recordsInIteration < RECORDS_PER_ITERATION;
     }
     release();
     return push(chunk);

@@ -21,7 +21,9 @@ export class Decompressor {
   readonly #errors: ErrorLog;
   readonly #stream: Transform | undefined;
 
-  /** Chooses the decoder by the `header` of the response, which has names and values in turn. */
+  /**
+   * Chooses the decoder by the `header` of the response, which has alternating names and values.
+   */
   constructor(header: readonly string[], read: (chunk: Buffer) => void, errors: ErrorLog) {
     const coding = fieldValue(header, 'content-encoding')?.toLowerCase() ?? '';
     this.#read = read;

@@ -28,7 +28,7 @@ export class ObservedResponse {
   readonly #header: readonly string[];
   readonly #fields: ResponseFields | undefined;
 
-  /** Begins to observe a response. Its `header` has names and values in turn. */
+  /** Begins to observe a response. Its `header` has alternating names and values. */
   constructor(status: number, header: readonly string[], needs: BodyNeeds, errors: ErrorLog) {
     this.isError = status >= FIRST_ERROR_STATUS;
     this.llm = needs.llmUsage ? new LlmResponse(header, errors) : undefined;

@@ -39,7 +39,7 @@ interface CounterFlows<Entry extends FlowEntry> {
  *                   └─▶ remove
  *
  * The highest priority goes first, then the flow with the fewest permits, and then the flow with
- * the earliest finish in virtual time, so that flows take turns. Without `fair`, each priority has
+ * the earliest finish in virtual time, so that flows alternate. Without `fair`, each priority has
  * one flow, which is served in the order of arrival.
  *
  * A large request for a rate lets smaller ones pass until it is due, and then holds them up until

@@ -18,7 +18,10 @@ import { MAX_PAUSES, nameOf } from './pauses.ts';
 const PACED_MS = 60_000;
 /** A 429 returns within this time, and a daily quota must not space requests by minutes. */
 export const MAX_GAP_MS = 1_000;
-/** A turn that is taken at most this late does not delay the next one, because timers are late. */
+/**
+ * A request that is admitted at most this late does not delay the next one, because timers are
+ * late.
+ */
 const MAX_LATENESS_MS = 5;
 
 /** A 429 widens the gaps at which the process has really been sending by this factor. */
@@ -40,7 +43,7 @@ const CHARGE_WEIGHT = 1 / 8;
 interface Pace {
   /** The end of the last pause. */
   resumesAt: number;
-  nextTurnAt: number;
+  nextAdmissionAt: number;
   slowdown: Slowdown | undefined;
   /** What a metered request usually costs in the end, once one has been charged. */
   usualCharge: number | undefined;
@@ -57,7 +60,7 @@ interface Slowdown {
 }
 
 /**
- * Lets the requests of a key take turns after its pause. If all that have waited left at once, the
+ * Spaces out the requests of a key after its pause. If all that have waited left at once, the
  * provider would reject them before its first 429 could pause the key again.
  *
  * Each process begins at the whole rate. With a share of the rate, requests would time out whenever
@@ -84,7 +87,7 @@ export class Pacing {
     }
 
     const resumesAt = now + pausedMs;
-    this.#paces.set(name, { resumesAt, nextTurnAt: resumesAt, slowdown, usualCharge });
+    this.#paces.set(name, { resumesAt, nextAdmissionAt: resumesAt, slowdown, usualCharge });
   }
 
   /**
@@ -112,14 +115,17 @@ export class Pacing {
     return factorOf(this.#paceOf(limit, keyId)?.slowdown, this.#clock.monotonic());
   }
 
-  /** Returns the milliseconds until the next turn of a demand's key, or 0. */
+  /** Returns the milliseconds until the next admission of a demand's key, or 0. */
   remainingMs({ limit, keyId }: Demand): number {
     const pace = this.#paceOf(limit.name, keyId);
-    return pace === undefined ? 0 : Math.max(0, pace.nextTurnAt - this.#clock.monotonic());
+    return pace === undefined ? 0 : Math.max(0, pace.nextAdmissionAt - this.#clock.monotonic());
   }
 
-  /** Takes the turn of a paced key, and returns a function that gives it back after a denial. */
-  takeTurn(demand: Demand): (() => void) | undefined {
+  /**
+   * Reserves the next admission of a paced key, and returns a function that gives it back after a
+   * denial.
+   */
+  reserveAdmission(demand: Demand): (() => void) | undefined {
     const pace = this.#paceOf(demand.limit.name, demand.keyId);
     if (pace === undefined) return undefined;
 
@@ -127,11 +133,11 @@ export class Pacing {
     const earnedMs = earningMsOf(demand, pace);
     const now = this.#clock.monotonic();
     const gapMs = Math.min(MAX_GAP_MS, earnedMs * factorOf(slowdown, now));
-    const isOnTime = now - pace.nextTurnAt <= MAX_LATENESS_MS;
-    pace.nextTurnAt = (isOnTime ? pace.nextTurnAt : now) + gapMs;
+    const isOnTime = now - pace.nextAdmissionAt <= MAX_LATENESS_MS;
+    pace.nextAdmissionAt = (isOnTime ? pace.nextAdmissionAt : now) + gapMs;
     if (slowdown !== undefined) slowdown.earnedMs += earnedMs;
     return () => {
-      pace.nextTurnAt -= gapMs;
+      pace.nextAdmissionAt -= gapMs;
       if (slowdown !== undefined) slowdown.earnedMs -= earnedMs;
     };
   }

@@ -15,9 +15,9 @@ export interface Poller {
 }
 
 /**
- * Lets queues take turns at polling. With a key such as `ip`, clients decide how many queues there
- * are, and could otherwise overload the store with requests that only wait. Limits take turns
- * first, so that the many queues of one limit do not hold up the queue of another.
+ * Lets queues poll in round-robin order. With a key such as `ip`, clients decide how many queues
+ * there are, and could otherwise overload the store with requests that only wait. The limit is
+ * selected first, so that the many queues of one limit do not hold up the queue of another.
  */
 export class Polls {
   readonly #clock: Clock;
@@ -33,14 +33,14 @@ export class Polls {
     this.#creditedAt = clock.monotonic();
   }
 
-  /** Calls `poll` when it is the turn of the queue, which may be at once. */
+  /** Calls `poll` when the queue is next, which may be immediately. */
   request(poller: Poller): void {
     const pollers = this.#due.get(poller.group) ?? new Set();
     this.#due.set(poller.group, pollers.add(poller));
     this.#run();
   }
 
-  /** Gives up the turn of a queue, if it has requested one. */
+  /** Cancels the poll of a queue, if it has requested one. */
   cancel(poller: Poller): void {
     const pollers = this.#due.get(poller.group);
     pollers?.delete(poller);

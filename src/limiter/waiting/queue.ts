@@ -7,7 +7,9 @@ import type { QueueDenial } from './queue-denial.ts';
 import { asksLessThan } from './queue-denial.ts';
 import type { QueueEntry } from './waiting-request.ts';
 
-/** The most requests of a queue that are evaluated at once, or in one turn of the event loop. */
+/**
+ * The most requests of a queue that are evaluated at once, or in one iteration of the event loop.
+ */
 const MAX_BATCH = 256;
 /** Units that are taken late also return late, so a batch must grow within few round trips. */
 const BATCH_GROWTH = 3;
@@ -26,7 +28,7 @@ export interface QueueDeps {
 
 /**
  * The queue of one counter in this process. It is either awake, and has its head evaluated, or
- * sleeps after a denial. A queue that sleeps always has a timer, or waits for its turn to poll.
+ * sleeps after a denial. A queue that sleeps always has a timer, or waits until it may poll.
  *
  * Each success lets more requests be evaluated at the same time, as long as enough is left. The
  * batch thus multiplies with each round trip, like the slow start of TCP, and processes that wake
@@ -43,7 +45,10 @@ export class Queue implements Poller {
   #alarm: { readonly at: number; readonly timer: Timer } | undefined = undefined;
   #evaluating = 0;
   #batch = 1;
-  /** Whether the loop that evaluates heads is running, or continues at the end of the turn. */
+  /**
+   * Whether the loop that evaluates heads is running, or continues at the end of this iteration of
+   * the event loop.
+   */
   #isServing = false;
   /** Whether the running evaluation is the first after a poll. */
   #isPolling = false;
@@ -57,7 +62,9 @@ export class Queue implements Poller {
     this.#deps = deps;
   }
 
-  /** The queues of a limit share their scheduler, and so their turn to poll. */
+  /**
+   * The queues of a limit share their scheduler, and so their position in the round robin of polls.
+   */
   get group(): object {
     return this.#deps.scheduler;
   }
@@ -152,7 +159,7 @@ export class Queue implements Poller {
     if (this.#isServing) return;
 
     this.#isServing = true;
-    this.#deps.clock.endOfTurn(() => {
+    this.#deps.clock.endOfIteration(() => {
       this.#isServing = false;
       this.update();
     });

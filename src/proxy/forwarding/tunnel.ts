@@ -6,7 +6,7 @@ import { guardOf, runGuarded } from '../../http/guard.ts';
 import { HeldBytes } from '../../http/held-bytes.ts';
 import { freeChunk } from '../../http/read-buffer.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
-import type { ReadTurns } from '../../overload/read-turns.ts';
+import type { ReadScheduler } from '../../overload/read-scheduler.ts';
 import { SMALL_BODY_BYTES, Transfer } from '../../overload/transfer.ts';
 
 /** Maximum bytes buffered from the client until the upstream has accepted the upgrade. */
@@ -15,7 +15,7 @@ const EARLY_BYTES = 65_536;
 /** What all tunnels of a gateway share. */
 interface TunnelContext {
   readonly memory: ConnectionMemory;
-  readonly turns: ReadTurns;
+  readonly readScheduler: ReadScheduler;
 }
 
 /** Copies bytes between two sockets in both directions after an upgrade, with backpressure. */
@@ -167,7 +167,7 @@ export class Tunnel {
 
   #transferFrom(socket: Duplex): Transfer {
     const source = { stopReading: () => stopReading(socket) };
-    return new Transfer(this.#context.turns, this.#address, source);
+    return new Transfer(this.#context.readScheduler, this.#address, source);
   }
 }
 

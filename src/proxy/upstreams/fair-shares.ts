@@ -53,8 +53,8 @@ export class FairShares implements CallOwner {
   /** Clients that hold slots or wait for one. */
   readonly #shares = new Map<string, ClientShare>();
   /**
-   * The requests that wait for a slot, oldest first, by client. Clients take turns; the first is
-   * next.
+   * The requests that wait for a slot, oldest first, by client. Clients are served in round-robin
+   * order; the first is next.
    */
   readonly #waiting = new Map<ClientShare, Map<PooledCall, Timer>>();
   #held = 0;

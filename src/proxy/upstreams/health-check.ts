@@ -61,7 +61,7 @@ export class HealthCheck {
     const { path, host, timeoutMs, http2 } = this.#options;
     const { clock } = this.#deps;
     // Read what has arrived first: the timer may be late because this process was busy.
-    this.#timer = clock.after(timeoutMs, () => clock.endOfTurn(() => this.#timedOut()));
+    this.#timer = clock.after(timeoutMs, () => clock.endOfIteration(() => this.#timedOut()));
     let status = 0;
     const request = {
       method: 'GET',

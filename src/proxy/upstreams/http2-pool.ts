@@ -46,7 +46,7 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
   #connections: Http2ClientConnection[] = [];
   /** Connections that were replaced, with requests that are still in progress. */
   #retired: Http2ClientConnection[] = [];
-  #turn = 0;
+  #position = 0;
   #isClosing = false;
   /** For upgrades, which HTTP/2 does not have. */
   readonly #http1: ConnectionPool;
@@ -128,12 +128,12 @@ export class Http2Pool implements UpstreamClient, Http2ConnectionOwner {
       usable = usable.filter(({ isSilent, hasRoom }) => !isSilent && (hasRoom || !hasBody));
     }
 
-    // Connections with equal loads take turns.
+    // Connections with equal loads are used in round-robin order.
     const candidates = usable.slice(0, minCount);
-    const inTurn = candidates[this.#turn % candidates.length];
-    this.#turn++;
+    const next = candidates[this.#position % candidates.length];
+    this.#position++;
     return (
-      inTurn && candidates.reduce((best, other) => (other.load < best.load ? other : best), inTurn)
+      next && candidates.reduce((best, other) => (other.load < best.load ? other : best), next)
     );
   }
 

@@ -21,8 +21,8 @@ import { Http2Pool } from './http2-pool.ts';
 import { ServerHealth } from './server-health.ts';
 import type { UpstreamDeps } from './upstream-deps.ts';
 
-/** The first turn is random, so that instances do not all begin with the same server. */
-const FIRST_TURNS = 1_000;
+/** The first position is random, so that instances do not all begin with the same server. */
+const START_POSITIONS = 1_000;
 /**
  * Connections are replaced after about a minute, because their address may lead to other servers
  * by then. The jitter keeps them from being replaced all at once.
@@ -33,7 +33,8 @@ const CONNECTION_AGE_JITTER_MS = 24_000;
 const WARNING_INTERVAL_MS = 60_000;
 
 /**
- * An entry of `servers`: one server, or all servers whose addresses a name has. They take turns.
+ * An entry of `servers`: one server, or all servers whose addresses a name has. They are used in
+ * round-robin order.
  */
 export class ServerEntry {
   /** The URL as configured, which is also the label in metrics. */
@@ -56,13 +57,13 @@ export class ServerEntry {
   #found: readonly ServerAddress[] = [];
   /** The error of the last lookup while the name is gone. New connections fail with it. */
   #goneError: Error | undefined;
-  #turn: number;
+  #position: number;
 
   constructor(origin: string, options: UpstreamConfig, deps: UpstreamDeps) {
     this.origin = origin;
     this.#clock = deps.clock;
     this.#create = (address) => new UpstreamServer(this, address, options, deps);
-    this.#turn = deps.random.below(FIRST_TURNS);
+    this.#position = deps.random.below(START_POSITIONS);
 
     const { hostname } = new URL(origin);
     if (hostname === '' || hostname.startsWith('[') || isIP(hostname) !== 0) {
@@ -84,14 +85,14 @@ export class ServerEntry {
     );
   }
 
-  /** The server whose turn it is, among those for which `isUsable` is true. */
+  /** The next server in the round robin, among those for which `isUsable` is true. */
   next(isUsable: (server: UpstreamServer) => boolean): UpstreamServer | undefined {
     const count = this.servers.length;
     for (let i = 1; i <= count; i++) {
-      const at = (this.#turn + i) % count;
+      const at = (this.#position + i) % count;
       const server = this.servers[at];
       if (server === undefined || !isUsable(server)) continue;
-      this.#turn = at;
+      this.#position = at;
       return server;
     }
     return undefined;

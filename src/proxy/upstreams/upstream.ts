@@ -6,15 +6,15 @@ import type { UpstreamServer } from './servers.ts';
 import { ServerEntry } from './servers.ts';
 import { StickyServers } from './sticky-servers.ts';
 import type { UpstreamDeps } from './upstream-deps.ts';
-import { weightedTurns } from './weighted-turns.ts';
+import { weightedRoundRobin } from './weighted-round-robin.ts';
 
 /** A service: one or more servers, selected round-robin. */
 export class Upstream {
   readonly options: UpstreamConfig;
   readonly entries: readonly ServerEntry[];
-  /** The entries in the order of their turns. With weights, an entry has several. */
-  readonly #turns: readonly ServerEntry[];
-  #turn: number;
+  /** The entries in round-robin order. With weights, an entry appears several times. */
+  readonly #rotation: readonly ServerEntry[];
+  #position: number;
   /** Assigns keys to servers. Without it, all requests are distributed round-robin. */
   readonly sticky: StickyServers | undefined;
   /** A reload keeps it, because requests that wait are compared with later requests. */
@@ -39,11 +39,12 @@ export class Upstream {
         kept.find((entry) => entry.origin === origin) ?? new ServerEntry(origin, options, deps),
     );
     const { weights, sticky } = options;
-    this.#turns = weights === undefined ? this.entries : weightedTurns(this.entries, weights);
+    this.#rotation =
+      weights === undefined ? this.entries : weightedRoundRobin(this.entries, weights);
     const { errors } = deps;
     this.sticky = sticky && new StickyServers(sticky, ipv6Prefix, this.entries, errors, weights);
     // Start at random, so that instances do not all send their first requests to the same server.
-    this.#turn = deps.random.below(this.#turns.length);
+    this.#position = deps.random.below(this.#rotation.length);
   }
 
   /**
@@ -125,14 +126,14 @@ export class Upstream {
     except: UpstreamServer | undefined,
     isUsable: (server: UpstreamServer) => boolean,
   ): UpstreamServer | undefined {
-    const count = this.#turns.length;
+    const count = this.#rotation.length;
     for (let i = 0; i < count; i++) {
-      const entry = this.#turns[(this.#turn + i) % count];
+      const entry = this.#rotation[(this.#position + i) % count];
       const server = entry === except?.entry ? undefined : entry?.next(isUsable);
       if (server === undefined) continue;
-      // A retry does not advance the turn. Otherwise, with two servers, the failed one could always
-      // be tried first.
-      if (except === undefined) this.#turn = (this.#turn + i + 1) % count;
+      // A retry does not advance the position. Otherwise, with two servers, the failed one could
+      // always be tried first.
+      if (except === undefined) this.#position = (this.#position + i + 1) % count;
       return server;
     }
     return except?.entry.next((server) => server !== except && isUsable(server));

@@ -5,26 +5,28 @@ import type { Clock } from '../../core/clock.ts';
 const ASK_LAST_MS = 10_000;
 
 /**
- * The order in which the configured sentinels are asked for the primary. They take turns, because a
- * sentinel that is cut off from the others keeps naming the old primary. Discovered sentinels have
- * no turn, so the methods ignore them.
+ * The order in which the configured sentinels are asked for the primary. The order rotates, because
+ * a sentinel that is cut off from the others keeps naming the old primary. Discovered sentinels
+ * have no position in it, so the methods ignore them.
  */
 export class SentinelOrder {
   readonly #clock: Clock;
-  /** `turnAt` is the time at which a sentinel joins the end of the line. */
-  readonly #turns: { readonly sentinel: Address; turnAt: number }[];
+  /** `queuedAt` is the time at which a sentinel joins the end of the line. */
+  readonly #entries: { readonly sentinel: Address; queuedAt: number }[];
 
   constructor(configured: readonly Address[], clock: Clock) {
     this.#clock = clock;
-    this.#turns = configured.map((sentinel) => ({ sentinel, turnAt: 0 }));
+    this.#entries = configured.map((sentinel) => ({ sentinel, queuedAt: 0 }));
   }
 
   /** Returns all configured sentinels, starting with the next to ask. */
   list(): Address[] {
-    return this.#turns.toSorted((a, b) => a.turnAt - b.turnAt).map(({ sentinel }) => sentinel);
+    return this.#entries
+      .toSorted((a, b) => a.queuedAt - b.queuedAt)
+      .map(({ sentinel }) => sentinel);
   }
 
-  /** Passes the turn to the next sentinel. */
+  /** Moves a sentinel that has replied to the end of the line. */
   onReply(sentinel: Address): void {
     this.#move(sentinel, this.#clock.monotonic());
   }
@@ -36,13 +38,13 @@ export class SentinelOrder {
 
   /** Puts the sentinel that announces a failover first. The others may not know of it yet. */
   onSwitch(sentinel: Address): void {
-    const earliest = Math.min(...this.#turns.map(({ turnAt }) => turnAt));
+    const earliest = Math.min(...this.#entries.map(({ queuedAt }) => queuedAt));
     this.#move(sentinel, earliest - 1);
   }
 
-  #move({ host, port }: Address, turnAt: number): void {
-    for (const turn of this.#turns) {
-      if (turn.sentinel.host === host && turn.sentinel.port === port) turn.turnAt = turnAt;
+  #move({ host, port }: Address, queuedAt: number): void {
+    for (const entry of this.#entries) {
+      if (entry.sentinel.host === host && entry.sentinel.port === port) entry.queuedAt = queuedAt;
     }
   }
 }

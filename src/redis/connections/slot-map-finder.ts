@@ -213,14 +213,14 @@ export class SlotMapFinder {
 
   /** Returns the configured nodes, and then discovered nodes, in case that the former are gone. */
   #unconnectedSources(): MapSource[] {
-    // After a failed refresh, the nodes take turns, and one attempt is left for a discovered node.
+    // After a failed refresh, the nodes are rotated, and one attempt is left for a discovered node.
     const retry = this.#failedRefreshes;
-    const inTurn = (nodes: readonly Address[], count: number): Address[] =>
+    const rotated = (nodes: readonly Address[], count: number): Address[] =>
       rotate(nodes, retry * count).slice(0, count);
     const configured =
-      retry === 0 ? this.#configured : inTurn(this.#configured, ATTEMPTS_PER_REFRESH - 1);
+      retry === 0 ? this.#configured : rotated(this.#configured, ATTEMPTS_PER_REFRESH - 1);
     const count = Math.max(1, ATTEMPTS_PER_REFRESH - configured.length);
-    return [...configured, ...inTurn(this.#onlyDiscovered(), count)].map((address) => ({
+    return [...configured, ...rotated(this.#onlyDiscovered(), count)].map((address) => ({
       address,
     }));
   }
@@ -257,9 +257,9 @@ export class SlotMapFinder {
     const lists = [this.#configured, this.#onlyDiscovered()]
       .map((addresses) => addresses.filter((address) => !watched.has(nameOf(address))))
       .filter((addresses) => addresses.length > 0);
-    const turn = this.#opinions++;
-    const [list] = rotate(lists, turn);
-    return list && rotate(list, Math.floor(turn / lists.length))[0];
+    const position = this.#opinions++;
+    const [list] = rotate(lists, position);
+    return list && rotate(list, Math.floor(position / lists.length))[0];
   }
 
   /**

@@ -66,7 +66,7 @@ const RESETS_WITHOUT_MARK =
  * that slot, and is renewed with the heartbeats.
  *
  * A node has **further marks** if it hides several shards behind one address, or if a resharding
- * has moved marks to it. These marks take turns in being renewed, so they are too old to show
+ * has moved marks to it. These marks are renewed in rotation, so they are too old to show
  * whether the latest writes were lost.
  *
  * Invariants:

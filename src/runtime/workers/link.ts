@@ -3,7 +3,7 @@ import type { Clock } from '../../core/clock.ts';
 import type { ErrorCode } from '../../core/errors.ts';
 import { codeOf, framesOf, reasonOf, SluiceError, StoreError } from '../../core/errors.ts';
 
-/** All calls and results of one turn of the event loop. */
+/** All calls and results of one iteration of the event loop. */
 interface Message {
   readonly calls: readonly Call[];
   readonly results: readonly Result[];
@@ -35,8 +35,8 @@ export type Send = (message: object) => void;
 
 /**
  * Calls functions of another process of this instance. Arguments and results pass through JSON. All
- * calls of one turn of the event loop leave in one message, because a message costs more than the
- * calls in it.
+ * calls of one iteration of the event loop leave in one message, because a message costs more than
+ * the calls in it.
  */
 export class Link {
   readonly #clock: Clock;
@@ -128,7 +128,7 @@ export class Link {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#clock.endOfTurn(() => {
+    this.#clock.endOfIteration(() => {
       const message: Message = { calls: this.#calls, results: this.#results };
       this.#calls = [];
       this.#results = [];

@@ -26,7 +26,7 @@ interface Question {
 const UNSENT_RETRY_MS = 10;
 const UNSENT_MS = 500;
 
-/** Collects the questions of one turn of the event loop, and sends one claim to each peer. */
+/** Collects the questions of one iteration of the event loop, and sends one claim to each peer. */
 export class ClaimRequests {
   readonly #context: LeaderContext;
   #questions = new Map<string, Question[]>();
@@ -37,7 +37,7 @@ export class ClaimRequests {
 
   /** Asks a peer for a partition. */
   claim(peer: string, wanted: WantedPartition): Promise<ClaimAnswer | NoResponse> {
-    if (this.#questions.size === 0) this.#context.clock.endOfTurn(() => this.#flush());
+    if (this.#questions.size === 0) this.#context.clock.endOfIteration(() => this.#flush());
 
     const questions = this.#questions.get(peer) ?? [];
     this.#questions.set(peer, questions);

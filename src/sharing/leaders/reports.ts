@@ -28,8 +28,8 @@ export interface ReportsOptions extends LeaderContext {
 const MIN_ROUND_TICKS = 4;
 
 /**
- * A change is reported to all peers. Besides, one peer in turn gets a heartbeat in each tick, so
- * the messages of an idle instance are bounded in a fleet of any size.
+ * A change is reported to all peers. Besides, the next peer of a round robin gets a heartbeat in
+ * each tick, so the messages of an idle instance are bounded in a fleet of any size.
  *
  * A heartbeat has the effect of the report whose digest it names: it shows that the link works, and
  * corrects what the receiver has since assumed about leaders. Because reports may be lost, the
@@ -103,11 +103,11 @@ export class Reports {
 
     const report = this.#report();
     const receivers = this.#receivers();
-    const inTurn = peers[tick % Math.max(peers.length, MIN_ROUND_TICKS)]?.address;
-    if (inTurn !== undefined) {
+    const nextPeer = peers[tick % Math.max(peers.length, MIN_ROUND_TICKS)]?.address;
+    if (nextPeer !== undefined) {
       const digest = digestOf(report);
-      protocol.send(inTurn, 'heartbeat', { digest, ack: this.#received.get(inTurn)?.digest });
-      if (this.#acks.get(inTurn) !== digest) receivers.add(inTurn);
+      protocol.send(nextPeer, 'heartbeat', { digest, ack: this.#received.get(nextPeer)?.digest });
+      if (this.#acks.get(nextPeer) !== digest) receivers.add(nextPeer);
     }
     for (const address of receivers) protocol.send(address, 'report', report);
 
@@ -126,7 +126,7 @@ export class Reports {
     }
   }
 
-  /** Returns the peers that must not wait for their turn. */
+  /** Returns the peers that must not wait for their next heartbeat. */
   #receivers(): Set<string> {
     const { self, membership, partitions, ranking } = this.#options;
     const { peers } = membership;

@@ -26,8 +26,8 @@ const MAX_WAITING = 20_000;
 const MAX_PER_BATCH = 256;
 
 /**
- * Corrects charges in the store, and releases and renews permits. The settlements of one turn of
- * the event loop are sent in batches, separately from checks, and no request waits for them.
+ * Corrects charges in the store, and releases and renews permits. The settlements of one iteration
+ * of the event loop are sent in batches, separately from checks, and no request waits for them.
  *
  * A correction is a refund or a further charge. It waits while its node is unavailable. The store
  * executes a refund at most once, because a second refund would return units that were never
@@ -37,7 +37,7 @@ const MAX_PER_BATCH = 256;
 export class SettleQueue {
   readonly #options: SettleQueueOptions;
   readonly #retryTimer: Timer;
-  /** What is sent at the end of this turn of the event loop, or with the next retry. */
+  /** What is sent at the end of this iteration of the event loop, or with the next retry. */
   #due: Settlement[] = [];
   /** The corrections that wait for their node, oldest first. */
   #postponed: UnitSettlement[] = [];
@@ -50,7 +50,7 @@ export class SettleQueue {
     this.#retryTimer = options.clock.every(RETRY_MS, () => void this.flush());
   }
 
-  /** Whether settlements will be sent at the end of this turn of the event loop. */
+  /** Whether settlements will be sent at the end of this iteration of the event loop. */
   get isScheduled(): boolean {
     return this.#isScheduled;
   }
@@ -119,7 +119,7 @@ export class SettleQueue {
     if (this.#isScheduled) return;
 
     this.#isScheduled = true;
-    this.#options.clock.endOfTurn(() => {
+    this.#options.clock.endOfIteration(() => {
       this.#isScheduled = false;
       void this.#sendDue();
     });

@@ -36,8 +36,8 @@ const MIN_UNSEEN_INTERVALS = 0.67;
  *
  * From 32 instances on, a receiver in another subtree gets totals instead of single counts, because
  * the traffic for a key that all instances count would grow with N². An instance selects its peers
- * in turn from all instances, from its own subtree of level 1, and so on: the total of a subtree is
- * only complete once one instance in it has all counts.
+ * in rotation from all instances, from its own subtree of level 1, and so on: the total of a
+ * subtree is only complete once one instance in it has all counts.
  *
  * Staleness τ: the number of rounds until all N instances have a change, times interval plus
  * network delay. With a fanout of 3, that is log₄ N + ln N / 3 + 1 rounds on average, and one
@@ -76,7 +76,7 @@ export class GossipStrategy extends ReplicatedStrategy {
     }
   }
 
-  /** Selects up to `fanout` different peers, taking them from each area in turn. */
+  /** Selects up to `fanout` different peers, taking them from each area in rotation. */
   #selectPeers(): Member[] {
     const selected = new Set<Member>();
     const count = Math.min(this.#fanout, this.#areas[0]?.size ?? 0);

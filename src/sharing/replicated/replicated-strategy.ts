@@ -77,7 +77,7 @@ export abstract class ReplicatedStrategy implements Strategy {
   #closed = false;
   #syncAt = 0;
   /** The index of the peer of the last periodic sync. */
-  #syncTurn: number | undefined;
+  #syncPosition: number | undefined;
   #peers: readonly Member[] = [];
   /** The visibility and the rank are cached until the peers change. */
   #visibility: (Visibility & { readonly peers: readonly Member[] }) | undefined;
@@ -249,17 +249,17 @@ export abstract class ReplicatedStrategy implements Strategy {
   }
 
   /**
-   * Syncs with the peers in turn. A sync carries only the counts of the two instances, so a random
-   * choice could leave a lost count missing for any length of time.
+   * Syncs with the peers in round-robin order. A sync carries only the counts of the two instances,
+   * so a random choice could leave a lost count missing for any length of time.
    */
   protected periodicSync(): void {
     const { membership, random } = this.options;
     const { peers } = membership;
     if (peers.length === 0) return;
 
-    this.#syncTurn = ((this.#syncTurn ?? random.below(peers.length)) + 1) % peers.length;
-    const peer = peers[this.#syncTurn];
-    assert(peer !== undefined, 'the turn is an index of the peers');
+    this.#syncPosition = ((this.#syncPosition ?? random.below(peers.length)) + 1) % peers.length;
+    const peer = peers[this.#syncPosition];
+    assert(peer !== undefined, 'the position is an index of the peers');
     this.inBackground(this.fullSync(peer, SYNC_OWN));
   }
 

@@ -16,19 +16,22 @@ const HEADER = /^# HELP .*\n# TYPE .*\n/;
 /**
  * Renders metric families in steps, with Prometheus's client library.
  *
- * All scrapes together have one step in each turn of the event loop. A step takes as long as the
- * rest of the turn, up to {@link MAX_STEP_MS}: requests do not wait for long, and a scrape under
- * load finishes before Prometheus gives up.
+ * All scrapes together have one step in each iteration of the event loop. A step takes as long as
+ * the rest of the iteration, up to {@link MAX_STEP_MS}: requests do not wait for long, and a scrape
+ * under load finishes before Prometheus gives up.
  */
 export class Exposition {
   readonly #clock: Clock;
   readonly #families: readonly Family[];
   readonly #formatter = new Registry();
-  /** Resolves at the end of the last turn that a scrape waits for, with the turn's length in ms. */
-  #turn: Promise<number> = Promise.resolve(0);
   /**
-   * The monotonic time at which the last step ended. The length of a turn excludes steps, because
-   * the steps of two scrapes would otherwise prolong each other.
+   * Resolves at the end of the last iteration that a scrape waits for, with the iteration's length
+   * in ms.
+   */
+  #iteration: Promise<number> = Promise.resolve(0);
+  /**
+   * The monotonic time at which the last step ended. The length of an iteration excludes steps,
+   * because the steps of two scrapes would otherwise prolong each other.
    */
   #stepEnd = 0;
 
@@ -57,17 +60,20 @@ export class Exposition {
     }
   }
 
-  /** Waits for a turn that no other scrape uses, and returns how many samples fit into its step. */
+  /**
+   * Waits for an iteration that no other scrape uses, and returns how many samples fit into its
+   * step.
+   */
   async #nextStep(): Promise<number> {
-    this.#turn = this.#turn.then(() => this.#endOfTurn());
-    const turnMs = await this.#turn;
-    return SAMPLES_PER_MS * Math.min(MAX_STEP_MS, Math.max(MIN_STEP_MS, turnMs));
+    this.#iteration = this.#iteration.then(() => this.#endOfIteration());
+    const iterationMs = await this.#iteration;
+    return SAMPLES_PER_MS * Math.min(MAX_STEP_MS, Math.max(MIN_STEP_MS, iterationMs));
   }
 
-  #endOfTurn(): Promise<number> {
+  #endOfIteration(): Promise<number> {
     this.#stepEnd = this.#clock.monotonic();
     return new Promise((resolve) => {
-      this.#clock.endOfTurn(() => resolve(this.#clock.monotonic() - this.#stepEnd));
+      this.#clock.endOfIteration(() => resolve(this.#clock.monotonic() - this.#stepEnd));
     });
   }
 }

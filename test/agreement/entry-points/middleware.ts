@@ -2,7 +2,7 @@
  * The middleware of the library, without the adapter of a framework. `KeyLimiter` always uses the
  * system clock, so the limits of a test instance take its place.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { GeoIp } from '../../../src/core/network/geoip.ts';
 import type { KeyLimiter } from '../../../src/library/engine.ts';
@@ -57,7 +57,7 @@ export const playMiddleware: Play = async (settings, requests) => {
 
       // The middleware settles the charges after the end of the response.
       ended.resolve(status);
-      await nextTurn();
+      await nextIteration();
     }
     return answers;
   });

@@ -1,6 +1,6 @@
 /** The data plane of an instance in virtual time, with a stand-in for Redis. */
 import assert from 'node:assert/strict';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { pino } from 'pino';
 import type { Config } from '../../../src/config/config.ts';
 import { seededRandom } from '../../../src/core/random.ts';
@@ -16,9 +16,11 @@ import { redisStandIn } from './redis-stand-in.ts';
 /** The Unix milliseconds at which every entry point starts. */
 export const START_MS = 1_700_000_000_000;
 
-/** A virtual clock whose turns end by themselves, because the gateway writes to sockets then. */
+/**
+ * A virtual clock whose iterations end by themselves, because the gateway writes to sockets then.
+ */
 class SocketClock extends VirtualClock {
-  override endOfTurn(fn: () => void): void {
+  override endOfIteration(fn: () => void): void {
     queueMicrotask(fn);
   }
 }
@@ -59,7 +61,7 @@ export async function withInstance<T>(
 
   async function runUntil<R>(result: Promise<R>, needsTime: () => boolean): Promise<R> {
     const pending = Symbol('pending');
-    while ((await Promise.race([result, nextTurn(pending)])) === pending) {
+    while ((await Promise.race([result, nextIteration(pending)])) === pending) {
       if (needsTime()) clock.step(clock.monotonic() + 1_000);
     }
     return result;

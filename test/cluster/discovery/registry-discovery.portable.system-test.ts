@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { RegistryStore } from '../../../src/cluster/discovery/registry-discovery.ts';
 import {
   EtcdRegistryStore,
@@ -215,7 +215,7 @@ it('start and stop together wait only seconds for a store that never replies', a
   const stopping = startAndStop();
   for (let ms = 0; ms < 12_000; ms += 100) {
     clock.advance(100);
-    await turn();
+    await nextIteration();
   }
 
   assert.ok(hasStopped);

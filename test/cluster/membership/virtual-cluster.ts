@@ -394,7 +394,7 @@ class InstanceClock implements Clock {
   every(ms: number, fn: () => void): Timer {
     return repeating(this, ms, fn);
   }
-  endOfTurn(fn: () => void): void {
+  endOfIteration(fn: () => void): void {
     this.after(0, fn);
   }
 }

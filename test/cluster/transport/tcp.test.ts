@@ -41,22 +41,22 @@ describe('messages over TCP', () => {
     peer.close();
   });
 
-  /** Flushes the messages of this turn. */
-  function turn(): void {
+  /** Flushes the messages of this iteration. */
+  function endIteration(): void {
     clock.advance(0);
   }
 
-  it('of one turn are sent in one write, over one connection, after one greeting', async () => {
+  it('of one iteration are sent in one write, over one connection, after one greeting', async () => {
     for (const text of ['a', 'bc', '']) instance.transport.send(address, Buffer.from(text));
     await once(peer, 'connection');
     instance.transport.send(address, Buffer.from('d'));
-    turn();
+    endIteration();
     const got: Buffer[] = [];
     accepted[0]?.on('data', (chunk: Buffer) => got.push(chunk)).resume();
     const expected =
       'SLU1\x01\0\0\x0bvalid hello\x02\0\0\x01a\x02\0\0\x02bc\x02\0\0\0\x02\0\0\x01d';
     await eventually('all messages arrive', () => {
-      turn();
+      endIteration();
       return Buffer.concat(got).toString('latin1') === expected;
     });
     assert.equal(accepted.length, 1);
@@ -68,13 +68,13 @@ describe('messages over TCP', () => {
     const block = Buffer.alloc(60_000);
     for (let i = 0; i < 2_000; i++) {
       instance.transport.send(address, block.subarray(i % 7));
-      turn();
+      endIteration();
       if (i % 100 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
     assert.ok(rejections.filter((reason) => reason === 'overloaded').length > 1_000);
     await eventually('messages to other peers arrive', () => {
       instance.transport.send(other.address, Buffer.from('hello'));
-      turn();
+      endIteration();
       return other.inbox.messages.includes('hello');
     });
   });
@@ -82,7 +82,7 @@ describe('messages over TCP', () => {
   it('to a peer that sends no acknowledgments use a new connection after 4 s', async () => {
     instance.transport.send(address, Buffer.from('x'));
     await eventually('the instance is connected', () => {
-      turn();
+      endIteration();
       return accepted.length === 1;
     });
     const gone = new Promise((resolve) => accepted[0]?.resume().on('close', resolve));
@@ -125,7 +125,7 @@ describe('messages over TCP', () => {
     for (let i = 0; i < 40; i++) {
       instance.transport.send(other.address, Buffer.from(`message ${i}`));
       await eventually('the message arrives', () => {
-        turn();
+        endIteration();
         return other.inbox.messages.includes(`message ${i}`);
       });
       clock.advance(1_000);
@@ -171,7 +171,7 @@ describe('messages over TCP', () => {
     await eventually('the peer connects', () => instance.inbox.messages.length === 1);
     instance.transport.send(address, Buffer.from('a call'));
     await eventually('the instance connects without waiting', () => {
-      turn();
+      endIteration();
       return again.inbox.messages.includes('a call');
     });
     await again.transport.stop();
@@ -193,7 +193,7 @@ describe('messages over TCP', () => {
     const other = await startInstance(network('tcp', { clock }));
     instance.transport.send(other.address, Buffer.from('hello'));
     await eventually('the message arrives', () => {
-      turn();
+      endIteration();
       return other.inbox.messages.length === 1;
     });
     instance.transport.send(address, Buffer.from('x'));

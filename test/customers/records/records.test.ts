@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setImmediate as turn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { systemClock } from '../../../src/core/clock.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -50,7 +50,7 @@ test('a search through many records lets other work run', async () => {
     { kind: 'block', client: '1', value: {} },
   ]);
   const listed = records.list('block', '', 10);
-  assert.equal(await Promise.race([listed, turn('other work')]), 'other work');
+  assert.equal(await Promise.race([listed, nextIteration('other work')]), 'other work');
   assert.deepEqual((await listed).map(formatRecordId), ['b:1']);
 });
 
@@ -85,7 +85,7 @@ test('expired records do not fill the memory if nobody lists them', async (t) =>
   t.after(() => records.stop());
   assert.equal(records.size, 1);
   clock.advance(DAY);
-  await turn();
+  await nextIteration();
   assert.equal(records.size, 0);
 });
 
@@ -112,11 +112,11 @@ test('an instance is ready after its first sync, or after 2 s with a warning', a
       isReady = true;
     });
     t.after(() => records.stop());
-    await turn();
+    await nextIteration();
     let waited = 0;
     for (; !isReady && waited < 5_000; waited += 100) {
       clock.advance(100);
-      await turn();
+      await nextIteration();
     }
     assert.deepEqual([waited, logged], [readyAfter, warnings]);
   }

@@ -307,7 +307,7 @@ test('a million invented keys neither fill the memory nor hide the usage of othe
   assert.equal([...(await usage.read(TOTAL))].length, 200_000);
 });
 
-test('a large fleet repeats lost usage in turns, with one call for many small batches', async () => {
+test('a large fleet repeats lost usage at staggered times, with one call for many small batches', async () => {
   const processes = 20;
   const batches = 30;
   const clock = new VirtualClock(1_700_000_000_000);
@@ -344,7 +344,7 @@ test('a large fleet repeats lost usage in turns, with one call for many small ba
   assert.deepEqual([...((await usages[0]?.read(TOTAL)) ?? [])], [used('key', processes * batches)]);
 });
 
-test('a process makes no calls while it waits for its turn to repeat lost usage', async () => {
+test('a process makes no calls while it waits to repeat lost usage', async () => {
   const clock = new VirtualClock(1_700_000_000_000);
   const data = new RedisData(() => clock.now());
   const calls: string[] = [];

@@ -28,7 +28,7 @@ describe('a ranking by upstream time', () => {
     assert.ok(ranking.keys.summary().keys.length < 60);
   });
 
-  it('estimates the time and the requests of clients that take turns', () => {
+  it('estimates the time and the requests of clients that alternate', () => {
     const ranking = busyRanking(2);
     const clients = Array.from({ length: 8 }, (_, i) => `client-${i}`);
     for (let round = 0; round < 20_000; round++) {

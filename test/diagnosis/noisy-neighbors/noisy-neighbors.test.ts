@@ -16,7 +16,7 @@ type Traffic = Readonly<Record<string, readonly [requests: number, ms: number]>>
 
 const STEPS_PER_MINUTE = 60_000 / REMEMBER_MS;
 
-/** Creates an instance whose two workers get the requests in turn. */
+/** Creates an instance whose two workers get the requests in round-robin order. */
 function instance() {
   const workers = [1, 2].map((seed) => new UpstreamClients(seededRandom(seed)));
   let now = 0;

@@ -62,7 +62,7 @@ class Instance {
   }
 
   /** Sends requests one after another. */
-  sendInTurn(count: number, ms: number): void {
+  sendSequentially(count: number, ms: number): void {
     for (let i = 0; i < count; i++) {
       this.send(1, ms);
       this.clock.advance(ms);
@@ -124,7 +124,7 @@ describe('an upstream is not slow', () => {
   it('because of a short pause, or a delay that nobody notices', () => {
     const instance = new Instance();
     instance.run(60, 20, () => 5);
-    instance.sendInTurn(1, 5);
+    instance.sendSequentially(1, 5);
     instance.send(100, 2_000);
     instance.clock.advance(2_000);
     instance.run(120, 20, () => 100);
@@ -143,7 +143,7 @@ describe('an upstream is slow', () => {
   for (const workers of [1, 4]) {
     it(`before any answer, seconds after the start of ${workers} workers`, () => {
       const instance = new Instance({ workers });
-      instance.sendInTurn(20, 4);
+      instance.sendSequentially(20, 4);
       instance.send(8, 60_000);
       instance.clock.advance(7_000);
       assert.deepEqual(instance.slow?.routes, ['api']);
@@ -180,8 +180,8 @@ describe('an upstream is slow', () => {
 
   it('for a single client that sends one request after another', () => {
     const instance = new Instance();
-    instance.sendInTurn(40, 50);
-    instance.sendInTurn(6, 7_700);
+    instance.sendSequentially(40, 50);
+    instance.sendSequentially(6, 7_700);
     assert.ok(instance.slow);
   });
 

@@ -209,7 +209,7 @@ describe(CAPACITY, () => {
 
     replies.push(site.send({ path: '/known' }));
     await site.untilArrived(44);
-    // All scrapers together have one turn, which may come before that of the known visitor.
+    // All scrapers together have one share, so one of them may be served before the known visitor.
     for (let i = 0; i < 3; i++) site.finishOne();
     await eventually('the known visitor is served', () => site.paths.includes('/known'));
 

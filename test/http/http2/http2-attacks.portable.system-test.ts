@@ -213,12 +213,12 @@ describe('a client that sends much work at once does not delay others', () => {
     test(what, async (t) => {
       const { client } = await start(t, { limits: limitSet(() => new Promise(() => {})) });
       client.send(flood + PING);
-      let turns = 0;
+      let iterations = 0;
       while (!client.text.endsWith('12345678')) {
         await new Promise((resolve) => setImmediate(resolve));
-        turns++;
+        iterations++;
       }
-      assert.ok(turns >= 50, `${turns} turns of the event loop`);
+      assert.ok(iterations >= 50, `${iterations} iterations of the event loop`);
     });
   }
 });

@@ -54,7 +54,7 @@ const frames = fc
   });
 
 /** Responds in one of several ways, by the number of the request. */
-function respondInTurn(): RequestListener {
+function respondInRotation(): RequestListener {
   let count = 0;
   return (request, response) => {
     request.on('error', () => {});
@@ -67,7 +67,7 @@ function respondInTurn(): RequestListener {
 }
 
 test('any sequence of frames ends all its requests, and leaves other clients alone', async (t) => {
-  const upstream = await startUpstream(t, respondInTurn());
+  const upstream = await startUpstream(t, respondInRotation());
   const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
   const property = fc.asyncProperty(
     fc.array(frames, { minLength: 1, maxLength: 30 }),

@@ -243,7 +243,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const { clock, skip } = stoppedClock();
     const origins = servers.map(({ origin }) => origin);
     const { port } = await startGateway(t, { servers: origins, upstream, clock });
-    // Servers take turns, so the first one gets both large headers.
+    // Servers are used in round-robin order, so the first one gets both large headers.
     await exchange(t, port, padded(LIMIT));
     await exchange(t, port, GET);
     skip(31_000);

@@ -364,7 +364,7 @@ describe('a TLS listener', () => {
     // Unfinished handshakes exceed this limit, too, and their eviction would reset a client. The
     // clock therefore holds the periodic check back until Sluice has finished all handshakes.
     const clock = new VirtualClock();
-    clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+    clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
     const { port, gateway } = await start(t, { telemetry, clock, connectionBytes: 200_000 });
     for (let i = 0; i < 8; i++) {
       const client = new RawClient(await handshake(t, port));
@@ -579,18 +579,18 @@ describe('after the handshake, a TLS listener', () => {
     });
   }
 
-  it('reads one flood of an address in a turn, and its other connections later', async (t) => {
+  it('reads one flood of an address in an iteration, and its other connections later', async (t) => {
     const heldTasks: (() => void)[] = [];
-    let holdsTurn = false;
+    let holdsIteration = false;
     const clock: Clock = {
       ...stoppedClock().clock,
-      endOfTurn: (task) => void (holdsTurn ? heldTasks.push(task) : setImmediate(task)),
+      endOfIteration: (task) => void (holdsIteration ? heldTasks.push(task) : setImmediate(task)),
     };
     const { port, closed } = await startCounting(t, { clock });
     const neighbor = await openRecordWriter(t, port);
     const flooders = await Promise.all([1, 2, 3].map(() => openRecordWriter(t, port)));
 
-    holdsTurn = true;
+    holdsIteration = true;
     for (const flooder of flooders) for (let i = 0; i < 200; i++) flooder.updateKeys();
     await until(() => closed.length > 0, 'the first flood');
     neighbor.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
@@ -600,7 +600,7 @@ describe('after the handshake, a TLS listener', () => {
     await later.closed();
     assert.deepEqual(closed, ['tls']);
 
-    holdsTurn = false;
+    holdsIteration = false;
     for (const task of heldTasks) task();
     await until(() => closed.length === flooders.length, 'the other floods');
     await until(() => neighbor.received().startsWith('HTTP/1.1 200 '), 'the response');

@@ -170,13 +170,13 @@ describe('clients on the dashboard', { timeout: 240_000 }, () => {
     assert.equal(await page.inputValue('#c-client'), '');
   });
 
-  it('explains how long a request would wait, and what decides its turn', async () => {
+  it('explains how long a request would wait, and what decides its position in the queue', async () => {
     const limit = { key: 'global', rate: '5/1s', wait: '3s', fair: 'ip' };
     await using app = await startWith(limit, { priority: 'high' });
     await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
 
     await watched.page.click('#explain button');
-    const facts = /Priority high .*Wait at most 3\.0 s Fair takes turns as client 127\.0\.0\.1/;
+    const facts = /Priority high .*Wait at most 3\.0 s Fair is queued as client 127\.0\.0\.1/;
     await expectText(watched.page, '#explained', facts);
   });
 });

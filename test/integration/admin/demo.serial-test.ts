@@ -77,7 +77,7 @@ function sumsOf(text: string, limit: string, sharing: string): number[] {
 /** Returns the text of all chapters with this title. A busy machine repeats the crash. */
 function chapters(demo: Demo, title: string): string {
   const starts =
-    /^(?=(?:A shard of Redis crashes|A replica takes over|price-bot attacks|Your turn)$)/m;
+    /^(?=(?:A shard of Redis crashes|A replica takes over|price-bot attacks|Try it yourself)$)/m;
   const all = demo.output().split(starts);
   return all.filter((chapter) => chapter.startsWith(title)).join('');
 }
@@ -184,7 +184,10 @@ describe('npm run demo', () => {
     assert.equal(await isListening(killedPort), true);
 
     // The steady attack has no table of sums.
-    await untilPrinted(demo, /^Your turn$[\s\S]*\n\n +Shoppers: .* [1-9]\d* of 1000 throttled/m);
+    await untilPrinted(
+      demo,
+      /^Try it yourself$[\s\S]*\n\n +Shoppers: .* [1-9]\d* of 1000 throttled/m,
+    );
 
     const attack = chapters(demo, 'price-bot attacks');
     const outage = chapters(demo, 'A shard of Redis crashes');
@@ -234,7 +237,7 @@ describe('npm run demo', () => {
 
   it('uses random-leaders without Redis, says what is missing, and ends on SIGTERM', async () => {
     const demo = start(await freePortFlags(), NO_SERVERS);
-    await untilPrinted(demo, /^Your turn$/m);
+    await untilPrinted(demo, /^Try it yourself$/m);
 
     assert.match(demo.output(), /^Redis +not installed .*random-leaders$/m);
     assert.match(demo.output(), /\binstall .*redis/);

@@ -72,7 +72,7 @@ describe('a customer', () => {
       );
       const stop = async (): Promise<void> =>
         void (await Promise.all(apps.map((app) => app[Symbol.asyncDispose]())));
-      /** Sends requests to all in turn. */
+      /** Sends requests to all in round-robin order. */
       const statuses = async (count: number) => {
         const found: number[] = [];
         for (let i = 0; i < count; i++) found.push(await statusOf(apps[i % 3] as RunningApp));

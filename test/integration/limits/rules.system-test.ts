@@ -74,16 +74,18 @@ ${RULES}`;
   });
   after(() => stack.disposeAsync());
 
-  function send(turn: number, { from, path = '/', agent = 'Firefox' }: Visit): Promise<Reply> {
-    const { port } = instances[turn % instances.length] ?? assert.fail();
+  function send(index: number, { from, path = '/', agent = 'Firefox' }: Visit): Promise<Reply> {
+    const { port } = instances[index % instances.length] ?? assert.fail();
     return request({ port, path, headers: { 'X-Forwarded-For': from, 'User-Agent': agent } });
   }
 
-  /** Sends requests to the instances in turn, and counts them by upstream or by status. */
-  async function outcomesOf(times: number, visitOf: (turn: number) => Visit) {
+  /**
+   * Sends requests to the instances in round-robin order, and counts them by upstream or by status.
+   */
+  async function outcomesOf(times: number, visitOf: (index: number) => Visit) {
     const counts: Record<string, number> = {};
-    for (let turn = 0; turn < times; turn++) {
-      const reply = await send(turn, visitOf(turn));
+    for (let index = 0; index < times; index++) {
+      const reply = await send(index, visitOf(index));
       const outcome = reply.status === 200 ? reply.text() : reply.status;
       counts[outcome] = (counts[outcome] ?? 0) + 1;
     }
@@ -94,9 +96,9 @@ ${RULES}`;
     const paths = ['/tenants/acme/a', '/tenants/%61cme/b', '/Tenants/ACME/c', '//tenants/acme/d'];
     const from = '192.0.2.1';
 
-    const acme = await outcomesOf(110, (turn) => ({
+    const acme = await outcomesOf(110, (index) => ({
       from,
-      path: paths[turn % paths.length] ?? '',
+      path: paths[index % paths.length] ?? '',
     }));
     assert.deepEqual(acme, { app: 100, 429: 10 });
     assert.deepEqual(await outcomesOf(3, () => ({ from, path: '/tenants/other/a' })), { app: 3 });
@@ -104,12 +106,15 @@ ${RULES}`;
 
   // The remaining tests run under load: this one uses up `calm`.
   it('sends visitors to the challenge under load', async () => {
-    const visitors = await outcomesOf(60, (turn) => ({ from: `192.0.2.${turn}` }));
+    const visitors = await outcomesOf(60, (index) => ({ from: `192.0.2.${index}` }));
     assert.deepEqual(visitors, { app: 50, challenge: 10 });
   });
 
   it('counts the bots of one network together, except the search engine', async () => {
-    const bots = await outcomesOf(70, (turn) => ({ from: `198.51.100.${turn}`, agent: 'GPTBot' }));
+    const bots = await outcomesOf(70, (index) => ({
+      from: `198.51.100.${index}`,
+      agent: 'GPTBot',
+    }));
     assert.deepEqual(bots, { challenge: 60, 429: 10 });
 
     assert.equal((await send(0, { from: '198.51.100.1' })).status, 200);
@@ -123,9 +128,9 @@ ${RULES}`;
     assert.deepEqual(await outcomesOf(300, () => offender), { challenge: 300 });
     for (let i = 0; i < 50; i++) assert.equal((await send(0, offender)).status, 429);
 
-    for (const turn of instances.keys()) {
+    for (const index of instances.keys()) {
       await eventually('the instance knows the ban', async () => {
-        const seconds = Number((await send(turn, offender)).header('retry-after'));
+        const seconds = Number((await send(index, offender)).header('retry-after'));
         // Only the ban lasts longer than the window of `calm`, whose quota is also used up.
         return seconds > 7_000 && seconds <= 7_200;
       });
@@ -134,8 +139,8 @@ ${RULES}`;
 
     const { adminPort: port } = instances[1] ?? assert.fail();
     await request({ port, method: 'DELETE', path: `/v1/limits/per-client/keys/${offender.from}` });
-    for (const turn of instances.keys()) {
-      await eventually('the ban ends', async () => (await send(turn, offender)).status === 200);
+    for (const index of instances.keys()) {
+      await eventually('the ban ends', async () => (await send(index, offender)).status === 200);
     }
   });
 });

@@ -341,7 +341,7 @@ describe('a reload while a request waits', () => {
 });
 
 describe('a shutdown while a request waits', () => {
-  it('serves the request if its turn comes', async (t) => {
+  it('serves the request if the limit has room in time', async (t) => {
     const busy = await startBusy(t, startApp, () => ({ shutdownTimeout: '1m' }));
     const client = await busy.send();
     await busy.queued(1);
@@ -363,7 +363,7 @@ describe('a shutdown while a request waits', () => {
   });
 
   for (const workers of [1, 2]) {
-    it(`denies the request if its turn does not come, with workers: ${workers}`, async (t) => {
+    it(`denies the request if the limit has no room in time, with workers: ${workers}`, async (t) => {
       const start = (config: object) => startGateway({ config });
       const busy = await startBusy(t, start, () => ({ workers, shutdownTimeout: '4s' }));
       const clients = [await busy.send(), await busy.send()];

@@ -16,8 +16,8 @@ const statusOf = async (
   (await request({ port: gateway.port, path, headers: { 'x-api-key': key } })).status;
 
 /**
- * Sends more requests than the limit allows, in turn to all instances. Returns how many were
- * allowed.
+ * Sends more requests than the limit allows, in round-robin order to all instances. Returns how
+ * many were allowed.
  */
 async function allowedOf(
   instances: readonly PeerInstance[],

@@ -45,9 +45,9 @@ async function startHttpServers(t: TestContext): Promise<number> {
 
 /** Like a Kubernetes service: one address, behind which each connection goes to the next server. */
 async function startService(t: TestContext, port: number): Promise<number> {
-  let turn = 0;
+  let position = 0;
   const service = createTcpServer((client) => {
-    const server = connect(port, HOSTS[turn++ % 2]);
+    const server = connect(port, HOSTS[position++ % 2]);
     for (const socket of [client, server]) socket.on('error', () => client.destroy());
     client.on('close', () => server.destroy());
     client.pipe(server).pipe(client);

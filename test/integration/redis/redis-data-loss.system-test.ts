@@ -72,8 +72,8 @@ class Fleet implements AsyncDisposable {
   }
 
   /** Sends one request to the next instance. */
-  async send(client: string, turn: number): Promise<void> {
-    const { port } = this.#apps[turn % this.#apps.length] as RunningApp;
+  async send(client: string, index: number): Promise<void> {
+    const { port } = this.#apps[index % this.#apps.length] as RunningApp;
     const { status } = await request({ port, headers: { 'x-api-key': client } });
     if (status === 200) this.allowed.set(client, (this.allowed.get(client) ?? 0) + 1);
     else assert.equal(status, 429);
@@ -82,8 +82,8 @@ class Fleet implements AsyncDisposable {
   /** Each client sends one request after the other, until the fleet is disposed of. */
   startLoad(clients: readonly string[], pauseMs = 20): void {
     const run = async (client: string, first: number): Promise<void> => {
-      for (let turn = first; this.#isRunning; turn++) {
-        await this.send(client, turn);
+      for (let index = first; this.#isRunning; index++) {
+        await this.send(client, index);
         await sleep(pauseMs);
       }
     };
@@ -133,7 +133,7 @@ class Fleet implements AsyncDisposable {
     const before = await roundTrips();
     await eventually('Redis decides again', async () => {
       // New clients, because denials are cached.
-      for (const turn of this.#apps.keys()) await this.send(`new-${this.allowed.size}`, turn);
+      for (const index of this.#apps.keys()) await this.send(`new-${this.allowed.size}`, index);
       return (await roundTrips()).every((count, i) => count > (before[i] ?? 0));
     });
   }

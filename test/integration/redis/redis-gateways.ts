@@ -181,7 +181,8 @@ export interface LoadOptions {
 const TICK_MS = 5;
 
 /**
- * Sends checks to the instances in turn, at a steady rate, even if earlier checks have not ended.
+ * Sends checks to the instances in round-robin order, at a steady rate, even if earlier checks have
+ * not ended.
  */
 export function startLoad({ gateways, policy, counter, perSecond }: LoadOptions): Load {
   const seen: CheckResult[] = [];
@@ -329,7 +330,7 @@ export function summary(
 
 export const COUNTERS = Array.from({ length: 60 }, (_, i) => `k${i}`);
 
-/** The counter of the nth check: all in turn, so that neighbors are far apart. */
+/** The counter of the nth check: all in rotation, so that neighbors are far apart. */
 export function counter(n: number): string {
   return COUNTERS[(n * 7) % COUNTERS.length] ?? '';
 }

@@ -47,7 +47,7 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
 }
 
 describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
-  it('in turn by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
+  it('one after another by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
     // A primary whose mark is late counts as failed, so the timeout must outlast any stall.
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 20_000 });

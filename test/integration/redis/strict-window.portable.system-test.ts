@@ -23,7 +23,7 @@ const POLICY = {
 const realTimers = {
   after: systemClock.after,
   every: systemClock.every,
-  endOfTurn: systemClock.endOfTurn,
+  endOfIteration: systemClock.endOfIteration,
 };
 
 interface Charge {

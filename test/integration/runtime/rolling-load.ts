@@ -9,7 +9,10 @@ const PIECE_EVERY_MS = 40;
 const STREAMED = Array.from({ length: PIECES }, (_, i) => `piece ${i}\n`).join('');
 const POSTED = Buffer.from(Array.from({ length: 3_000 }, (_, i) => `line ${i}\n`).join(''));
 
-/** The paths to request in turn, and their complete responses. Denials have a body of their own. */
+/**
+ * The paths to request in round-robin order, and their complete responses. Denials have a body of
+ * their own.
+ */
 const UNLIMITED: readonly Kind[] = [
   { path: '/free/echo', key: 'x', response: POSTED.toString(), body: POSTED },
   { path: '/free/stream', key: 'x', response: STREAMED },

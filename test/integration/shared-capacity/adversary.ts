@@ -4,7 +4,7 @@ import { request } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import type { Writable } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Random } from '../../../src/core/random.ts';
 import { destroySession } from '../../support/clients/node-http2.ts';
 import type { Body, Credential, Move } from './moves.ts';
@@ -126,7 +126,7 @@ export class Adversary implements AsyncDisposable {
 
     const leave = async (): Promise<void> => {
       if (move.resets) {
-        await nextTurn();
+        await nextIteration();
         // Unlike `close`, this resets a stream without completing its body first.
         for (const stream of streams) stream.destroy(new Error('reset'));
       }

@@ -50,7 +50,10 @@ export class Bursts implements AsyncDisposable {
     return { app: { servers: [this.#upstream.url] } };
   }
 
-  /** Sends all requests at once, to the instances in turn. Resolves when each is decided. */
+  /**
+   * Sends all requests at once, to the instances in round-robin order. Resolves when each is
+   * decided.
+   */
   async send(apps: readonly RunningApp[], requests: readonly BurstRequest[]): Promise<Outcome[]> {
     const connected = await Promise.all(
       requests.map(async (request, index) => {
@@ -97,7 +100,7 @@ export class Bursts implements AsyncDisposable {
 
 /**
  * Opens a connection, and waits until the instance has responded on it. Node.js accepts only one
- * connection in each turn of its event loop, so requests on new ones do not arrive together.
+ * connection in each iteration of its event loop, so requests on new ones do not arrive together.
  */
 async function openAccepted(port: number): Promise<Connection> {
   const connection = await Connection.open(port);

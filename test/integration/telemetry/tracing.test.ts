@@ -295,8 +295,8 @@ describe('tracing', { concurrency: 4 }, () => {
   });
 
   it('each attempt has a separate span, whose ID the upstream receives', async () => {
-    // The servers take turns, so at least one of two requests in a row tries the one that is down
-    // first.
+    // The servers are used in round-robin order, so at least one of two requests in a row tries the
+    // one that is down first.
     const both = [caller('01'), caller('01')];
     for (const { parent, traceId } of both)
       assert.equal((await ask(`/half/${traceId}`, parent)).status, 200);

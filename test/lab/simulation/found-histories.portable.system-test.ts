@@ -19,7 +19,7 @@ const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };
 const WITH_PEERS = { ...WITH_REDIS, nodes: 0, peers: { settings: {}, loss: 0 } };
 
-/** One request for each millisecond from `from` on, by `clients` clients in turn. */
+/** One request for each millisecond from `from` on, by `clients` clients in rotation. */
 function requests(on: number, from: number, count: number, clients = 1): HistoryEvent[] {
   return Array.from({ length: count }, (_, i) => ({
     at: from + i,

@@ -85,7 +85,7 @@ export async function playStreams(limit: object, windows: number, seed = 1): Pro
 
   // Promises settle in virtual time only outside of promise callbacks.
   return new Promise((resolve, reject) => {
-    systemClock.endOfTurn(() => {
+    systemClock.endOfIteration(() => {
       try {
         const instances = Array.from({ length: INSTANCES }, (_, on) => {
           const name = `i${on}`;

@@ -1,7 +1,7 @@
 /** Overloads an upstream behind limiters that share their counters, in virtual time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { sleep } from '../../../src/core/clock.ts';
 import { seededRandom } from '../../../src/core/random.ts';
@@ -150,7 +150,7 @@ class Fleet {
   }
 
   async run(untilMs = END_MS + 2 * CLIENT_TIMEOUT_MS): Promise<void> {
-    do await nextTurn();
+    do await nextIteration();
     while (this.clock.step(untilMs));
   }
 }
@@ -204,7 +204,7 @@ describe('fair', () => {
 
     for (let i = 0; i <= 2_500; i++) void send('10.0.0.1');
     void send('10.0.0.2');
-    await nextTurn();
+    await nextIteration();
 
     assert.deepEqual(denied, ['10.0.0.1']);
     assert.equal(limiter.room.size, 2_500);
@@ -257,10 +257,10 @@ describe('priority', () => {
     const first = await set.decide(facts(), { waiting: { signal } });
     void send('free', {});
     void send('pro', pro);
-    await nextTurn();
+    await nextIteration();
     first.charges?.settle();
     clock.advance(100);
-    await nextTurn();
+    await nextIteration();
 
     assert.deepEqual(admitted, ['pro']);
   });

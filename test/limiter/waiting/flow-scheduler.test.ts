@@ -87,7 +87,7 @@ describe('the order of a queue', () => {
     });
   }
 
-  it('serves the client with the fewest permits, and then takes turns', () => {
+  it('serves the client with the fewest permits, and then alternates between clients', () => {
     const desk = new Desk();
     desk.introduce('a', 'b', 'c');
     desk.admit(desk.entry('a'));
@@ -212,7 +212,7 @@ describe('the order for a rate', () => {
     assert.equal(desk.serveClients(4), 'light light light heavy');
   });
 
-  it('moves the next turn back by the cost', () => {
+  it('delays the next request of a client by the cost', () => {
     const desk = new Desk();
     desk.introduce('large', 'small');
     desk.join('large', 2, { ...RATE, cost: 4 });

@@ -1,7 +1,7 @@
 /** What requests of lower priorities leave free of a rate, from the file to the decision. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -62,7 +62,7 @@ function start(settings: object, priorities: readonly (string | undefined)[] = [
     }
 
     const until = clock.monotonic() + ms;
-    do await nextTurn();
+    do await nextIteration();
     while (clock.step(until));
     return counts.admitted - before;
   }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { sleep } from '../../../src/core/clock.ts';
@@ -52,7 +52,7 @@ class Store {
   /** Lets time pass, and lets promises resolve after each timer. */
   async run(ms: number): Promise<void> {
     const until = this.clock.monotonic() + ms;
-    do await nextTurn();
+    do await nextIteration();
     while (this.clock.step(until));
   }
 }
@@ -300,7 +300,7 @@ describe('waiting for several limits', () => {
     assert.deepEqual(outcomes(calls), ['200 at 0', '200 at 1000', '429 at 0']);
   });
 
-  it('does not ask for each request when a rate and permits deny in turn', async () => {
+  it('does not ask for each request when a rate and permits deny alternately', async () => {
     const permits = concurrency({ max: 1, waitMs: 10_000 });
     const { store, sendMany } = processWith([paced(100, GLOBAL), permits]);
     const calls = sendMany(40);
@@ -448,7 +448,7 @@ describe('the end of a calendar period', () => {
     await store.run(499);
     // A queue that spins would never let the virtual time pass.
     for (let step = 0; step < 10; step++) store.clock.step(store.clock.monotonic() + 1);
-    await nextTurn();
+    await nextIteration();
     assert.ok(isAllowed);
   });
 
@@ -533,7 +533,7 @@ describe('a large request under fair', () => {
     });
   }
 
-  it('gets its turn while small requests use up the limit', async () => {
+  it('is admitted while small requests use up the limit', async () => {
     const { store, every } = tenants();
     for (const client of ['a', 'b', 'c']) every(100, client, 1);
     const large = every(RUN_MS / 2, 'honest', 20);
@@ -665,7 +665,7 @@ describe('a pause', () => {
     assert.deepEqual(outcomes(later), ['200 at 61002', '200 at 61002']);
   });
 
-  it('denies a request whose paced turn is after its deadline', async () => {
+  it('denies a request that pacing would admit after its deadline', async () => {
     const { store, sendMany } = await pausedProcess({ waitMs: 1_030 });
     const calls = sendMany(3);
     await store.run(2_000);

@@ -2,7 +2,7 @@
  * Floods one Sluice process, one cell after the other, and judges it from outside: by what /proc
  * says about it, and by how it serves a visitor. Nothing here knows what Sluice itself counts.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Flood } from './floods.ts';
 import type { Link } from './link.ts';
 import { bytesRead, cpuMs, residentMiB } from './proc.ts';
@@ -201,7 +201,7 @@ export class Sender {
       const chunk = this.take(isSingle ? 1 : LARGE_WRITE_BYTES);
       await new Promise((resolve) => tcp.write(chunk, resolve));
       this.sentBytes += chunk.length;
-      await (isSingle ? visitor.waitForVisits(2) : nextTurn());
+      await (isSingle ? visitor.waitForVisits(2) : nextIteration());
     }
   }
 }

@@ -26,7 +26,7 @@ const TLS_ERRORS = [
   'upstream with TLS / TLSv1.3, in the pool / junk',
 ];
 
-/** Node.js handles thousands of these messages in one turn of the event loop. */
+/** Node.js handles thousands of these messages in one iteration of the event loop. */
 const EXPENSIVE_MESSAGES = [
   'proxy with TLS / TLSv1.2, after a request / empty ClientHello',
   'proxy with TLS / TLSv1.3, after a request / key updates',

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
@@ -33,8 +33,8 @@ export interface HandshakeOptions {
   readonly isAbandoned?: boolean;
 }
 
-/** Node.js passes each write of TLS to a stream of JavaScript in a turn of its own. */
-const TURNS_TO_FLUSH = 4;
+/** Node.js passes each write of TLS to a stream of JavaScript in an iteration of its own. */
+const ITERATIONS_TO_FLUSH = 4;
 
 export class Link {
   /** The TCP socket, or the Unix socket that takes its place. */
@@ -104,7 +104,7 @@ export class Link {
     await this.#waitUntil('the handshake has begun', hasBegun);
     if (!isAbandoned)
       await this.#waitUntil('the handshake has ended', () => this.#tls !== undefined);
-    for (let turn = 0; turn < TURNS_TO_FLUSH; turn++) await nextTurn();
+    for (let iteration = 0; iteration < ITERATIONS_TO_FLUSH; iteration++) await nextIteration();
   }
 
   /** Returns an encrypted record. From the first call on, `say` no longer works. */

@@ -186,7 +186,10 @@ export class Scene implements AsyncDisposable {
     socket.destroy();
   }
 
-  /** Waits until Sluice has had turns to see what has happened on its other connections. */
+  /**
+   * Waits until Sluice has had enough iterations of its event loop to see what has happened on its
+   * other connections.
+   */
   async catchUp(): Promise<void> {
     await request({ port: this.ports.admin, path: '/healthz' });
   }

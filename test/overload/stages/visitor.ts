@@ -1,7 +1,7 @@
 /**
  * An honest client that sends one request after the other on one connection. It has its own thread,
  * so that building a flood does not delay it. Its responses are the clock of the tests: each takes
- * a turn of Sluice's event loop, however busy the machine is.
+ * an iteration of Sluice's event loop, however busy the machine is.
  */
 import { Worker } from 'node:worker_threads';
 import { eventually } from '../../support/time/eventually.ts';

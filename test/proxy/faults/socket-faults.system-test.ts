@@ -75,7 +75,7 @@ async function failOnHang(scene: Scene, visits: readonly Visit[], traffic: Promi
   }
 }
 
-/** Each fault is counted. The log has stacks, and no bug that a fault has caused in turn. */
+/** Each fault is counted. The log has stacks, and no bug that results from a fault. */
 async function assertFaultsAreReported(scene: Scene): Promise<void> {
   const { faults } = await scene.command('report');
   assert.equal(await scene.metric(/^sluice_internal_errors_total/), faults.length);

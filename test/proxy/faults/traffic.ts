@@ -113,13 +113,13 @@ export class Traffic {
 
   async #http10(address: string): Promise<void> {
     const link = await this.#scene.connectFrom(address);
-    await this.#sendInTurn('HTTP/1.0', link, [this.#drawPlan()], '1.0');
+    await this.#sendSequentially('HTTP/1.0', link, [this.#drawPlan()], '1.0');
     link.socket.destroy();
   }
 
   async #http11(address: string): Promise<void> {
     const link = await this.#scene.connectFrom(address);
-    await this.#sendInTurn('HTTP/1.1', link, this.#drawPlans());
+    await this.#sendSequentially('HTTP/1.1', link, this.#drawPlans());
     link.socket.destroy();
   }
 
@@ -167,7 +167,7 @@ export class Traffic {
     if (version === '2') return this.#http2(address, plans);
 
     const link = await this.#scene.connectFrom(address);
-    await this.#sendInTurn(`HTTP/${version}`, link, plans, version);
+    await this.#sendSequentially(`HTTP/${version}`, link, plans, version);
     link.socket.destroy();
   }
 
@@ -191,7 +191,7 @@ export class Traffic {
     };
     const plans = [plan('/healthz', 200), plan('/healthz', 200), plan('/not valid', 400)];
     const fields = `${FORWARDED_FIELDS}X-Forwarded-Uri: /http1/small/auth\r\n`;
-    await this.#sendInTurn(listener, link, plans, '1.1', listener === 'admin' ? '' : fields);
+    await this.#sendSequentially(listener, link, plans, '1.1', listener === 'admin' ? '' : fields);
     link.socket.destroy();
   }
 
@@ -201,7 +201,7 @@ export class Traffic {
     while (await this.#keepsHoarding(links, 'client_limit')) {
       const link = await this.#scene.connectFrom('10.0.1.1');
       links.push(link);
-      await this.#sendInTurn('replacing', link, [this.#plan('roomy', 'small')]);
+      await this.#sendSequentially('replacing', link, [this.#plan('roomy', 'small')]);
     }
     for (const { socket } of links) socket.destroy();
   }
@@ -232,7 +232,7 @@ export class Traffic {
   }
 
   /** Sends each request after the previous response, until a request fails. */
-  async #sendInTurn(
+  async #sendSequentially(
     client: string,
     link: Link,
     plans: readonly Plan[],

@@ -338,7 +338,7 @@ describe('upgrades', { concurrency: true }, () => {
     });
   }
 
-  test('after an eviction, the other tunnels of its address wait for the next turn', async (t) => {
+  test('after an eviction, the other tunnels of its address wait for the next iteration', async (t) => {
     const servers: Socket[] = [];
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => {
@@ -352,7 +352,7 @@ describe('upgrades', { concurrency: true }, () => {
       servers: [upstream.origin],
       clock: {
         ...stoppedClock().clock,
-        endOfTurn: (task) => void (heldTasks?.push(task) ?? setImmediate(task)),
+        endOfIteration: (task) => void (heldTasks?.push(task) ?? setImmediate(task)),
       },
       connectionBytes: 60_000,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },

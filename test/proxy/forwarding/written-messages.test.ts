@@ -10,7 +10,7 @@ import http2 from 'node:http2';
 import type { AddressInfo, Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import fc from 'fast-check';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
@@ -173,7 +173,7 @@ async function send(
   const writes = version === 'HTTP/2' ? http2Writes(request) : http1Writes(request);
   for (const text of request.isSlow ? writes : [writes.join('')]) {
     client.send(text);
-    await nextTurn();
+    await nextIteration();
   }
   return client;
 }
@@ -314,7 +314,7 @@ async function respond(response: OutgoingResponse, sent: SentResponse): Promise<
 
   for (const part of parts) {
     response.write(part, 'latin1');
-    if (isSlow) await nextTurn().then(nextTurn);
+    if (isSlow) await nextIteration().then(nextIteration);
   }
   if (trailer !== undefined) response.addTrailers({ 'x-sum': trailer });
   response.end();

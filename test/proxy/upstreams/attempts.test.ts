@@ -288,7 +288,7 @@ describe('upstream failures', () => {
       monotonic: () => systemClock.monotonic() + skippedMs,
       after: (ms, fn) => systemClock.after(ms, fn),
       every: (ms, fn) => systemClock.every(ms, fn),
-      endOfTurn: (fn) => systemClock.endOfTurn(fn),
+      endOfIteration: (fn) => systemClock.endOfIteration(fn),
     };
     const { port } = await startGateway(t, {
       clock,

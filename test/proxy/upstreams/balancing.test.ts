@@ -135,7 +135,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     });
   }
 
-  test('a request waits for the next server in turn if all servers are full', async (t) => {
+  test('a request waits for the next server of the round robin if all servers are full', async (t) => {
     const { hold, sendBehind } = await startHolding(t, { upstream: { maxConnections: 1 } });
     const first = await hold(CLIENT);
     await hold(CLIENT);
@@ -158,7 +158,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
 
   test('a full server is preferred to a server that may hang', async (t) => {
     const clock = new VirtualClock();
-    clock.endOfTurn = (fn) => systemClock.endOfTurn(fn);
+    clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
     const upstream = { maxConnections: 1 };
     const { hold, sendBehind } = await startHolding(t, { upstream, clock });
     const giveUp = async (): Promise<void> => {
@@ -173,7 +173,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
 
     assert.equal(await sendBehind(full.response), full.name);
     const again = await hold(CLIENT);
-    // Now it is the turn of the silent server.
+    // Now the silent server is next.
     assert.equal(await sendBehind(again.response), full.name);
   });
 });

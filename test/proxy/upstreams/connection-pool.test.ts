@@ -139,7 +139,7 @@ describe('connections to a server', { concurrency: true }, () => {
     assert.equal(await ask(alice), 'alice');
   });
 
-  test('are assigned to waiting clients in turn', async (t) => {
+  test('are assigned to waiting clients in round-robin order', async (t) => {
     const seen: string[] = [];
     const held: ServerResponse[] = [];
     const upstream = await startUpstream(t, (req, res) => {

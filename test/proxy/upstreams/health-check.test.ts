@@ -222,7 +222,7 @@ describe('health checks', { concurrency: true }, () => {
         return systemClock.after(ms, fn);
       },
       every: (ms, fn) => systemClock.every(ms, fn),
-      endOfTurn: (fn) => systemClock.endOfTurn(fn),
+      endOfIteration: (fn) => systemClock.endOfIteration(fn),
     };
     const upstream = {
       healthCheck,

@@ -212,7 +212,7 @@ test('a WebSocket skips an HTTP/2 server that has free streams, but no connectio
   assert.equal((await ask(PAGE, 2)).status, 200);
   await until(() => gateway.inFlight === 1, 'the end of the page');
 
-  // It is the turn of the server with the event stream.
+  // The server with the event stream is next.
   assert.equal((await ask(WEBSOCKET, 3)).status, 101);
 });
 

@@ -66,7 +66,7 @@ it('warns while the connections to a real cluster still work', async () => {
     monotonic: () => systemClock.monotonic() + skippedMs,
     after: (ms, fn) => systemClock.after(ms, fn),
     every: (ms, fn) => systemClock.every(ms, fn),
-    endOfTurn: (fn) => systemClock.endOfTurn(fn),
+    endOfIteration: (fn) => systemClock.endOfIteration(fn),
   };
   const warnings: string[] = [];
   const warn = (fields: object): void => void warnings.push(JSON.stringify(fields));

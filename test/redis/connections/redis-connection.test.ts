@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import {
@@ -60,7 +60,7 @@ describe('the connection to Redis', () => {
     );
     for (let i = 0; i < 3; i++) {
       const reservation = gateway.strategy.reserve([ONE]);
-      // The check is sent at the end of this turn.
+      // The check is sent at the end of this iteration.
       await new Promise((resolve) => setImmediate(resolve));
       const end = performance.now() + 80;
       // Redis replies to its clients in order.
@@ -93,7 +93,7 @@ describe('the connection to Redis', () => {
     const pass = async (ms: number): Promise<void> => {
       for (let passedMs = 0; passedMs < ms; passedMs += 100) {
         connectionClock.advance(100);
-        await nextTurn();
+        await nextIteration();
       }
     };
     const idOf = async (): Promise<string | undefined> =>

@@ -19,7 +19,7 @@ function createOrder() {
   return { clock, order, search };
 }
 
-it('lets the configured sentinels take turns', () => {
+it('rotates the configured sentinels', () => {
   const { order, search } = createOrder();
   order.onReply(at('discovered'));
   assert.deepEqual(search(4), ['a', 'b', 'c', 'a']);

@@ -7,7 +7,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { readFileSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { after, before, describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import {
   isUnanswered,
   RedirectedError,
@@ -225,7 +225,7 @@ describe('a node that redirects to itself', () => {
   });
 });
 
-it('a dead cluster gets five attempts per pause, and each node is tried in turn', async () => {
+it('a dead cluster gets five attempts per pause, and the nodes are tried in rotation', async () => {
   await using cluster = await startPair({ primaries: 7 });
   const last = cluster.nodes.at(-1);
   assert.ok(last);
@@ -246,7 +246,7 @@ it('a dead cluster gets five attempts per pause, and each node is tried in turn'
   const attemptsAfterPause = async (): Promise<number> => {
     attempts = 0;
     client.clock.advance(MAX_RECONNECT_MS);
-    await nextTurn();
+    await nextIteration();
     await eventually('the attempts have failed', () => open === 0);
     return attempts;
   };

@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -48,7 +48,7 @@ function observe(t: TestContext) {
   const pass = async (seconds: number, isDone = () => false): Promise<void> => {
     for (let ms = 0; ms < seconds * 1_000 && !isDone(); ms += STEP_MS) {
       clock.advance(STEP_MS);
-      do await nextTurn();
+      do await nextIteration();
       while (sockets.some((socket) => socket.connecting && !socket.destroyed));
     }
   };
@@ -166,5 +166,5 @@ async function untilConnected(primaries: readonly Redis[]): Promise<void> {
       / name=test .* cmd=info/.test(await primary.cli('CLIENT', 'LIST')),
     );
   }
-  await nextTurn();
+  await nextIteration();
 }

@@ -30,7 +30,7 @@ export interface ClientOptions {
   readonly activity: 'busy' | 'resting';
 }
 
-/** Sends requests with one key to the gateways in turn, and counts the responses. */
+/** Sends requests with one key to the gateways in round-robin order, and counts the responses. */
 export class Client {
   readonly options: ClientOptions;
   readonly #instances: readonly Instance[];

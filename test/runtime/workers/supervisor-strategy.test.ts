@@ -177,7 +177,7 @@ describe('a strategy of the supervisor', () => {
 });
 
 describe('a link between processes', () => {
-  it('sends all calls of a turn in one message', async () => {
+  it('sends all calls of an iteration in one message', async () => {
     const { worker, messages } = connect({ double: (number: number) => number * 2 });
     const results = await Promise.all([1, 2, 3].map((number) => worker.call('double', number)));
     assert.deepEqual(results, [2, 4, 6]);

@@ -92,8 +92,8 @@ export class LeaderFleet {
   }
 
   /**
-   * Sends `times` checks of each counter, from all instances in turn. Returns how many each counter
-   * has allowed.
+   * Sends `times` checks of each counter, from all instances in round-robin order. Returns how many
+   * each counter has allowed.
    */
   async check(
     counters: readonly string[],
@@ -246,7 +246,7 @@ class SettlingClock implements Clock {
   every(ms: number, fn: () => void) {
     return repeating(this, ms, fn);
   }
-  endOfTurn(fn: () => void): void {
+  endOfIteration(fn: () => void): void {
     this.after(0, fn);
   }
 }

@@ -10,7 +10,10 @@ const CLIENTS = 30;
 const SPLIT = { at: 5_000, ms: 30_000 };
 const HEALED_AT = SPLIT.at + SPLIT.ms + 15_000;
 
-/** From the time `at` on, each client sends `count` requests to the instances `to` in turn. */
+/**
+ * From the time `at` on, each client sends `count` requests to the instances `to` in round-robin
+ * order.
+ */
 function requestsOf(at: number, count: number, to: readonly number[]): HistoryEvent[] {
   return Array.from({ length: count * CLIENTS }, (_, i): HistoryEvent => {
     const on = to[Math.floor(i / CLIENTS) % to.length] as number;

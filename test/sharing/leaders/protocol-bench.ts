@@ -3,7 +3,7 @@
  * and ledgers are the shipped ones. Nothing ticks, so the test decides on each step and each loss.
  */
 import assert from 'node:assert/strict';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Channel, MemberState, Receiver } from '../../../src/cluster/cluster.ts';
 import { PeerError } from '../../../src/core/errors.ts';
 import { VirtualClock } from '../../../src/core/virtual-clock.ts';
@@ -47,13 +47,13 @@ export class Bench {
 
   /** Resolves when all messages have been answered. Messages take no time. */
   settle(): Promise<void> {
-    return nextTurn();
+    return nextIteration();
   }
 
   /** Lets time pass until the promise is settled. */
   async wait<T>(promise: Promise<T>): Promise<T> {
     const pending = Symbol('pending');
-    while ((await Promise.race([promise, nextTurn(pending)])) === pending) {
+    while ((await Promise.race([promise, nextIteration(pending)])) === pending) {
       this.clock.advance(STEP_MS);
     }
     return promise;

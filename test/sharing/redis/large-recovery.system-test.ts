@@ -149,7 +149,7 @@ function countAllowed(reservations: readonly Reservation[]): number {
 }
 
 describe('a large fleet whose node restarts empty', () => {
-  it('reconnects, restores and charges in turns, and loses no unit', async () => {
+  it('reconnects, restores and charges at staggered times, and loses no unit', async () => {
     const fleet = await Fleet.start();
     const limit = 10 * INSTANCES;
     const own = (index: number): Check => quota(`own-${index}-key`, limit);

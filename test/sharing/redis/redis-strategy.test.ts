@@ -54,7 +54,7 @@ describe('the redis strategy', { concurrency: false }, () => {
     await redis.stop();
   });
 
-  it('sends all checks of one turn of the event loop in one script call', async () => {
+  it('sends all checks of one iteration of the event loop in one script call', async () => {
     await using instance = await instanceOn(redis);
     const c = check(forever(100));
     await Promise.all(

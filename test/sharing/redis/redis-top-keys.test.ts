@@ -79,9 +79,9 @@ async function join(
 
 /** Lets virtual time pass in small steps until a collection ends, and returns its result. */
 async function finish<T>(clock: VirtualClock, collection: Promise<T>): Promise<T> {
-  const nextTurn = () => new Promise<undefined>((resolve) => setImmediate(resolve, undefined));
+  const nextIteration = () => new Promise<undefined>((resolve) => setImmediate(resolve, undefined));
   for (;;) {
-    const result = await Promise.race([collection, nextTurn()]);
+    const result = await Promise.race([collection, nextIteration()]);
     if (result !== undefined) return result;
     clock.advance(10);
   }

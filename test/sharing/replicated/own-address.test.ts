@@ -128,7 +128,7 @@ async function start(
     // Deadlines are longer, because other tests use the CPU.
     after: (ms, run) => systemClock.after(ms < 1_000 ? ms : 10 * ms, run),
     every: (ms, run) => systemClock.every(ms, run),
-    endOfTurn: (run) => systemClock.endOfTurn(run),
+    endOfIteration: (run) => systemClock.endOfIteration(run),
   };
   const peers = { secret: SECRET, listen: `0.0.0.0:${port}`, ...settings };
   const sharing = await createSharing(peers, address, {

@@ -8,7 +8,7 @@
 import type { ClientHttp2Session, Http2Session, Http2Stream } from 'node:http2';
 import { connect } from 'node:http2';
 import type { TestContext } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 
 /** Resets a stream with an error code of HTTP/2. */
 export function resetStream(stream: Http2Stream, code: number): void {
@@ -17,7 +17,7 @@ export function resetStream(stream: Http2Stream, code: number): void {
 
 /** Destroys a session with all of its streams. */
 export async function destroySession(session: Http2Session | undefined): Promise<void> {
-  await nextTurn();
+  await nextIteration();
   session?.destroy();
 }
 

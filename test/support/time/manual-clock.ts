@@ -3,10 +3,10 @@ import { VirtualClock } from '../../../src/core/virtual-clock.ts';
 
 /**
  * A virtual clock for a test of a timeout with real sockets. Time passes only when the test
- * advances it, but turns end by themselves, because calls are written to their sockets then.
+ * advances it, but iterations end by themselves, because calls are written to their sockets then.
  */
 export class ManualClock extends VirtualClock {
-  override endOfTurn(fn: () => void): void {
-    systemClock.endOfTurn(fn);
+  override endOfIteration(fn: () => void): void {
+    systemClock.endOfIteration(fn);
   }
 }

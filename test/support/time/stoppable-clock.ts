@@ -54,7 +54,7 @@ export class StoppableClock implements Clock {
     return repeating(this, ms, fn);
   }
 
-  endOfTurn(fn: () => void): void {
-    systemClock.endOfTurn(fn);
+  endOfIteration(fn: () => void): void {
+    systemClock.endOfIteration(fn);
   }
 }

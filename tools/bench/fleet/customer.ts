@@ -5,7 +5,7 @@ import type { Answer, Instance } from './instance.ts';
 import { QUOTA } from './instance.ts';
 import type { CustomerResult, History } from './messages.ts';
 
-/** The number of instances that a customer uses in turn, if its process has enough. */
+/** The number of instances that a customer uses in rotation, if its process has enough. */
 export const INSTANCES_PER_CUSTOMER = 10;
 
 /**

@@ -69,7 +69,7 @@ async function startTraffic(): Promise<void> {
   await forEachInParallel(instances, (instance) =>
     Promise.all(Array.from({ length: keysPerInstance }, (_, n) => request(instance, n))),
   );
-  sendInTurn(instances, requestsPerSecond, (instance) =>
+  sendRoundRobin(instances, requestsPerSecond, (instance) =>
     request(instance, systemRandom.below(keysPerInstance)),
   );
 }
@@ -101,7 +101,7 @@ async function checkEveryInstance(node: string): Promise<void> {
  * Sends `perSecond` requests for each sender, evenly and without waiting for answers. Returns a
  * function that stops, and waits for the last answers.
  */
-function sendInTurn<Sender>(
+function sendRoundRobin<Sender>(
   senders: readonly Sender[],
   perSecond: number,
   send: (sender: Sender) => Promise<Answer>,
@@ -147,7 +147,7 @@ async function execute(command: Command): Promise<void> {
     case 'prepare-customers':
       return prepareCustomers();
     case 'start-customers':
-      stopCustomers = sendInTurn(customers, REQUESTS_PER_CUSTOMER_AND_SECOND, (customer) =>
+      stopCustomers = sendRoundRobin(customers, REQUESTS_PER_CUSTOMER_AND_SECOND, (customer) =>
         customer.request(),
       );
       return;

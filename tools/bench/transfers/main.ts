@@ -93,7 +93,7 @@ class Proxies {
   }
 }
 
-/** Measures the proxies in turn. Each round starts with the next proxy. */
+/** Measures the proxies one after another. Each round starts with the next proxy. */
 async function runScenario(proxies: Proxies, origin: Generator, scenario: Scenario): Promise<Row> {
   const able = names.filter((name) => name !== 'nginx' || scenario.protocol !== 'http2-upstream');
   const samples: Record<string, Sample[]> = Object.fromEntries(able.map((name) => [name, []]));

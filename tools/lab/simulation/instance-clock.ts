@@ -69,7 +69,7 @@ export class InstanceClock implements Clock {
   every(ms: number, fn: () => void): Timer {
     return repeating(this, ms, fn);
   }
-  endOfTurn(fn: () => void): void {
+  endOfIteration(fn: () => void): void {
     this.after(0, fn);
   }
 
@@ -91,7 +91,10 @@ export class InstanceClock implements Clock {
   pause(): void {
     this.#isPaused = true;
   }
-  /** Like Node.js, runs the due timers before it reads from sockets, each in a turn of its own. */
+  /**
+   * Like Node.js, runs the due timers before it reads from sockets, each in an iteration of its
+   * own.
+   */
   resume(): void {
     if (!this.#isPaused) return;
     this.#isPaused = false;

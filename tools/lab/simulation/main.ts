@@ -60,8 +60,8 @@ async function violationsOf(
 ): Promise<readonly string[]> {
   unhandled.clear();
   const violations = check(history, await playHistory(history, trace));
-  // Rejections without a handler are reported at the end of the turn.
-  await new Promise<void>((resolve) => systemClock.endOfTurn(resolve));
+  // Rejections without a handler are reported at the end of the iteration.
+  await new Promise<void>((resolve) => systemClock.endOfIteration(resolve));
   return [...violations, ...unhandled];
 }
 

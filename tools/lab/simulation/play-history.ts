@@ -120,7 +120,7 @@ export async function playHistory(
   const modules = await loading;
   return new Promise((resolve, reject) => {
     // Promises settle in virtual time only outside of promise callbacks.
-    systemClock.endOfTurn(() => {
+    systemClock.endOfIteration(() => {
       try {
         resolve(new Player(history, modules, trace).play());
       } catch (error) {

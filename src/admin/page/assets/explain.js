@@ -193,13 +193,13 @@ function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing
 }
 
 /**
- * Shows how long the request would wait, and what decides its turn.
+ * Shows how long the request would wait, and what decides its position in the queue.
  * @param {ExplainedLimit} limit
  */
 function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRate }) {
   const facts = [];
   if (waitMs !== undefined) facts.push(fact('Wait', `at most ${secondsText(waitMs / 1_000)}`));
-  if (fairClient !== undefined) facts.push(fact('Fair', `takes turns as client ${fairClient}`));
+  if (fairClient !== undefined) facts.push(fact('Fair', `is queued as client ${fairClient}`));
   if (priority !== undefined) facts.push(fact('Priority', `${priority}, unless the route has one`));
   if (follow) facts.push(fact('Follow', 'a 429 of the upstream pauses this key'));
   if (pausedMs !== undefined) facts.push(fact('Paused', `for ${secondsText(pausedMs / 1_000)}`));

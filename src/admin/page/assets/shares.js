@@ -9,7 +9,10 @@ import { limitAddress } from './navigation.js';
 /** @typedef {NonNullable<Limit['traffic']>} Traffic */
 /** @typedef {Pick<Traffic, 'allowedPerSecond' | 'deniedPerSecond'>} Rates */
 
-/** Another limit must be busier by this factor, so that similar limits do not take turns. */
+/**
+ * Another limit must be busier by this factor, so that the choice does not flap between similar
+ * limits.
+ */
 const CLEAR_LEAD = 1.2;
 
 /** The table of the busiest limit, with a row for each of two or more instances, and their sum. */

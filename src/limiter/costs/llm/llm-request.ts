@@ -200,7 +200,7 @@ export class LlmRequest {
     return true;
   }
 
-  /** Notes that the response begins. `fields` is its header, with names and values in turn. */
+  /** Notes that the response begins. `fields` is its header, with alternating names and values. */
   begin(fields: readonly string[]): void {
     const hasAsked =
       this.#clientOptions !== undefined || this.#additions[0]?.endsWith(ASK_USAGE) === true;

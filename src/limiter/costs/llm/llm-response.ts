@@ -64,7 +64,7 @@ export class LlmResponse {
    */
   #state: 'partial' | 'running' | 'final' = 'running';
 
-  /** Begins to read a response. Its `header` has names and values in turn. */
+  /** Begins to read a response. Its `header` has alternating names and values. */
   constructor(header: readonly string[], errors: ErrorLog) {
     this.#usage.readHeader(header);
     if (this.#usage.tokens() !== undefined) this.#state = 'final';

@@ -39,7 +39,7 @@ export class ReportedUsage {
   /** The counts of each form, by the number of the result. Most responses have only result 0. */
   readonly #results = new Map<UsageForm, Map<number, Counts>>();
 
-  /** Reads the header of the response, which has names and values in turn. */
+  /** Reads the header of the response, which has alternating names and values. */
   readHeader(header: readonly string[]): void {
     for (const form of USAGE_FORMS.filter(({ isInHeader }) => isInHeader)) {
       for (const name of namesOf(form)) {

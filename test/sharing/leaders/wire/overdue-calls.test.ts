@@ -1,7 +1,7 @@
 /** A call counts as not executed only if its peer has confirmed that, whatever the network does. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Member, Peer, Receiver } from '../../../../src/cluster/cluster.ts';
 import { listOf } from '../../../../src/core/json-readers.ts';
 import { VirtualClock } from '../../../../src/core/virtual-clock.ts';
@@ -47,7 +47,7 @@ class Network {
 
   async pass(ms: number): Promise<void> {
     this.clock.advance(ms);
-    await nextTurn();
+    await nextIteration();
   }
 }
 

@@ -30,7 +30,7 @@ const durations = new Histogram({
   labelNames: ['code'],
 });
 
-// Auto-pipelining sends the commands of one turn of the event loop in a single write.
+// Auto-pipelining sends the commands of one iteration of the event loop in a single write.
 const redis = new Redis({ host: '127.0.0.1', port: redisPort, enableAutoPipelining: true });
 redis.defineCommand('slidingWindow', {
   numberOfKeys: 1,

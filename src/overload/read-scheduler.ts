@@ -19,11 +19,11 @@ const NON_ASCII_TARGET_BYTES_PER_UNIT = 2;
 const NON_ASCII = /[\x80-\xff]/;
 
 /**
- * The work that one address may cause in a turn. It is enough for more than 256 requests of a
+ * The work that one address may cause in an iteration. It is enough for more than 256 requests of a
  * browser, so that the requests of a load balancer still fill a batch to Redis.
  */
 const ADDRESS_WORK = 25_000;
-/** The work that one connection may cause before the other connections get their turn. */
+/** The work that one connection may cause before the other connections are served. */
 export const CONNECTION_WORK = 1_000;
 
 /**
@@ -50,27 +50,28 @@ interface WaitingTransfer {
 }
 
 /**
- * Bounds the work that the connections of one address cause in a turn of the event loop. Beyond the
- * bound, they leave their input unread, and continue in the next turn, one after the other. Nothing
- * is refused, and the last request of a turn may exceed the bound.
+ * Gives the connections of each address a work budget for each iteration of the event loop. Beyond
+ * the budget, they leave their input unread, and continue in the next iteration, one after the
+ * other. Nothing is refused, and the last request of an iteration may exceed the budget.
  *
- * The turns of a pause for new connections (see {@link AcceptPriority}) count as one. Otherwise an
- * address that stays just below the bound could make each of them long.
+ * The iterations of a pause for new connections (see {@link AcceptPriority}) count as one.
+ * Otherwise an address that stays just below its budget could make each of them long.
  *
  * The total of all addresses is not bounded, because visitors would then wait behind a flood.
  *
  * The bytes of large bodies and tunnels have a separate budget, which all addresses share, because
  * a transfer can wait without harm. Each iteration of the event loop resumes one waiting transfer.
- * Addresses take turns, and so do the transfers of each address. transfer.ts explains the reasons.
+ * Addresses are served in round-robin order, and so are the transfers of each address. transfer.ts
+ * explains the reasons.
  */
-export class ReadTurns {
+export class ReadScheduler {
   readonly #priority: AcceptPriority;
-  /** The work of each address in this turn. */
+  /** The work of each address in this iteration. */
   #work = new Map<string, number>();
   #totalWork = 0;
   /** The waiting connections by address. What is next comes first. */
   readonly #waiting = new Map<string, Set<Resume>>();
-  /** The work at which an address has to wait. It is lower while its connections take turns. */
+  /** The work at which an address has to wait. It is lower while its connections are resumed. */
   #maxWork = ADDRESS_WORK;
   #isScheduled = false;
   /** The bytes that transfers have moved in this iteration of the event loop. */
@@ -88,7 +89,7 @@ export class ReadTurns {
   charge(address: string, work: number): void {
     this.#work.set(address, (this.#work.get(address) ?? 0) + work);
     this.#totalWork += work;
-    // A little work is carried into the next turn, which saves a task for each lone request.
+    // A little work is carried into the next iteration, which saves a task for each lone request.
     if (this.#totalWork >= CONNECTION_WORK) this.#schedule();
   }
 
@@ -98,7 +99,7 @@ export class ReadTurns {
   }
 
   /**
-   * Calls `resume` when it is the turn of a connection, which may then begin at least one request.
+   * Calls `resume` when the connection is next. It may then begin at least one request.
    * Returns a function that abandons the wait.
    */
   wait(address: string, resume: Resume): () => void {
@@ -154,23 +155,23 @@ export class ReadTurns {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#priority.afterAccepts(() => this.#beginTurn());
+    this.#priority.afterAccepts(() => this.#renewBudgets());
   }
 
-  #beginTurn(): void {
+  #renewBudgets(): void {
     this.#isScheduled = false;
     this.#work = new Map();
     this.#totalWork = 0;
 
     for (const [address, connections] of this.#waiting) {
-      this.#takeTurns(address, connections);
+      this.#resumeConnections(address, connections);
       if (connections.size === 0) this.#waiting.delete(address);
       else this.#schedule();
     }
   }
 
   /** Resumes connections while their address may work. One that waits again goes to the back. */
-  #takeTurns(address: string, connections: Set<Resume>): void {
+  #resumeConnections(address: string, connections: Set<Resume>): void {
     for (const resume of connections) {
       const work = this.#work.get(address) ?? 0;
       if (work >= ADDRESS_WORK) break;

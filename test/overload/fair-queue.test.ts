@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Turns } from '../../src/overload/turns.ts';
+import { FairQueue } from '../../src/overload/fair-queue.ts';
 
-test('clients take turns, also after a task has failed', async () => {
-  const turns = new Turns({ maxRunning: 1, maxWaiting: 100 });
+test('clients are served in round-robin order, also after a task has failed', async () => {
+  const queue = new FairQueue({ maxRunning: 1, maxWaiting: 100 });
   const order: string[] = [];
   const tasks = [...'aaaabbc'].map((client) =>
-    turns.run(client, async () => {
+    queue.run(client, async () => {
       order.push(client);
       throw new Error('invalid');
     }),
@@ -16,9 +16,9 @@ test('clients take turns, also after a task has failed', async () => {
 });
 
 test('a client fills at most half of the free places, which return afterwards', async () => {
-  const turns = new Turns({ maxRunning: 1, maxWaiting: 8 });
+  const queue = new FairQueue({ maxRunning: 1, maxWaiting: 8 });
   const accepted = (client: string) =>
-    Array.from({ length: 20 }, () => turns.run(client, async () => {})).filter(Boolean);
+    Array.from({ length: 20 }, () => queue.run(client, async () => {})).filter(Boolean);
 
   for (let round = 0; round < 2; round++) {
     const tasks = ['a', 'b', 'c', 'd', 'e'].map(accepted);
@@ -31,11 +31,11 @@ test('a client fills at most half of the free places, which return afterwards', 
 });
 
 test('an aborted task gives up its place, unless it has started', async () => {
-  const turns = new Turns({ maxRunning: 1, maxWaiting: 4 });
+  const queue = new FairQueue({ maxRunning: 1, maxWaiting: 4 });
   const order: string[] = [];
   const controller = new AbortController();
   const run = (name: string, signal?: AbortSignal) =>
-    turns.run(name.charAt(0), async () => void order.push(name), signal);
+    queue.run(name.charAt(0), async () => void order.push(name), signal);
 
   const tasks = ['a1', 'a2', 'a3', 'b1'].map((name) => run(name, controller.signal));
   assert.equal(run('a4'), undefined);

@@ -1,10 +1,13 @@
 /** Distributes requests among servers in proportion to their weights. */
 
 /**
- * Returns the order in which servers take turns: each as often as its weight, spread evenly (smooth
- * weighted round-robin, as in nginx). Weights of 3 and 1 result in a, a, b, a.
+ * Returns the order in which servers are selected: each as often as its weight, spread evenly
+ * (smooth weighted round-robin, as in nginx). Weights of 3 and 1 result in a, a, b, a.
  */
-export function weightedTurns<T>(servers: readonly T[], weights: readonly number[]): readonly T[] {
+export function weightedRoundRobin<T>(
+  servers: readonly T[],
+  weights: readonly number[],
+): readonly T[] {
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   const all = servers.map((server, i) => ({ server, weight: weights[i] ?? 1, credit: 0 }));
   return Array.from({ length: total }, () => {

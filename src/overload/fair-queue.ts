@@ -2,10 +2,10 @@
 import { RoundRobin } from './round-robin.ts';
 
 /**
- * Runs a limited number of tasks at once, and lets the clients that wait take turns (round robin).
+ * Runs a limited number of tasks at once, and serves waiting clients in round-robin order.
  * A new client waits for one task of each other client, however many tasks they have queued.
  */
-export class Turns {
+export class FairQueue {
   readonly #maxRunning: number;
   readonly #maxWaiting: number;
   /** The functions that start the waiting tasks. */
@@ -18,7 +18,7 @@ export class Turns {
   }
 
   /**
-   * Runs the task in the client's turn. Returns `undefined` if the task is refused, because the
+   * Runs the task when the client is next. Returns `undefined` if the task is refused, because the
    * client has no place left in the queue.
    *
    * A client may only wait with as many tasks as there are free places, so that it never fills more

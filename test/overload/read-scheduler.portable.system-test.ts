@@ -32,8 +32,8 @@ import {
 
 /** A request with this path takes a millisecond, because each of its bytes is escaped. */
 const LONG_PATH = `/${'\xff'.repeat(4_000)}`;
-/** The most requests with {@link LONG_PATH} that one address may begin in a turn. */
-const LONG_PATHS_PER_TURN = 12;
+/** The most requests with {@link LONG_PATH} that one address may begin in an iteration. */
+const LONG_PATHS_PER_ITERATION = 12;
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 const CANCEL = uint32(8);
 
@@ -56,7 +56,8 @@ function http1(path: string): string {
 
 /**
  * Starts a gateway that allows a PUT, never decides on a POST, and denies all other requests. After
- * `holdTurn`, only the test ends turns and runs timers, so all input arrives in one turn.
+ * `holdIteration`, only the test ends iterations and runs timers, so all input arrives in one
+ * iteration.
  */
 async function start(t: TestContext, options: GatewayOptions = {}) {
   const { clock: stopped, skip } = stoppedClock();
@@ -64,14 +65,14 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   let tick = (): void => {};
   const clock: Clock = {
     ...stopped,
-    endOfTurn: (task) => void (tasks?.push(task) ?? systemClock.endOfTurn(task)),
+    endOfIteration: (task) => void (tasks?.push(task) ?? systemClock.endOfIteration(task)),
     every(ms, task) {
       tick = task;
       return { cancel: stopped.every(ms, () => tasks === undefined && task()).cancel };
     },
   };
   const runFreely = (): void => {
-    for (const task of tasks ?? []) systemClock.endOfTurn(task);
+    for (const task of tasks ?? []) systemClock.endOfIteration(task);
     tasks = undefined;
   };
   t.after(runFreely);
@@ -88,7 +89,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   const running = await startGateway(t, { clock, limits, ...options });
 
   let hasNewVisitor = false;
-  const endOneTurn = (): number => {
+  const endOneIteration = (): number => {
     const before = begun.length;
     hasNewVisitor = false;
     for (const task of tasks?.splice(0) ?? []) task();
@@ -99,19 +100,19 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
     ...running,
     begun,
     runFreely,
-    holdTurn(): void {
+    holdIteration(): void {
       tasks = [];
     },
     skip,
-    endOneTurn,
+    endOneIteration,
     /**
-     * Ends the turn, and returns how many requests begin as a result. After a visitor, a turn
-     * without a new connection has to follow, before waiting connections continue.
+     * Ends the iteration, and returns how many requests begin as a result. After a visitor, an
+     * iteration without a new connection has to follow, before waiting connections continue.
      */
-    endTurn(): number {
-      return (hasNewVisitor ? endOneTurn() : 0) + endOneTurn();
+    endIteration(): number {
+      return (hasNewVisitor ? endOneIteration() : 0) + endOneIteration();
     },
-    /** Lets time pass without the end of a turn, and checks the timeouts. */
+    /** Lets time pass without the end of an iteration, and checks the timeouts. */
     stall(ms: number): void {
       skip(ms);
       for (let ticks = 0; ticks < 10; ticks++) tick();
@@ -155,11 +156,11 @@ function openMany(target: Target, count: number): Promise<RawHttp2Client[]> {
   return Promise.all(ids(count).map(() => openHttp2(target)));
 }
 
-/** Begins a turn in which the address has no work left. */
-async function useUpTurn(target: Target): Promise<void> {
+/** Begins an iteration in which the address has no work left. */
+async function useUpBudget(target: Target): Promise<void> {
   const flooder = await openHttp2(target);
-  target.holdTurn();
-  flooder.send(longPaths(LONG_PATHS_PER_TURN + 1));
+  target.holdIteration();
+  flooder.send(longPaths(LONG_PATHS_PER_ITERATION + 1));
   await target.visit();
 }
 
@@ -167,19 +168,22 @@ function responses(client: RawClient): number {
   return client.text.split('HTTP/1.1 429').length - 1;
 }
 
-describe('one address begins a bounded number of requests in a turn', () => {
+describe('one address begins a bounded number of requests in an iteration', () => {
   test('with long paths by index on many HTTP/2 connections', async (t) => {
     const target = await startBehindProxy(t);
     const clients = await openMany(target, 10);
 
-    target.holdTurn();
+    target.holdIteration();
     for (const client of clients) client.send(longPaths(10));
     await target.visit();
 
-    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
     while (target.begun.length < 100) {
-      const count = target.endTurn();
-      assert.ok(count > 0 && count <= LONG_PATHS_PER_TURN, `${count} requests in a turn`);
+      const count = target.endIteration();
+      assert.ok(
+        count > 0 && count <= LONG_PATHS_PER_ITERATION,
+        `${count} requests in an iteration`,
+      );
     }
     target.runFreely();
     for (const client of clients) assert.equal(await client.status(19), 429);
@@ -189,11 +193,11 @@ describe('one address begins a bounded number of requests in a turn', () => {
     const target = await startBehindProxy(t);
     const client = await target.open();
 
-    target.holdTurn();
+    target.holdIteration();
     client.send(http1(LONG_PATH).repeat(100));
     await target.visit();
 
-    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
     target.runFreely();
     await until(() => responses(client) === 100, 'all responses');
   });
@@ -202,12 +206,12 @@ describe('one address begins a bounded number of requests in a turn', () => {
     const target = await startBehindProxy(t);
     const clients = await Promise.all(ids(30).map(() => target.open()));
 
-    target.holdTurn();
+    target.holdIteration();
     for (const client of clients) client.send(http1(LONG_PATH));
     await target.visit();
 
-    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
-    assert.equal(target.endTurn(), LONG_PATHS_PER_TURN);
+    assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
+    assert.equal(target.endIteration(), LONG_PATHS_PER_ITERATION);
     target.runFreely();
     await until(() => clients.every((client) => responses(client) === 1), 'all responses');
   });
@@ -225,17 +229,17 @@ describe('one address begins a bounded number of requests in a turn', () => {
       );
     const refused = (): number => target.events.filter(({ status }) => status === 431).length;
 
-    target.holdTurn();
+    target.holdIteration();
     for (const client of clients) client.send(ids(15).map(request).join(''));
     await target.visit();
 
-    assert.ok(refused() <= 100, `${refused()} headers in a turn`);
+    assert.ok(refused() <= 100, `${refused()} headers in an iteration`);
     target.runFreely();
     await until(() => refused() === 300, 'all refusals');
   });
 });
 
-test('bodies in tiny chunks use up the turn of their address, and arrive later', async (t) => {
+test('bodies in tiny chunks use up the budget of their address, and arrive later', async (t) => {
   const { origin } = await startUpstream(t, (request, response) => {
     let bytes = 0;
     request.on('data', (chunk) => (bytes += chunk.length));
@@ -248,7 +252,7 @@ test('bodies in tiny chunks use up the turn of their address, and arrive later',
     client.send('PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
   await until(() => target.begun.length === clients.length, 'the headers');
 
-  target.holdTurn();
+  target.holdIteration();
   for (const client of clients) client.send(`${'1\r\nx\r\n'.repeat(8_000)}0\r\n\r\n`);
   await target.visit();
   neighbor.send(http1('/neighbor'));
@@ -259,98 +263,100 @@ test('bodies in tiny chunks use up the turn of their address, and arrive later',
   for (const client of clients) await client.until((text) => text.endsWith('8000 bytes'));
 });
 
-test('the requests of a load balancer still fill a batch to Redis in each turn', async (t) => {
+test('the requests of a load balancer still fill a batch to Redis in each iteration', async (t) => {
   const target = await startBehindProxy(t);
   const clients = await openMany(target, 60);
   const fields = [...GET, 'user-agent', 'u'.repeat(120), 'cookie', 'c'.repeat(700)];
   const requests = ids(15).map((id) => headers(id, fields));
 
-  target.holdTurn();
+  target.holdIteration();
   for (const client of clients) client.send(requests.join(''));
   await target.visit();
 
-  for (const count of [target.begun.length, target.endTurn()])
-    assert.ok(count >= 256, `${count} requests in a turn`);
+  for (const count of [target.begun.length, target.endIteration()])
+    assert.ok(count >= 256, `${count} requests in an iteration`);
 });
 
-test('the connections of an address take turns', async (t) => {
+test('the connections of an address are served in round-robin order', async (t) => {
   const target = await startBehindProxy(t);
   const flooders = await openMany(target, 3);
   const neighbor = await openHttp2(target);
-  target.holdTurn();
+  target.holdIteration();
   for (const flooder of flooders) flooder.send(longPaths(15));
   await target.visit();
   neighbor.send(get(1, '/neighbor'));
   await target.visit();
 
-  target.endTurn();
+  target.endIteration();
 
-  assert.equal(target.begun.indexOf('/neighbor'), LONG_PATHS_PER_TURN + flooders.length);
+  assert.equal(target.begun.indexOf('/neighbor'), LONG_PATHS_PER_ITERATION + flooders.length);
 });
 
-describe('while a new connection arrives in each turn', () => {
-  /** Ends turns until requests of a flood continue, and returns how many visitors were served. */
-  async function visitorsBeforeFlood(t: TestContext, turnMs: number): Promise<number> {
+describe('while a new connection arrives in each iteration', () => {
+  /**
+   * Ends iterations until requests of a flood continue, and returns how many visitors were served.
+   */
+  async function visitorsBeforeFlood(t: TestContext, iterationMs: number): Promise<number> {
     const target = await startBehindProxy(t);
-    await useUpTurn(target);
+    await useUpBudget(target);
 
     let visitors = 1;
-    for (; target.endOneTurn() === 0; visitors++) {
+    for (; target.endOneIteration() === 0; visitors++) {
       assert.ok(visitors < 1_000, 'the open connection starves');
-      target.skip(turnMs);
+      target.skip(iterationMs);
       await target.visit();
     }
     return visitors;
   }
 
-  test('a flood pauses for many turns, but not forever', async (t) => {
+  test('a flood pauses for many iterations, but not forever', async (t) => {
     assert.equal(await visitorsBeforeFlood(t, 0), 129);
   });
 
-  test('a flood pauses for few turns if they are long', async (t) => {
+  test('a flood pauses for few iterations if they are long', async (t) => {
     assert.equal(await visitorsBeforeFlood(t, 25), 3);
   });
 
-  test('a flood that stays below the bound of each turn pauses, too', async (t) => {
+  test('a flood that stays below the bound of each iteration pauses, too', async (t) => {
     const target = await startBehindProxy(t);
     const flooders = await openMany(target, 6);
-    target.holdTurn();
+    target.holdIteration();
 
     for (const flooder of flooders) {
-      flooder.send(longPaths(LONG_PATHS_PER_TURN / 2));
+      flooder.send(longPaths(LONG_PATHS_PER_ITERATION / 2));
       await target.visit();
-      target.endOneTurn();
+      target.endOneIteration();
     }
 
-    assert.equal(target.begun.length, LONG_PATHS_PER_TURN);
+    assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
   });
 
   test('a load balancer with one request on each connection does not wait', async (t) => {
     const target = await startBehindProxy(t);
-    target.holdTurn();
+    target.holdIteration();
 
     for (let sent = 1; sent <= 400; sent++) {
       const client = await target.open();
       client.send(`GET / HTTP/1.1\r\nHost: h\r\nCookie: ${'c'.repeat(4_000)}\r\n\r\n`);
       await until(() => target.begun.length === sent, 'the request');
       client.socket.destroy();
-      target.endOneTurn();
+      target.endOneIteration();
     }
   });
 });
 
-describe('a wait for a turn', () => {
+describe('a wait for a new budget', () => {
   test('causes no timeout', async (t) => {
     const target = await startBehindProxy(t, { server: { minBodyRate: 0 } });
     const http2Client = await openHttp2(target);
     const http1Client = await target.open();
-    await useUpTurn(target);
+    await useUpBudget(target);
     http2Client.send(get(1));
     http1Client.send('GET / HTTP/1.1\r\n');
     await target.visit();
 
     target.stall(100_000);
-    target.endTurn();
+    target.endIteration();
     target.stall(0);
 
     target.runFreely();
@@ -364,12 +370,12 @@ describe('a wait for a turn', () => {
     const client = await openHttp2(target);
     client.send(headers(1, POST, 0) + PING);
     await client.frame(FRAMES.ping);
-    await useUpTurn(target);
+    await useUpBudget(target);
     client.send(get(3, '/other'));
     await target.visit();
 
     target.stall(100_000);
-    target.endTurn();
+    target.endIteration();
     target.stall(0);
 
     target.runFreely();
@@ -393,7 +399,7 @@ describe('a wait for a turn', () => {
   test('does not make canceled requests look like a flood', async (t) => {
     const target = await startBehindProxy(t);
     const client = await openHttp2(target);
-    await useUpTurn(target);
+    await useUpBudget(target);
     const canceled = ids(600).map((id) => headers(id, POST) + frame(FRAMES.reset, 0, id, CANCEL));
     client.send(canceled.join('') + get(3_001));
     await target.visit();
@@ -415,7 +421,7 @@ describe('a wait for a turn', () => {
   test('does not delay the frames of running streams', async (t) => {
     const target = await startBehindProxy(t);
     const client = await openHttp2(target);
-    await useUpTurn(target);
+    await useUpBudget(target);
 
     client.send(frame(FRAMES.data, 0, 0, 'DATA needs a stream'));
 
@@ -425,7 +431,7 @@ describe('a wait for a turn', () => {
   test('keeps a connection from being closed to make room', async (t) => {
     const target = await startBehindProxy(t, { server: { maxConnectionsPerClient: 2 } });
     const client = await target.open();
-    await useUpTurn(target);
+    await useUpBudget(target);
     client.send(http1('/'));
     await target.visit();
 
@@ -442,10 +448,10 @@ describe('a wait for a turn', () => {
     const flooder = await openHttp2(target);
     flooder.send(headers(1, POST, 0) + PING);
     await flooder.frame(FRAMES.ping);
-    target.holdTurn();
-    client.send(`${http1(LONG_PATH).repeat(LONG_PATHS_PER_TURN)}GET / HTTP/1.1\r\n`);
+    target.holdIteration();
+    client.send(`${http1(LONG_PATH).repeat(LONG_PATHS_PER_ITERATION)}GET / HTTP/1.1\r\n`);
     await target.visit();
-    target.endTurn();
+    target.endIteration();
     target.runFreely();
 
     const newcomer = await target.open();
@@ -454,23 +460,23 @@ describe('a wait for a turn', () => {
     assert.match(await newcomer.until((text) => text !== ''), /^HTTP\/1.1 429/);
   });
 
-  test('leaves its address the whole bound for the rest of the next turn', async (t) => {
+  test('leaves its address the whole bound for the rest of the next iteration', async (t) => {
     const target = await startBehindProxy(t);
     const client = await openHttp2(target);
-    await useUpTurn(target);
-    assert.equal(target.endTurn(), 1);
+    await useUpBudget(target);
+    assert.equal(target.endIteration(), 1);
     const before = target.begun.length;
 
-    client.send(longPaths(LONG_PATHS_PER_TURN - 1));
+    client.send(longPaths(LONG_PATHS_PER_ITERATION - 1));
     await target.visit();
 
-    assert.equal(target.begun.length - before, LONG_PATHS_PER_TURN - 1);
+    assert.equal(target.begun.length - before, LONG_PATHS_PER_ITERATION - 1);
   });
 
   test('loses no request of a client that has ended its input', async (t) => {
     const target = await startBehindProxy(t);
     const client = await target.open();
-    await useUpTurn(target);
+    await useUpBudget(target);
 
     client.socket.end(http1('/').repeat(3));
     await target.visit();
@@ -482,7 +488,7 @@ describe('a wait for a turn', () => {
 
   test('lets a new connection begin with HTTP/2', async (t) => {
     const target = await startBehindProxy(t);
-    await useUpTurn(target);
+    await useUpBudget(target);
     const client = await target.open();
     client.send(PREFACE + frame(FRAMES.settings, 0, 0) + get(1));
     await target.visit();
@@ -500,7 +506,7 @@ describe('a wait for a turn', () => {
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
     const clients = await openMany(target, 20);
-    await useUpTurn(target);
+    await useUpBudget(target);
 
     for (const client of clients) client.send(get(1, `/${'a'.repeat(10_000)}`).repeat(3));
     await target.visit();
