@@ -140,7 +140,7 @@ describe('with the default time limits', () => {
     );
   });
 
-  test('a hanging server gets a trial every 10 seconds, also if clients give up', async (t) => {
+  test('a hanging server gets a probe every 10 seconds, also if clients give up', async (t) => {
     let hung = 0;
     let isHung = true;
     const hanging = await startRawUpstream(t, (socket) =>

@@ -33,7 +33,7 @@ export const ServerReport = Type.Object({
     {
       description:
         'failing: the last request failed. ' +
-        'ejected: gets no requests until ejectedUntil, and then one as a trial. ' +
+        'ejected: gets no requests until ejectedUntil, and then one as a probe. ' +
         'unhealthy: gets none until a health check succeeds.',
     },
   ),

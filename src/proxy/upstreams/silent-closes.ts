@@ -12,7 +12,7 @@ const CLOSES_TO_LEARN = 2;
  * is sent on such a connection is lost, and a POST cannot be sent again.
  *
  * The server is trusted again as soon as it answers a second request on a connection, or leaves an
- * idle connection open. Neither needs a POST as a trial.
+ * idle connection open. Neither needs a POST as a probe.
  */
 export class SilentCloses {
   readonly #clock: Clock;

@@ -1,4 +1,4 @@
-/** Tests when a failing server is ejected, and how a trial request brings it back. */
+/** Tests when a failing server is ejected, and how a probe request brings it back. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ServerHealth } from '../../../src/proxy/upstreams/server-health.ts';
@@ -15,12 +15,12 @@ test('consecutive failures eject a server, a success resets the count', () => {
   assert.equal(health.ejectedUntil, 1_000);
 });
 
-test('after the ejection, one request is sent as a trial, and its result decides', () => {
+test('after the ejection, one request is sent as a probe, and its result decides', () => {
   const health = new ServerHealth(1, 1_000);
   assert.equal(health.failed(0, true), true);
   assert.equal(health.isAvailable(1_000, true), true);
   health.sent(1_000);
-  assert.equal(health.isAvailable(1_001, true), false, 'one trial at a time');
+  assert.equal(health.isAvailable(1_001, true), false, 'one probe at a time');
   assert.equal(health.failed(1_100, true), false, 'ejected once, not again');
   assert.equal(health.isAvailable(2_099, true), false);
   assert.equal(health.isAvailable(2_100, true), true);
@@ -30,7 +30,7 @@ test('after the ejection, one request is sent as a trial, and its result decides
   assert.equal(health.ejectedUntil, undefined);
 });
 
-test('a trial whose result is never reported does not block the server indefinitely', () => {
+test('a probe whose result is never reported does not block the server indefinitely', () => {
   const health = new ServerHealth(1, 1_000);
   health.failed(0, true);
   health.sent(1_000);

@@ -38,7 +38,7 @@ class ServerRow {
       ejected:
         left > 0
           ? `ejected for ${Math.ceil(left / 1_000)} more seconds`
-          : 'ejected; the next request is a trial',
+          : 'ejected; the next request is a probe',
       unhealthy: 'unhealthy: gets requests again after a successful health check',
     };
     setText(this.#state, texts[state]);
