@@ -1,6 +1,7 @@
 /** Protects a listener from clients that open too many connections. */
 import assert from 'node:assert/strict';
 import type { Clock } from '../core/clock.ts';
+import { LogThrottle } from '../core/log-throttle.ts';
 import type { Logger } from '../core/logger.ts';
 import type { ConnectionCloseReason } from '../core/vocabulary/telemetry.ts';
 
@@ -94,13 +95,11 @@ export class ConnectionLimits {
   #size = 0;
   /** The connections over a limit, oldest first. */
   readonly #overLimit = new Set<OpenConnection>();
-  readonly #loggedAt: Record<ReachedLimit, number> = {
-    client_limit: Number.NEGATIVE_INFINITY,
-    total_limit: Number.NEGATIVE_INFINITY,
-  };
+  readonly #logThrottle: LogThrottle;
 
   constructor(options: ConnectionLimitsOptions) {
     this.#options = options;
+    this.#logThrottle = new LogThrottle(options.clock, { intervalMs: LOG_INTERVAL_MS });
   }
 
   /**
@@ -207,11 +206,9 @@ export class ConnectionLimits {
   }
 
   #log(limit: ReachedLimit, client: string | undefined, hasRoom: boolean): void {
-    const { clock, logger, listener, maxConnections, maxConnectionsPerClient } = this.#options;
-    const now = clock.monotonic();
-    if (now - this.#loggedAt[limit] < LOG_INTERVAL_MS) return;
-    this.#loggedAt[limit] = now;
+    if (!this.#logThrottle.tryAcquire(limit)) return;
 
+    const { logger, listener, maxConnections, maxConnectionsPerClient } = this.#options;
     const max = limit === 'client_limit' ? maxConnectionsPerClient : maxConnections;
     const hint = limit === 'client_limit' ? this.#options.clientHint : undefined;
     const who = limit === 'client_limit' ? 'a client has' : 'clients have';
