@@ -10,20 +10,23 @@ import { PARTITIONS } from '../wire/messages.ts';
 import type { Candidates } from './candidates.ts';
 
 /** The peers to which claims can go. */
-export interface Audience {
+export interface ClaimRecipients {
   /** The candidates, and the members that are running or have just left. */
   readonly askable: ReadonlySet<string>;
-  /** The peers that are asked for every partition without a leader. */
-  readonly witnesses: readonly string[];
+  /**
+   * The peers that are asked about every partition without a leader. All instances choose them in
+   * the same way, so these peers can tell a claimant that another instance has claimed before it.
+   */
+  readonly alwaysAsked: readonly string[];
 }
 
 /**
- * The number of witnesses, which bounds the messages of a claim in a large fleet. They are the same
- * for all partitions, so that one message to each of them covers all that an instance wants.
+ * Limits the number of messages that a claim needs in a large fleet. The same peers are asked about
+ * all partitions, so one message to each peer covers every partition that an instance wants.
  */
-const WITNESSES = 16;
-/** Witnesses are ranked like the candidates for a partition with this number. */
-const WITNESS_RANKING = PARTITIONS;
+const MAX_ALWAYS_ASKED = 16;
+/** The peers that are always asked are ranked like candidates for a partition with this number. */
+const ALWAYS_ASKED_RANKING = PARTITIONS;
 /** Claims also go to instances that have left within this time, which may still hand over. */
 const LEFT_MS = 3_000;
 
@@ -66,7 +69,7 @@ export class Ranking {
   }
 
   /** Returns the peers to which claims can go now. */
-  audience(): Audience {
+  claimRecipients(): ClaimRecipients {
     const { self, peers } = this.#membership;
     const left = this.#justLeft();
 
@@ -75,10 +78,10 @@ export class Ranking {
       ...this.#candidates.addresses,
     ]);
     running.delete(self.address);
-    const ranked = [...running].sort((a, b) => (isHigher(a, b, WITNESS_RANKING) ? -1 : 1));
+    const ranked = [...running].sort((a, b) => (isHigher(a, b, ALWAYS_ASKED_RANKING) ? -1 : 1));
     return {
       askable: new Set([...running, ...left]),
-      witnesses: [...ranked.slice(0, WITNESSES), ...left.slice(0, WITNESSES)],
+      alwaysAsked: [...ranked.slice(0, MAX_ALWAYS_ASKED), ...left.slice(0, MAX_ALWAYS_ASKED)],
     };
   }
 

@@ -4,7 +4,7 @@
  *
  * In a hand-over, a new instance sends `report`, and gets a copy of the counters with `replicate`.
  * It then sends `claim`, and the leader answers `given` with its last changes. In a takeover, the
- * witnesses and the backup answer `free` to the claim, and the claimant gets the counters of the
+ * backup and other peers answer `free` to the claim, and the claimant gets the counters of the
  * backup with `copies` and `fetch`. In both cases, the new leader then sends `report` to all peers.
  * A former leader that returns after a network partition sends its counters with `offer`.
  */
