@@ -20,7 +20,7 @@ import { ClaimBackoff } from './claim-backoff.ts';
 import { ClaimRequests } from './claim-requests.ts';
 import { Confirmation } from './confirmation.ts';
 import { CounterOffers } from './counter-offers.ts';
-import { HandOver } from './hand-over.ts';
+import { Handover } from './handover.ts';
 import type { Ledger } from './ledger.ts';
 import type { Claiming, LeaderContext, Leading, Partition } from './partition.ts';
 import { FOLLOWING, Partitions } from './partition.ts';
@@ -41,7 +41,7 @@ export interface LeadershipOptions {
   readonly random: Random;
   readonly logger: Logger;
   /**
-   * Called when a leader has been replaced without a hand-over. The listener sends what this
+   * Called when a leader has been replaced without a handover. The listener sends what this
    * instance has allowed by its fallback, and renews its permits.
    */
   readonly onTakeover: () => void;
@@ -84,7 +84,7 @@ export class Leadership {
   readonly #logger: Logger;
   readonly #announced: AnnouncedPeers;
   readonly #reports: Reports;
-  readonly #handOver: HandOver;
+  readonly #handover: Handover;
   readonly #replication: Replication;
   readonly #reachability: Reachability;
   readonly #confirmation: Confirmation;
@@ -142,7 +142,7 @@ export class Leadership {
       onLearned: (from, report) => this.#learned(from, report),
       onTakeover,
     });
-    this.#handOver = new HandOver({
+    this.#handover = new Handover({
       ...context,
       onClaim: (from) => {
         this.#announced.set(from, true);
@@ -198,7 +198,7 @@ export class Leadership {
     // An instance that was interrupted no longer leads, but may have the only counters.
     const isHeld = ({ state, unreturnedAt }: Partition): boolean =>
       state !== FOLLOWING || unreturnedAt !== undefined;
-    const isNeeded = (): boolean => this.#handOver.isTransferring || partitions.all.some(isHeld);
+    const isNeeded = (): boolean => this.#handover.isTransferring || partitions.all.some(isHeld);
     // A peer that has just started claims partitions as soon as it is ready.
     while (membership.peers.length > 0 && isNeeded() && clock.monotonic() < until) {
       const before = clock.monotonic();
@@ -291,7 +291,7 @@ export class Leadership {
     if (this.#tick % REACHABILITY_TICKS === 0) this.#withdrawIfUnreachable();
     this.#retryAfterChanges();
     this.#confirmation.renew();
-    this.#handOver.expire();
+    this.#handover.expire();
     this.#replication.distrustFormerCopies();
     this.#claimAllWanted();
     this.#reports.send(this.#tick);

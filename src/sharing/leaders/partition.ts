@@ -76,7 +76,7 @@ export class Partition {
    * When the partition began without current counters, in Unix milliseconds. Files that were saved
    * earlier have counters that it lacks.
    *
-   * The time travels with the counters, through hand-overs and complete copies, so it also says
+   * The time travels with the counters, through handovers and complete copies, so it also says
    * whether the counters here are current. It is 0 if they are not: before the first complete copy,
    * after a gap in the copy, and once the changes go to another backup. `createdAt ||= …` thus
    * keeps the time of current counters, and a leader that has found none begins with its own time.

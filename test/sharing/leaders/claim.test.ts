@@ -1,5 +1,5 @@
 /**
- * Both sides of a claim, `Claim` and `HandOver`: it succeeds only if no other instance decides any
+ * Both sides of a claim, `Claim` and `Handover`: it succeeds only if no other instance decides any
  * longer, and it brings the current counters.
  */
 import assert from 'node:assert/strict';
@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import type { ClaimOutcome } from '../../../src/sharing/leaders/claim.ts';
 import { Claim } from '../../../src/sharing/leaders/claim.ts';
 import { ClaimRequests } from '../../../src/sharing/leaders/claim-requests.ts';
-import { HandOver } from '../../../src/sharing/leaders/hand-over.ts';
+import { Handover } from '../../../src/sharing/leaders/handover.ts';
 import type { Partition } from '../../../src/sharing/leaders/partition.ts';
 import type { Instance } from './protocol-bench.ts';
 import { Bench, PARTITION } from './protocol-bench.ts';
@@ -22,7 +22,7 @@ class Fleet extends Bench {
   constructor() {
     super(4);
     for (const { context } of this.instances) {
-      new HandOver({ ...context, onClaim() {}, claimIfWanted() {}, onHandedOver() {} });
+      new Handover({ ...context, onClaim() {}, claimIfWanted() {}, onHandedOver() {} });
     }
   }
 
@@ -101,7 +101,7 @@ describe('a leader that is asked for its partition', () => {
     assert.equal(await fleet.claim(fleet.first), 'outranked');
   });
 
-  it('refuses a second claimant during the hand-over', async () => {
+  it('refuses a second claimant during the handover', async () => {
     const fleet = new Fleet();
     const { first, second, third } = fleet;
     third.partition.state = { name: 'handing-over', to: second.address, askedAt: 0 };
@@ -128,7 +128,7 @@ describe('of two instances that claim at the same time', () => {
   });
 });
 
-describe('a claim without a hand-over', () => {
+describe('a claim without a handover', () => {
   it('fails while a registered candidate is silent', async () => {
     const fleet = new Fleet();
     fleet.fourth.link = 'cut-off';

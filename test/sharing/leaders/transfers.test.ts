@@ -46,7 +46,7 @@ it('a leader keeps a higher count that it has inherited when it displaces a riva
   assert.equal(remainingAt(heir, counter), 0);
 });
 
-it('counts survive a lost hand-over, also if the first requests for copies fail', async () => {
+it('counts survive a lost handover, also if the first requests for copies fail', async () => {
   const fleet = new LeaderFleet(0);
   const [giver, heir] = [fleet.add(), fleet.add()];
   const counter = counterRanking(heir, giver);

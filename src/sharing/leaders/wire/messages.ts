@@ -2,7 +2,7 @@
  * The messages with which instances agree on leaders and move counters, and their validation.
  * docs/concepts/peer-protocols.md outlines the protocol. Checks travel as calls (`peer-calls.ts`).
  *
- * In a hand-over, a new instance sends `report`, and gets a copy of the counters with `replicate`.
+ * In a handover, a new instance sends `report`, and gets a copy of the counters with `replicate`.
  * It then sends `claim`, and the leader answers `given` with its last changes. In a takeover, the
  * backup and other peers answer `free` to the claim, and the claimant gets the counters of the
  * backup with `copies` and `fetch`. In both cases, the new leader then sends `report` to all peers.

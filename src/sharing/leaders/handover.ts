@@ -12,8 +12,8 @@ import { FOLLOWING } from './partition.ts';
 import type { ClaimAnswer, Page, WantedPartition } from './wire/messages.ts';
 import { PAGE_BYTES, pageAt, roomFor } from './wire/pages.ts';
 
-/** The dependencies of {@link HandOver}. */
-export interface HandOverOptions extends LeaderContext {
+/** The dependencies of {@link Handover}. */
+export interface HandoverOptions extends LeaderContext {
   /** Called before the claim of a peer is answered. */
   readonly onClaim: (from: Peer) => void;
   /**
@@ -26,10 +26,10 @@ export interface HandOverOptions extends LeaderContext {
 }
 
 /**
- * A hand-over ends after this time if the successor has stopped asking for counters, and has not
+ * A handover ends after this time if the successor has stopped asking for counters, and has not
  * reported that it leads.
  */
-const HAND_OVER_MS = 1_000;
+const HANDOVER_MS = 1_000;
 /** The pages of a transfer are dropped if the peer does not ask for the next one for this long. */
 const TRANSFER_MS = 10_000;
 
@@ -42,15 +42,15 @@ interface Transfer {
 /**
  * Of two instances that want a partition, the one that ranks higher for it gets it (`ranking.ts`).
  * The leader stops deciding and collects the counters to send in one synchronous step. The claimant
- * is usually the backup, which has a copy and needs only the latest changes. A hand-over then takes
+ * is usually the backup, which has a copy and needs only the latest changes. A handover then takes
  * milliseconds, however many counters the partition has.
  */
-export class HandOver {
-  readonly #options: HandOverOptions;
+export class Handover {
+  readonly #options: HandoverOptions;
   /** The counters that peers are fetching, by {@link transferKey}. */
   readonly #transfers = new Map<string, Transfer>();
 
-  constructor(options: HandOverOptions) {
+  constructor(options: HandoverOptions) {
     const { protocol, ledger } = options;
     this.#options = options;
     protocol.on('claim', (from, { wanted }) => this.#answerAll(from, wanted));
@@ -67,13 +67,13 @@ export class HandOver {
     return this.#transfers.size > 0;
   }
 
-  /** Ends the hand-overs and transfers that their receivers have abandoned. */
+  /** Ends the handovers and transfers that their receivers have abandoned. */
   expire(): void {
     const { partitions, clock } = this.#options;
     const now = clock.monotonic();
     for (const partition of partitions.all) {
       const { state } = partition;
-      if (state.name === 'handing-over' && now - state.askedAt >= HAND_OVER_MS) {
+      if (state.name === 'handing-over' && now - state.askedAt >= HANDOVER_MS) {
         partition.state = FOLLOWING;
       }
     }
