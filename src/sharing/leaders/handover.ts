@@ -1,7 +1,41 @@
 /**
- * The giving side of a change of leaders. Each partition (part) of the keys has one leader, which
- * has its counters. A peer that wants to lead sends a claim (`claim.ts`). This file answers claims,
- * and sends the counters page by page.
+ * Hands a partition over to its next leader. The keys are divided into 64 partitions, and one
+ * instance, the leader, counts all requests for the keys of a partition. A peer that wants to lead
+ * sends a request called a claim (`claim.ts`). This file answers claims.
+ *
+ * When an instance joins or leaves, some partitions have to move while requests keep arriving.
+ * Suppose that A leads a partition with 50,000 counters, and Alice has used 70 of her 100 requests
+ * per day. Now B joins, and ranks higher than A for this partition (`candidates/ranking.ts`).
+ *
+ * The simple solutions fail. If B just starts to decide, Alice gets another 100 requests. If B
+ * copies the counters first, it misses the requests that A allows during the copy. If A stops
+ * deciding for the whole copy, every request has to wait until 50,000 counters have been sent.
+ *
+ * A handover therefore works like the live migration of a virtual machine. The leader copies
+ * everything while it keeps working, and stops only to send the last changes:
+ *
+ * 1. A makes B its backup, and sends it all counters in numbered messages (`replication.ts`), say
+ *    0 to 9. In this copy, Alice has used 70 requests.
+ * 2. Meanwhile, A allows 5 more of her requests, and notes that her counter has changed.
+ * 3. When the copy is complete, B claims the partition, and says that it expects message 10 next.
+ * 4. A's next message would indeed be 10, so B has missed nothing. A stops deciding, and answers
+ *    with only the changed counters, in which Alice has 75. Both happen in one synchronous step,
+ *    so A cannot allow a request that is missing from its answer. A now redirects requests to B.
+ * 5. B replaces 70 with 75, starts to decide, and tells all peers. Alice has 25 requests left.
+ *
+ * A and B never decide at the same time, and decisions pause only between steps 4 and 5.
+ *
+ * The count also survives a lost message:
+ *
+ * - A sends its changes to the backup every 100 ms, without an acknowledgment. Suppose that it has
+ *   sent the 75 in message 10, which never arrives. In step 4, B then expects 10 while A is at 11,
+ *   so A sends all counters again, page by page. The pause is longer, but the count is right.
+ * - If the answer in step 4 is lost, B repeats its claim. A answers that it no longer leads, but
+ *   still has counters. B fetches them, and keeps the higher of the two counts, which is 75.
+ *
+ * The count can drop in a crash. If A crashes before it has sent the 75, B takes over with the 70
+ * in its copy, and Alice gets 5 requests too many. This is the price of never making a request wait
+ * for the backup.
  */
 import type { Peer } from '../../cluster/cluster.ts';
 import { WireError } from '../../core/errors.ts';
@@ -40,10 +74,8 @@ interface Transfer {
 }
 
 /**
- * Of two instances that want a partition, the one that ranks higher for it gets it (`ranking.ts`).
- * The leader stops deciding and collects the counters to send in one synchronous step. The claimant
- * is usually the backup, which has a copy and needs only the latest changes. A handover then takes
- * milliseconds, however many counters the partition has.
+ * Answers the claims of peers, and serves the counters that they fetch. If two instances want a
+ * partition, the instance that ranks higher gets it, unless that instance is shutting down.
  */
 export class Handover {
   readonly #options: HandoverOptions;
