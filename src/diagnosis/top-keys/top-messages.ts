@@ -1,13 +1,15 @@
 /**
- * The text in which an instance sends its busiest keys to other instances, so that the dashboard
+ * The format in which an instance sends its busiest keys to other instances, so that the dashboard
  * can show them for all instances together. The floor of a list is the highest count that a key
  * outside the list can have. The crowd is the summary of all recent clients.
  */
+import { Buffer } from 'node:buffer';
 import {
   amount,
   anything,
   array,
   lenient,
+  object,
   optional,
   parseJson,
   text,
@@ -20,14 +22,13 @@ import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
 import { readTraffic } from '../traffic/traffic-summary.ts';
 import type { SentTop } from './fleet-top.ts';
 
-const FORMAT_VERSION = 1;
-const TRAFFIC_POSITION = 8;
+const FORMAT_VERSION = 2;
 /** Bounds of a message. Keys that are cut off raise the floor. */
 const MAX_KEYS = 100;
 const MAX_KEY_LENGTH = 128;
 const MAX_NAME_LENGTH = 256;
-/** Peers accept messages of 64 KiB, with their envelope. Longer texts get fewer names. */
-const MAX_LENGTH_WITH_ALL_NAMES = 60_000;
+/** A message of this size still fits into 64 KiB together with its envelope. */
+const MAX_BYTES = 60_000;
 const FEWER_NAMES = 20;
 const MAX_HOST_LENGTH = 253;
 /** Other characters could control the terminal that shows them. */
@@ -35,27 +36,40 @@ const KEY = /^[!-~]+$/;
 const HOST = /^[ -~]*$/;
 
 /**
- * Encodes a summary as a JSON array, with at most {@link MAX_KEYS} keys in each list:
- * `[version, host, seconds, requested, denied, used, upstreamMs?, crowd?, traffic?]`. Lists are
- * arrays and the crowd is an object, so either can be left out. Before `traffic`, they are `null`
- * instead. Readers ignore further elements, so that a later version can add some.
+ * Encodes a summary as a JSON object, with at most {@link MAX_KEYS} keys in each list. The keys are
+ * tuples, because field names would be repeated hundreds of times.
+ *
+ * If the message would exceed {@link MAX_BYTES}, only the busiest keys keep their names. If that is
+ * not enough, the lists are halved until the message fits.
  */
 export function writeTop(top: SentTop): string {
-  const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic } = top;
-  const lists = [requested, denied, used, ...(upstreamMs ? [upstreamMs] : [])];
-  const rounded = Math.round(seconds * 10) / 10;
-  const name = host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?');
-  const sentCrowd = crowd === undefined ? [] : [writeCrowd(crowd)];
-  const encode = (maxNames: number): string => {
-    const sent = lists.map((list) => sentList(list, maxNames));
-    const elements: unknown[] = [FORMAT_VERSION, name, rounded, ...sent, ...sentCrowd];
-    // JSON writes `null` for the positions in between.
-    if (traffic !== undefined) elements[TRAFFIC_POSITION] = traffic;
-    return JSON.stringify(elements);
-  };
+  let message = encode(top, { maxKeys: MAX_KEYS, maxNames: MAX_KEYS });
+  let maxKeys = MAX_KEYS;
+  while (Buffer.byteLength(message) > MAX_BYTES && maxKeys > 0) {
+    message = encode(top, { maxKeys, maxNames: FEWER_NAMES });
+    maxKeys = Math.floor(maxKeys / 2);
+  }
+  return message;
+}
 
-  const message = encode(MAX_KEYS);
-  return message.length <= MAX_LENGTH_WITH_ALL_NAMES ? message : encode(FEWER_NAMES);
+/** How many keys of each list are sent, and how many of these keys are sent with their names. */
+interface ListBounds {
+  readonly maxKeys: number;
+  readonly maxNames: number;
+}
+
+function encode(top: SentTop, bounds: ListBounds): string {
+  return JSON.stringify({
+    version: FORMAT_VERSION,
+    host: top.host.slice(0, MAX_HOST_LENGTH).replace(/[^ -~]/g, '?'),
+    seconds: Math.round(top.seconds * 10) / 10,
+    requested: sentList(top.requested, bounds),
+    denied: sentList(top.denied, bounds),
+    used: sentList(top.used, bounds),
+    upstreamMs: top.upstreamMs && sentList(top.upstreamMs, bounds),
+    crowd: top.crowd && writeCrowd(top.crowd),
+    traffic: top.traffic,
+  });
 }
 
 type SentKey = readonly [
@@ -70,37 +84,33 @@ type SentKey = readonly [
 
 function sentList(
   { keys, floor }: KeyCounts,
-  maxNames: number,
+  { maxKeys, maxNames }: ListBounds,
 ): readonly [floor: number, keys: readonly SentKey[]] {
-  const sent = keys
-    .slice(0, MAX_KEYS)
-    .map(({ key, name, count, error, denials }, rank): SentKey => {
-      const sendsName = rank < maxNames && name !== undefined && isName(name);
-      if (denials?.wasBanned) {
-        return [key, count, error, denials.since, denials.routes, sendsName ? name : null, true];
-      }
-      if (sendsName) {
-        return [key, count, error, denials?.since ?? null, denials?.routes ?? [], name];
-      }
-      return denials === undefined
-        ? [key, count, error]
-        : [key, count, error, denials.since, denials.routes];
-    });
-  return [Math.max(floor, keys[MAX_KEYS]?.count ?? 0), sent];
+  const sent = keys.slice(0, maxKeys).map(({ key, name, count, error, denials }, rank): SentKey => {
+    const sendsName = rank < maxNames && name !== undefined && isName(name);
+    if (denials?.wasBanned) {
+      return [key, count, error, denials.since, denials.routes, sendsName ? name : null, true];
+    }
+    if (sendsName) {
+      return [key, count, error, denials?.since ?? null, denials?.routes ?? [], name];
+    }
+    return denials === undefined
+      ? [key, count, error]
+      : [key, count, error, denials.since, denials.routes];
+  });
+  return [Math.max(floor, keys[maxKeys]?.count ?? 0), sent];
 }
 
 /**
  * Decodes what {@link writeTop} has returned. Returns undefined if the message is invalid or has
- * another version. An invalid optional part is left out, and the rest is kept.
+ * another version. An invalid optional part is left out, and the rest is kept. Unknown fields are
+ * ignored, so a later release can add fields without changing the version.
  */
 export function readTop(message: string): SentTop | undefined {
-  const elements = lenient((sent) => readElements(parseJson(text(sent))))(message);
-  if (elements === undefined) return undefined;
+  const fields = lenient((sent) => readFields(parseJson(text(sent))))(message);
+  if (fields === undefined) return undefined;
 
-  const [, host, seconds, requested, denied, used, timesOrCrowd, crowdAfterTimes] = elements;
-  const upstreamMs = lenient(optional(readList))(timesOrCrowd);
-  const crowd = readCrowd(crowdAfterTimes ?? timesOrCrowd);
-  const traffic = elements[TRAFFIC_POSITION];
+  const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic } = fields;
   const present = {
     ...(upstreamMs && { upstreamMs }),
     ...(crowd && { crowd }),
@@ -109,22 +119,29 @@ export function readTop(message: string): SentTop | undefined {
   return { host, seconds, requested, denied, used, ...present };
 }
 
+/** Whether a message is a JSON object or array that lacks the version of this format. */
+export function hasOtherVersion(message: string): boolean {
+  const header = lenient((sent) => readHeader(parseJson(text(sent))))(message);
+  return header !== undefined && header.version !== FORMAT_VERSION;
+}
+
+const readHeader = object({ version: anything });
 const readVersion = where(amount, (version) => version === FORMAT_VERSION, 'has another version');
 const readHost = where(text, isHost, 'has an invalid host');
 const readKey = where(text, isKey, 'has an invalid key');
 const readName = where(text, isName, 'has an invalid name');
 
-const readElements = tuple(
-  readVersion,
-  readHost,
-  amount,
-  readList,
-  readList,
-  readList,
-  anything,
-  anything,
-  readTraffic,
-);
+const readFields = object({
+  version: readVersion,
+  host: readHost,
+  seconds: amount,
+  requested: readList,
+  denied: readList,
+  used: readList,
+  upstreamMs: lenient(optional(readList)),
+  crowd: readCrowd,
+  traffic: readTraffic,
+});
 
 const readSentList = tuple(amount, array(readKeyCount, MAX_KEYS));
 

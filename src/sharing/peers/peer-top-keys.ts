@@ -9,7 +9,7 @@ import { SingleFlight } from '../../core/single-flight.ts';
 import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { FleetTop, SentTop } from '../../diagnosis/top-keys/fleet-top.ts';
 import { addUpTops } from '../../diagnosis/top-keys/fleet-top.ts';
-import { readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
+import { hasOtherVersion, readTop, writeTop } from '../../diagnosis/top-keys/top-messages.ts';
 import type { TopSummary } from '../../diagnosis/top-keys/top-summary.ts';
 
 /** The dependencies of {@link PeerTopKeys}. */
@@ -122,8 +122,13 @@ export class PeerTopKeys implements Receiver {
   #read(response: Uint8Array): SentTop | undefined {
     // The peer does not have the limit.
     if (response.length === 0) return undefined;
-    const summary = readTop(Buffer.from(response).toString());
-    if (summary === undefined) this.#options.telemetry.peerMessageRejected('malformed');
+
+    const message = Buffer.from(response).toString();
+    const summary = readTop(message);
+    // Messages of another version are expected during a rolling upgrade.
+    if (summary === undefined && !hasOtherVersion(message)) {
+      this.#options.telemetry.peerMessageRejected('malformed');
+    }
     return summary;
   }
 

@@ -10,6 +10,12 @@ function counted(keys: readonly string[]): SpaceSaving {
   return counts;
 }
 
+/** Returns a valid message without keys, in which the given fields are added or replaced. */
+function messageWith(fields: Readonly<Record<string, unknown>>): string {
+  const lists = { requested: [0, []], denied: [0, []], used: [0, []] };
+  return JSON.stringify({ version: 2, host: 'h', seconds: 1, ...lists, ...fields });
+}
+
 describe('a summary sent to another instance', () => {
   it('arrives unchanged if it is small', () => {
     const sent = {
@@ -57,32 +63,39 @@ describe('a summary sent to another instance', () => {
     assert.equal(read?.requested.floor, 100);
   });
 
+  it('is read without its unknown fields and its invalid optional parts', () => {
+    const message = messageWith({ addedLater: 1, upstreamMs: 7, crowd: 7, traffic: 7 });
+    const none = { keys: [], floor: 0 };
+    const expected = { host: 'h', seconds: 1, requested: none, denied: none, used: none };
+    assert.deepEqual(readTop(message), expected);
+  });
+
+  it('carries the time at upstreams', () => {
+    const none = counted([]).summary();
+    const upstreamMs = counted(['a']).summary();
+    const sent = { host: 'h', seconds: 1, requested: none, denied: none, used: none, upstreamMs };
+    assert.deepEqual(readTop(writeTop(sent)), sent);
+  });
+
   it('is rejected if it is malformed', () => {
     const bad = [
       '',
       'null',
       '{}',
       '[]',
-      '[2,"h",1,[0,[]],[0,[]],[0,[]]]',
-      '[1,7,1,[0,[]],[0,[]],[0,[]]]',
-      '[1,"h",-1,[0,[]],[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[["k",1,2]]],[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[[7,1,0]]],[0,[]],[0,[]]]',
-      '[1,"h",1,[null,[]],[0,[]],[0,[]]]',
-      '[1,"\\u001b[2J",1,[0,[]],[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[["\\u001b[2J",1,0]]],[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[["",1,0]]],[0,[]],[0,[]]]',
-      '[1,"h",1,[0,[]],[0,[["k",1,0,1,["\\u001b[2J"]]]],[0,[]]]',
-      `[1,"h",1,[0,[["${'k'.repeat(129)}",1,0]]],[0,[]],[0,[]]]`,
-      JSON.stringify([
-        1,
-        'h',
-        1,
-        [0, Array.from({ length: 101 }, (_, i) => [`k${i}`, 1, 0])],
-        [0, []],
-        [0, []],
-      ]),
+      messageWith({ version: 3 }),
+      messageWith({ host: 7 }),
+      messageWith({ seconds: -1 }),
+      messageWith({ used: undefined }),
+      messageWith({ requested: [0, [['k', 1, 2]]] }),
+      messageWith({ requested: [0, [[7, 1, 0]]] }),
+      messageWith({ requested: [null, []] }),
+      messageWith({ host: '\u001b[2J' }),
+      messageWith({ requested: [0, [['\u001b[2J', 1, 0]]] }),
+      messageWith({ requested: [0, [['', 1, 0]]] }),
+      messageWith({ denied: [0, [['k', 1, 0, 1, ['\u001b[2J']]]] }),
+      messageWith({ requested: [0, [['k'.repeat(129), 1, 0]]] }),
+      messageWith({ requested: [0, Array.from({ length: 101 }, (_, i) => [`k${i}`, 1, 0])] }),
     ];
     for (const text of bad) assert.equal(readTop(text), undefined, text);
     fc.assert(fc.property(fc.json(), (text) => readTop(text) === undefined));
