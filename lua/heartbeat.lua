@@ -32,14 +32,14 @@ Reply    [1] the number of live instances
          [8] the reply of usage_watch.lua, if the instance counts usage
 ]]
 --- @include "server_time"
---- @include "renew_mark"
+--- @include "renew_watermark"
 --- @include "reset_log"
 --- @include "top_sample"
 --- @include "watch_usage"
 
 local COUNT_MEMBERS = ''
 local FIXED_KEYS = 7
-local ARGUMENTS_BEFORE_MARK = 5
+local ARGUMENTS_BEFORE_WATERMARK = 5
 local FIXED_ARGUMENTS = 9
 local REPORT_LIFETIME_MS = 60 * 60 * 1000
 
@@ -49,7 +49,7 @@ local requests_key = KEYS[3]
 local reset_times_key = KEYS[4]
 local sample_key = KEYS[5]
 local rollback_time_key = KEYS[6]
-local marks_key = KEYS[7]
+local watermarks_key = KEYS[7]
 local instance = ARGV[1]
 local ttl_ms = tonumber(ARGV[2])
 local reset_cursor = tonumber(ARGV[3])
@@ -100,7 +100,7 @@ local reply = {
   read_reset_log(reset_log_key, reset_times_key, reset_cursor),
   joined,
   requested_limits,
-  renew_mark(marks_key, ARGUMENTS_BEFORE_MARK),
+  renew_watermark(watermarks_key, ARGUMENTS_BEFORE_WATERMARK),
   tonumber(redis.call('GET', rollback_time_key) or 0),
   values,
 }

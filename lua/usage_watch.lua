@@ -2,10 +2,10 @@
 Exchanges the known losses of usage with a process, and keeps the doubt. A process calls it before
 it sends or reports usage, and each of its heartbeats does the same.
 
-A mark only shows a loss to its own process, and the process that wrote the lost usage may have
+A watermark only shows a loss to its own process, and the process that wrote the lost usage may have
 ended. So if another server has taken over without continuing the AOF, the usage since the last call
 is in doubt. The processes that were live at that call are its witnesses. The doubt ends when each
-witness has vouched for the new server, which it does after it has stored the losses that its mark
+witness has vouched for the new server, which it does after it has stored the losses that its watermark
 and its batches show. The doubt becomes a loss if there is no witness, or one stays away.
 
 KEYS[1]  sorted set of live processes by the server's time of their last call; 0 for a witness

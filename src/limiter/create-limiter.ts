@@ -132,7 +132,7 @@ export class InstanceLimiter {
         ...options,
         runner: redis.runner,
         keys: redis.keys,
-        marks: redis.strategy.marks,
+        watermarks: redis.strategy.watermarks,
         heartbeat: redis.heartbeat,
         fleet: { random, liveInstances: () => this.sharing.liveInstances },
       });

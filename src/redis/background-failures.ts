@@ -54,7 +54,7 @@ export class BackgroundFailures {
           () => this.#succeeded(script),
           (error: unknown) => this.#failed(script, error),
         );
-        // A chained promise would settle later, and marks rely on the order of replies.
+        // A chained promise would settle later, and watermarks rely on the order of replies.
         return call;
       },
     };

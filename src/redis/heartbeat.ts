@@ -2,7 +2,7 @@
 import type { Clock, Timer } from '../core/clock.ts';
 import type { Random } from '../core/random.ts';
 import { heartbeatIntervalMs, heartbeatWaitMs, registrationTtlMs } from './fleet-timing.ts';
-import type { Marks } from './loss-detection/marks.ts';
+import type { Watermarks } from './loss-detection/watermarks.ts';
 import type { ScriptCall, ScriptRunner } from './lua-script.ts';
 import { loadScript, runCall } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
@@ -20,8 +20,8 @@ export interface HeartbeatOptions {
   readonly assumed: number;
   /** Gets one page of the log with each heartbeat. */
   readonly resetLog: ResetLog;
-  /** Each heartbeat renews the mark in the slot of `{fleet}`. */
-  readonly marks: Pick<Marks, 'fleetCall' | 'onVerdict' | 'checkAll'>;
+  /** Each heartbeat renews the watermark in the slot of `{fleet}`. */
+  readonly watermarks: Pick<Watermarks, 'fleetCall' | 'onVerdict' | 'checkAll'>;
   /** Called when an instance requests the busiest keys of these limits. Must not throw. */
   readonly onTopWanted?: (limits: readonly string[]) => void;
 }
@@ -60,7 +60,7 @@ interface HeartbeatReply {
   /** The limits whose busiest keys were requested. */
   readonly topWanted: readonly string[];
   /** The reply of `lua/mark.lua`. */
-  readonly mark: unknown;
+  readonly watermark: unknown;
   /** The time at which an instance last reported a loss of data, or 0. */
   readonly lastRollback: number;
   /** The values of the reads of all questions. */
@@ -73,8 +73,8 @@ interface HeartbeatReply {
  * share of each instance during an outage. After a loss of data or a silence of Redis, a lower
  * number is ignored for one TTL, until the other instances have registered again.
  *
- * An idle instance reads no marks on the other nodes. An instance that finds a loss therefore
- * reports it, and all instances then check all their marks.
+ * An idle instance reads no watermarks on the other nodes. An instance that finds a loss therefore
+ * reports it, and all instances then check all their watermarks.
  *
  * The heartbeat is the only regular call of an idle instance: records and usage add a
  * {@link Question} to it, and only make calls of their own if the answer shows a change. Its
@@ -100,7 +100,7 @@ export class Heartbeat {
   constructor(options: HeartbeatOptions) {
     this.#options = options;
     this.#live = Math.max(1, options.assumed);
-    options.marks.onVerdict((_node, { kind }) => {
+    options.watermarks.onVerdict((_node, { kind }) => {
       if (kind === 'lost') this.#hasFoundRollback = true;
     });
   }
@@ -148,7 +148,7 @@ export class Heartbeat {
   }
 
   #replied(reply: HeartbeatReply): void {
-    const { clock, resetLog, marks, onTopWanted } = this.#options;
+    const { clock, resetLog, watermarks, onTopWanted } = this.#options;
     const isFirstReply = this.#repliedAt === undefined;
     const silentMs = clock.monotonic() - (this.#repliedAt ?? clock.monotonic());
     const wasSilent = silentMs > SILENT_INTERVALS * heartbeatIntervalMs(this.live);
@@ -164,14 +164,14 @@ export class Heartbeat {
 
     const isReported = reply.lastRollback > 0 && reply.lastRollback !== this.#lastRollback;
     this.#lastRollback = reply.lastRollback;
-    if (!isFirstReply && isReported) marks.checkAll();
+    if (!isFirstReply && isReported) watermarks.checkAll();
     if (reply.topWanted.length > 0) onTopWanted?.(reply.topWanted);
   }
 
   /** Resolves with undefined after an error. The runner reports the error. */
   #send(questions: readonly Question[]): Promise<HeartbeatReply | undefined> {
-    const { runner, keys, instance, resetLog, marks } = this.#options;
-    const mark = marks.fleetCall();
+    const { runner, keys, instance, resetLog, watermarks } = this.#options;
+    const watermark = watermarks.fleetCall();
     const reads = questions.flatMap((question) => question.reads);
     const reportsRollback = this.#hasFoundRollback;
     this.#hasFoundRollback = false;
@@ -183,7 +183,7 @@ export class Heartbeat {
       keys.resetTimes,
       keys.topSample,
       keys.lastRollback,
-      ...mark.keys,
+      ...watermark.keys,
       ...reads.map(({ key }) => key),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.keys ?? []),
     ];
@@ -193,7 +193,7 @@ export class Heartbeat {
       resetLog.cursor,
       Number(reportsRollback),
       reads.length,
-      ...mark.args,
+      ...watermark.args,
       ...reads.map(({ member }) => member ?? COUNT_MEMBERS),
       ...questions.flatMap(({ usageWatch }) => usageWatch?.args ?? []),
     ];
@@ -204,11 +204,11 @@ export class Heartbeat {
       args,
       onReply: (values, replyingNode) => {
         reply = decodeReply(values);
-        mark.onReply(reply?.mark, replyingNode);
+        watermark.onReply(reply?.watermark, replyingNode);
       },
       onError: (error) => {
         this.#hasFoundRollback ||= reportsRollback;
-        mark.onError?.(error);
+        watermark.onError?.(error);
       },
     };
     return runCall(runner, this.#script, call).then(
@@ -239,7 +239,7 @@ function answer(questions: readonly Question[], reply: HeartbeatReply | undefine
 function decodeReply(reply: unknown): HeartbeatReply | undefined {
   if (!Array.isArray(reply)) return undefined;
   const [liveInstances, resets, joined, topWanted, ...rest]: unknown[] = reply;
-  const [mark, lastRollback, values, usageWatch] = rest;
+  const [watermark, lastRollback, values, usageWatch] = rest;
   if (typeof liveInstances !== 'number') return undefined;
 
   return {
@@ -247,7 +247,7 @@ function decodeReply(reply: unknown): HeartbeatReply | undefined {
     resets,
     hasJoined: joined === 1,
     topWanted: textsIn(topWanted),
-    mark,
+    watermark,
     lastRollback: Number(lastRollback),
     values: textsIn(values).map(Number),
     usageWatch,

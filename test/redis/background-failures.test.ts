@@ -6,7 +6,7 @@ import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { BackgroundFailures } from '../../src/redis/background-failures.ts';
 import { loadScript } from '../../src/redis/lua-script.ts';
 import { storeError } from '../../src/redis/redis-errors.ts';
-import { runnerOf } from './marked-redis.ts';
+import { runnerOf } from './watermarked-redis.ts';
 
 const FAILED = 'redis: background call failed';
 const WORKS = 'redis: background call works again';

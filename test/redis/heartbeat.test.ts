@@ -12,7 +12,7 @@ import { gatewayOn } from '../integration/redis/redis-gateways.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { marksOn, noMarks } from './marked-redis.ts';
+import { noWatermarks, watermarksOn } from './watermarked-redis.ts';
 
 type Reply = readonly [live: number, resets: number, joined: number];
 
@@ -37,7 +37,7 @@ async function start(assumed: number, first: Reply | undefined) {
     instance: 'a',
     assumed,
     resetLog: new ResetLog(silentLogger, () => {}),
-    marks: noMarks(),
+    watermarks: noWatermarks(),
   });
   await heartbeat.start();
   return {
@@ -106,7 +106,7 @@ describe('heartbeats in Redis', () => {
         ...options,
         random: seededRandom(1),
         resetLog: new ResetLog(silentLogger, () => {}),
-        marks: marksOn({ ...options, process: instance }),
+        watermarks: watermarksOn({ ...options, process: instance }),
       });
       await heartbeat.start();
       return heartbeat;

@@ -13,14 +13,18 @@ import { gatewayOn } from '../integration/redis/redis-gateways.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { marksOn, noMarks } from './marked-redis.ts';
+import { noWatermarks, watermarksOn } from './watermarked-redis.ts';
 
 const KEYS = redisKeys('team');
 const LARGE = 10_000;
 const STEP_MS = 100;
 const HOUR_MS = 3_600_000;
 
-function heartbeatOn(runner: ScriptRunner, clock: VirtualClock, marks = noMarks()): Heartbeat {
+function heartbeatOn(
+  runner: ScriptRunner,
+  clock: VirtualClock,
+  watermarks = noWatermarks(),
+): Heartbeat {
   return new Heartbeat({
     clock,
     random: seededRandom(1),
@@ -29,7 +33,7 @@ function heartbeatOn(runner: ScriptRunner, clock: VirtualClock, marks = noMarks(
     instance: 'instance',
     assumed: 1,
     resetLog: new ResetLog(silentLogger, () => {}),
-    marks,
+    watermarks,
   });
 }
 
@@ -112,8 +116,8 @@ describe('the heartbeats of a fleet', () => {
     await register(redis, LARGE);
 
     const clock = new VirtualClock();
-    const marks = marksOn({ clock, runner: gateway.connection, process: 'instance' });
-    const heartbeat = heartbeatOn(gateway.connection, clock, marks);
+    const watermarks = watermarksOn({ clock, runner: gateway.connection, process: 'instance' });
+    const heartbeat = heartbeatOn(gateway.connection, clock, watermarks);
     await heartbeat.start();
     assert.equal(heartbeat.live, LARGE + 1);
     assert.ok(Number(await redis.cli('PTTL', KEYS.instances)) > HOUR_MS / 2);

@@ -12,7 +12,7 @@ import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { gatewayOn } from '../integration/redis/redis-gateways.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { marksOn } from './marked-redis.ts';
+import { watermarksOn } from './watermarked-redis.ts';
 
 const PAGE_SIZE = 500;
 const LOG_SIZE = 10_000;
@@ -45,7 +45,7 @@ it('an instance reads each reset since its start, page by page', async () => {
     instance: 'a',
     assumed: 1,
     resetLog: new ResetLog({ ...silentLogger, warn }, (reset) => void heard.push(reset)),
-    marks: marksOn({ clock, runner, process: 'instance' }),
+    watermarks: watermarksOn({ clock, runner, process: 'instance' }),
   });
   const nextPage = async (): Promise<readonly CounterReset[]> => {
     await heartbeat.check();

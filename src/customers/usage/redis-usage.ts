@@ -165,7 +165,7 @@ export class RedisUsage {
    */
   async completeness(): Promise<UsageCompleteness> {
     const check = async (): Promise<void> => {
-      await this.#losses.checkMark();
+      await this.#losses.checkWatermark();
       await this.#losses.check();
     };
     await check().catch(check);
@@ -208,7 +208,7 @@ export class RedisUsage {
   /** Sends the usage of all periods, unless that is in progress already. Never rejects. */
   #send(): Promise<void> {
     const send = async (): Promise<void> => {
-      if (this.#options.heartbeat?.isRunning !== true) await this.#losses.checkMark();
+      if (this.#options.heartbeat?.isRunning !== true) await this.#losses.checkWatermark();
       await this.#losses.check();
       await this.#losses.vouchAfter(async () => {
         for (const [name, usage] of this.#periods) await this.#sendUsage(name, usage);

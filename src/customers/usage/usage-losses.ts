@@ -6,9 +6,9 @@ import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { FleetSpread } from '../../redis/connections/connection-options.ts';
 import { registrationTtlMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
-import type { Marks } from '../../redis/loss-detection/marks.ts';
 import type { Evidence } from '../../redis/loss-detection/verdict.ts';
 import { verdictOf } from '../../redis/loss-detection/verdict.ts';
+import type { Watermarks } from '../../redis/loss-detection/watermarks.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
 
@@ -16,7 +16,7 @@ import { loadScript, runCall } from '../../redis/lua-script.ts';
 export type UsageOptions = Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 'instance'> & {
   readonly logger: Logger;
   readonly telemetry: Pick<Telemetry, 'usageLost'>;
-  readonly marks: Pick<Marks, 'fleetCall' | 'onFleetEvidence'>;
+  readonly watermarks: Pick<Watermarks, 'fleetCall' | 'onFleetEvidence'>;
   /** While heartbeats look for losses, a process without new units makes no calls. */
   readonly heartbeat?: QuestionCarrier;
   /** Staggers the times at which the processes of a large fleet repeat lost batches. */
@@ -55,14 +55,14 @@ const LOSS_LIFETIME_MS = 132 * DAY_MS;
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
  * {@link countedSince} shows such a loss. If a failover loses every write of a short-lived
- * process, only the lost mark of another process reveals it.
+ * process, only the lost watermark of another process reveals it.
  */
 export class UsageLosses {
   /** The time since which Redis holds usage, in Unix milliseconds. It is set by {@link check}. */
   countedSince: number | undefined;
   readonly #options: UsageOptions;
   readonly #script = loadScript('usage_watch');
-  readonly #markScript = loadScript('mark');
+  readonly #watermarkScript = loadScript('mark');
   readonly #markPeriodScript = loadScript('usage_mark');
   /** When each loss was noticed, by its member in `usage_watch.lua`. */
   readonly #losses = new Map<string, number>();
@@ -70,7 +70,7 @@ export class UsageLosses {
   readonly #unsaved = new Map<string, number>();
   /** The times between which usage is in doubt. Only Redis keeps them, because a doubt can end. */
   #doubt: { readonly from: number; readonly to: number } | undefined;
-  /** The `run_id` of the Redis server that last replied with the mark of this process. */
+  /** The `run_id` of the Redis server that last replied with the watermark of this process. */
   #run = '';
   /** The last `run_id` that this process has acknowledged in {@link vouchAfter}. */
   #vouchedRun = '';
@@ -79,7 +79,7 @@ export class UsageLosses {
 
   constructor(options: UsageOptions) {
     this.#options = options;
-    options.marks.onFleetEvidence((evidence) => this.#judge(evidence));
+    options.watermarks.onFleetEvidence((evidence) => this.#judge(evidence));
   }
 
   /** Whether Redis may lack a loss that this process knows, or waits for {@link vouchAfter}. */
@@ -89,19 +89,19 @@ export class UsageLosses {
 
   #judge(evidence: Evidence): void {
     this.#run = evidence.found.run.id;
-    // `hasLaterWrites` is deliberately false, so that a replaced server alone marks nothing. The
-    // doubt covers the writes after an intact mark.
+    // `hasLaterWrites` is deliberately false, so that a replaced server alone is not a loss. The
+    // doubt covers the writes after an intact watermark.
     const verdict = verdictOf({ ...evidence, hasLaterWrites: false });
     if (verdict.kind === 'unchanged' || this.#stage === 'unused') return;
 
-    // Periods follow the clocks of instances, and marks the clock of Redis.
+    // Periods follow the clocks of instances, while watermarks follow the clock of Redis.
     const now = Math.floor(this.#options.clock.now());
-    const markedAt = now - Math.max(0, evidence.now - verdict.since);
-    const from = Math.max(markedAt, this.countedSince ?? now);
+    const watermarkAt = now - Math.max(0, evidence.now - verdict.since);
+    const from = Math.max(watermarkAt, this.countedSince ?? now);
     this.#note(`between ${from} ${now}`, { reason: REASONS[verdict.kind] });
   }
 
-  /** Marks the named period as incomplete. The next {@link check} stores the mark. */
+  /** Marks the named period as incomplete. The next {@link check} stores the loss. */
   add(name: string, reason: string): void {
     this.#note(`period ${name}`, { reason, period: name });
   }
@@ -146,9 +146,9 @@ export class UsageLosses {
    *
    * @throws StoreError if Redis is unavailable
    */
-  checkMark(): Promise<void> {
-    const { runner, marks } = this.#options;
-    return runCall(runner, this.#markScript, marks.fleetCall());
+  checkWatermark(): Promise<void> {
+    const { runner, watermarks } = this.#options;
+    return runCall(runner, this.#watermarkScript, watermarks.fleetCall());
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
- * Concludes from the mark of a process whether a node of Redis has lost data. A mark is a timestamp
- * that each process writes to the node regularly, and compares with what it finds there later. AOF
- * is the append-only file, in which Redis can log each write.
+ * Concludes from the watermark of a process whether a node of Redis has lost data. A watermark is a
+ * timestamp that each process writes to the node regularly, and compares with what it finds there
+ * later. AOF is the append-only file, in which Redis can log each write.
  */
 import { DAY_MS } from '../../core/units.ts';
 
@@ -9,7 +9,7 @@ import { DAY_MS } from '../../core/units.ts';
  * Whether a node has all that this process has written or read there. `since` is a time of the
  * node's clock in Unix milliseconds, before which nothing is missing. It is 0 if all may be.
  */
-export type MarkVerdict =
+export type WatermarkVerdict =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'lost'; readonly since: number }
   | { readonly kind: 'unknown'; readonly since: number };
@@ -22,39 +22,40 @@ export interface ServerRun {
 }
 
 /** A point in the history of a node. */
-export interface Mark {
-  /** The time by the clock of the node, in Unix milliseconds. It is 0 if there is no mark. */
+export interface Watermark {
+  /** The time by the clock of the node, in Unix milliseconds. It is 0 if there is no watermark. */
   readonly at: number;
   readonly run: ServerRun;
 }
 
-/** What a process knows when a node has replied with its mark. */
+/** What a process knows when a node has replied with its watermark. */
 export interface Evidence {
-  /** The last mark that a node has confirmed to the process. */
-  readonly confirmed: Mark;
-  /** The mark that the node has now. */
-  readonly found: Mark;
+  /** The last watermark that a node has confirmed to the process. */
+  readonly confirmed: Watermark;
+  /** The watermark that the node has now. */
+  readonly found: Watermark;
   /** The time of the node, in Unix milliseconds. */
   readonly now: number;
   /** Whether the server is a primary that has not been a replica since its start. */
   readonly isOriginalPrimary: boolean;
   /** Whether another node has replied, and the previous node has answered every call until now. */
   readonly isHandover: boolean;
-  /** Whether the process has used counters on the node after the confirmed mark. */
+  /** Whether the process has used counters on the node after the confirmed watermark. */
   readonly hasLaterWrites: boolean;
 }
 
-/** Other processes remove a mark that was not renewed for this long. */
-export const MARK_LIFETIME_MS = 7 * DAY_MS;
+/** Other processes remove a watermark that was not renewed for this long. */
+export const WATERMARK_LIFETIME_MS = 7 * DAY_MS;
 
 /**
  * Returns the verdict on a node. A snapshot or a replica has all writes up to some moment, so an
- * older mark proves a loss. An intact mark proves nothing about the writes that have followed it.
+ * older watermark proves a loss. An intact watermark proves nothing about the writes that have
+ * followed it.
  */
-export function verdictOf(evidence: Evidence): MarkVerdict {
+export function verdictOf(evidence: Evidence): WatermarkVerdict {
   const { confirmed, found, now, hasLaterWrites } = evidence;
   if (found.at < confirmed.at) {
-    const mayHaveExpired = found.at === 0 && now - confirmed.at >= MARK_LIFETIME_MS;
+    const mayHaveExpired = found.at === 0 && now - confirmed.at >= WATERMARK_LIFETIME_MS;
     return { kind: mayHaveExpired ? 'unknown' : 'lost', since: found.at };
   }
 

@@ -1,7 +1,7 @@
 /** The strategy `redis`: the client that leaders have, too, and the recovery from lost data. */
 
 import type { StoreNodeState } from '../../core/vocabulary/telemetry.ts';
-import type { Marks } from '../../redis/loss-detection/marks.ts';
+import type { Watermarks } from '../../redis/loss-detection/watermarks.ts';
 import { retryPauseMs } from '../../redis/recovery-timing.ts';
 import type { RemoteStrategyOptions } from '../remote/remote-strategy.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
@@ -14,9 +14,9 @@ export interface RedisStrategyOptions extends Omit<RemoteStrategyOptions, 'shari
   readonly store: RedisStore;
 }
 
-/** Adds {@link Marks}, which notice lost data, and {@link NodeRecovery}, which acts on it. */
+/** Adds {@link Watermarks}, which notice lost data, and {@link NodeRecovery}, which acts on it. */
 export class RedisStrategy extends RemoteStrategy {
-  readonly marks: Marks;
+  readonly watermarks: Watermarks;
   readonly #recovery: NodeRecovery;
   readonly #phases: NodePhases;
 
@@ -26,15 +26,17 @@ export class RedisStrategy extends RemoteStrategy {
     super({ ...options, sharing: 'redis', jitter });
 
     this.#phases = store.phases;
-    this.marks = store.watch({ ...options, process: this.process });
-    this.#recovery = new NodeRecovery({ ...options, ...this.parts, marks: this.marks });
+    this.watermarks = store.watch({ ...options, process: this.process });
+    this.#recovery = new NodeRecovery({ ...options, ...this.parts, watermarks: this.watermarks });
   }
 
-  /** Probes and marks all nodes, and joins the recoveries in progress. Never rejects. */
+  /**
+   * Probes all nodes, writes their watermarks, and joins the recoveries in progress. Never rejects.
+   */
   override async start(): Promise<void> {
     await super.start();
     await this.#recovery.start();
-    this.marks.start();
+    this.watermarks.start();
   }
 
   /**
@@ -49,7 +51,7 @@ export class RedisStrategy extends RemoteStrategy {
   }
 
   override async close(): Promise<void> {
-    this.marks.stop();
+    this.watermarks.stop();
     await this.#recovery.close();
     await super.close();
   }

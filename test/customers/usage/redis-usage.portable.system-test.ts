@@ -14,7 +14,7 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { marksOn, runnerOf } from '../../redis/marked-redis.ts';
+import { runnerOf, watermarksOn } from '../../redis/watermarked-redis.ts';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 
@@ -42,7 +42,12 @@ function withoutModels(rows: Iterable<KeyUsage>): KeyUsage[] {
 /** Returns the options of a process that depend on its name and its connection. */
 function connected(clock: VirtualClock, { run }: Pick<ScriptRunner, 'run'>, instance: string) {
   const runner = runnerOf(run);
-  return { clock, runner, instance, marks: marksOn({ clock, runner, process: instance }) };
+  return {
+    clock,
+    runner,
+    instance,
+    watermarks: watermarksOn({ clock, runner, process: instance }),
+  };
 }
 
 function redis() {

@@ -5,8 +5,8 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/customers/usage/usage-counts.ts';
-import { MARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
-import { KEYS, MarkedRedis, marksOn } from '../../redis/marked-redis.ts';
+import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import { KEYS, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
@@ -15,14 +15,14 @@ const ONE_UNIT = { ...NO_USAGE, key: 'key', model: '', units: 1 };
 const SETTLED_SECONDS = 15;
 
 /** Starts a process that can be cut off from Redis, or crash. */
-function start(redis: MarkedRedis, instance: string) {
+function start(redis: WatermarkedRedis, instance: string) {
   const link = { isUp: true };
-  const runner: MarkedRedis['run'] = (...call) =>
+  const runner: WatermarkedRedis['run'] = (...call) =>
     link.isUp ? redis.run(...call) : Promise.reject(new Error('cut off'));
   const connection = { clock: redis.clock, runner: { ...redis, run: runner } };
   const usage = new RedisUsage({
     ...connection,
-    marks: marksOn({ ...connection, process: instance }),
+    watermarks: watermarksOn({ ...connection, process: instance }),
     keys: KEYS,
     instance,
     logger: silentLogger,
@@ -34,7 +34,7 @@ function start(redis: MarkedRedis, instance: string) {
 
 /** Returns a Redis with two processes that have stored usage. */
 async function setUp() {
-  const redis = new MarkedRedis({ hasAof: true });
+  const redis = new WatermarkedRedis({ hasAof: true });
   const a = start(redis, 'a');
   const b = start(redis, 'b');
   await redis.pass(2);
@@ -119,11 +119,11 @@ describe('usage without a handover', () => {
     assert.equal(await isIncomplete(a), false);
   });
 
-  it('is incomplete if a process finds an empty Redis after its mark has expired', async () => {
-    const redis = new MarkedRedis();
+  it('is incomplete if a process finds an empty Redis after its watermark has expired', async () => {
+    const redis = new WatermarkedRedis();
     const idle = start(redis, 'idle');
     await idle.usage.stop();
-    redis.clock.advance(MARK_LIFETIME_MS);
+    redis.clock.advance(WATERMARK_LIFETIME_MS);
     redis.data.delete();
     assert.equal(await isIncomplete(idle), true);
   });

@@ -16,7 +16,7 @@ import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const LIMIT = 1_000;
-const FLEET_KEY = redisKeys('sluice').fleetMarks;
+const FLEET_KEY = redisKeys('sluice').fleetWatermarks;
 const TRAFFIC_PAUSE_MS = 50;
 const STALL_MS = 3_000;
 const SIGNS_OF_LOSS = /^sluice_(store_rollbacks|usage_losses|\w*restored\w*)_total.* [1-9]/m;
@@ -149,7 +149,7 @@ describe('no loss is suspected', () => {
     });
   });
 
-  it('after a reconnect, when all keys but marks, counters and usage have expired', async () => {
+  it('after a reconnect, when all keys but watermarks, counters and usage have expired', async () => {
     await using redis = await startRedis();
     const reconnect = async (): Promise<void> => {
       const keys = (await redis.cli('KEYS', '*')).split('\n');

@@ -49,7 +49,7 @@ async function promote(cluster: RedisCluster, replica: Redis): Promise<void> {
 describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
   it('one after another by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
-    // A primary whose mark is late counts as failed, so the timeout must outlast any stall.
+    // A primary whose watermark is late counts as failed, so the timeout must outlast any stall.
     await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 20_000 });
     const { gateways } = fleet;
     const [gateway] = gateways;
@@ -137,7 +137,7 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
     await load.stop();
     t.diagnostic(summary(load.seen, from, POLICY.limit, healedAt));
     assertDocumentedOutcomes(load.seen);
-    // A node decides until its mark has shown the loss, and again after the restore.
+    // A node decides until its watermark has shown the loss, and again after the restore.
     const isAllowed = async (): Promise<boolean> =>
       (await reserveIn(gateway, checkOf('found', POLICY))).allowed;
     await eventually('a new key is allowed', isAllowed, SOON);
@@ -147,23 +147,23 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using fleet = await fleetOn(1, cluster.addresses, { timeoutMs: 20_000 });
     const [gateway] = fleet.gateways;
-    const marksKey = redisKeys(PREFIX).fleetMarks;
-    const owner = await cluster.primaryOf(marksKey);
+    const watermarksKey = redisKeys(PREFIX).fleetWatermarks;
+    const owner = await cluster.primaryOf(watermarksKey);
     const successor = cluster.nodes.find((node) => node !== owner);
     assert.ok(gateway && successor);
     await untilDecided(fleet.gateways);
     const logsBefore = gateway.logs.length;
-    const readMarks = (): Promise<string> =>
-      successor.cli('-c', 'ZRANGE', marksKey, '0', '-1', 'WITHSCORES');
+    const readWatermarks = (): Promise<string> =>
+      successor.cli('-c', 'ZRANGE', watermarksKey, '0', '-1', 'WITHSCORES');
 
-    // After each step of the migration, the mark is renewed on the node that has its key.
-    await cluster.reshard([hashSlot(marksKey)], successor, async () => {
-      const before = await readMarks();
+    // After each step of the migration, the watermark is renewed on the node that has its key.
+    await cluster.reshard([hashSlot(watermarksKey)], successor, async () => {
+      const before = await readWatermarks();
       const isRenewed = async (): Promise<boolean> => {
-        gateway.strategy.marks.checkAll();
-        return (await readMarks()) !== before;
+        gateway.strategy.watermarks.checkAll();
+        return (await readWatermarks()) !== before;
       };
-      await eventually('the mark is renewed', isRenewed, SOON);
+      await eventually('the watermark is renewed', isRenewed, SOON);
     });
 
     assert.deepEqual(gateway.logs.slice(logsBefore), []);

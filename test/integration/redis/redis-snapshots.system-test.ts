@@ -40,10 +40,10 @@ async function crash(redis: Redis): Promise<void> {
 }
 
 /** Does what the heartbeat does in a whole instance. */
-async function checkMark({ strategy, connection }: TestGateway): Promise<void> {
+async function checkWatermark({ strategy, connection }: TestGateway): Promise<void> {
   const node = connection.nodeOf(0);
   assert.ok(node !== undefined);
-  await eventually('the node has answered', () => strategy.marks.check(node));
+  await eventually('the node has answered', () => strategy.watermarks.check(node));
 }
 
 describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
@@ -68,9 +68,9 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await spend(a, 2);
     await redis.cli('SAVE');
     await spend(a, 10);
-    await checkMark(a);
+    await checkWatermark(a);
     await redis.cli('DEBUG', 'RELOAD', 'NOSAVE');
-    await checkMark(a);
+    await checkWatermark(a);
 
     await untilLogged(a, 'has lost data');
     await untilUsed(a, 12);
@@ -86,12 +86,12 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     await spend(a, 1);
     b.strategy.settle(reserved, decision, 5);
     await untilUsed(a, 6);
-    const marks = (): Promise<string> =>
+    const watermarks = (): Promise<string> =>
       redis.cli('ZRANGE', 'team:{fleet}:marks', '0', '0', 'WITHSCORES');
     const refundedAt = Date.now();
-    await eventually('both instances have renewed their marks', async () => {
-      for (const { strategy } of [a, b]) strategy.marks.checkAll();
-      return Number((await marks()).split('\n')[1]) > refundedAt;
+    await eventually('both instances have renewed their watermarks', async () => {
+      for (const { strategy } of [a, b]) strategy.watermarks.checkAll();
+      return Number((await watermarks()).split('\n')[1]) > refundedAt;
     });
 
     const later = checkOf('later', QUOTA.policy);
@@ -151,14 +151,14 @@ describe('a replica that replaces its primary', () => {
     await eventually('the replica has the counter', () => isInSync(replica));
     await replica.cli('REPLICAOF', 'NO', 'ONE');
     await spend(a, 10);
-    await checkMark(a);
+    await checkWatermark(a);
 
     // The address of the instance now leads to the data of the replica.
     await replica.cli('CONFIG', 'SET', 'repl-diskless-sync-delay', '0');
     await primary.cli('REPLICAOF', '127.0.0.1', String(replica.port));
     await eventually('the primary has gone back', () => isInSync(primary));
     await primary.cli('REPLICAOF', 'NO', 'ONE');
-    await checkMark(a);
+    await checkWatermark(a);
     await untilUsed(a, 12);
   });
 });

@@ -1,14 +1,14 @@
-/** What a process concludes from its mark. */
+/** What a process concludes from its watermark. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Evidence, MarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
-import { MARK_LIFETIME_MS, verdictOf } from '../../../src/redis/loss-detection/verdict.ts';
+import type { Evidence, WatermarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
+import { verdictOf, WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
 
 const AT = 1_000_000;
 const RUN = { id: 'first', hasAof: false };
 const OTHER_RUN = { id: 'second', hasAof: false };
-const UNCHANGED: MarkVerdict = { kind: 'unchanged' };
-const UNKNOWN: MarkVerdict = { kind: 'unknown', since: AT };
+const UNCHANGED: WatermarkVerdict = { kind: 'unchanged' };
+const UNKNOWN: WatermarkVerdict = { kind: 'unknown', since: AT };
 
 const SAME_SERVER: Evidence = {
   confirmed: { at: AT, run: RUN },
@@ -26,13 +26,13 @@ const WITH_AOF = {
 const OLDER = { ...WITH_AOF.found, at: AT - 1 };
 const MISSING = { found: { at: 0, run: RUN } };
 
-const CASES: Record<string, [Partial<Evidence>, MarkVerdict]> = {
+const CASES: Record<string, [Partial<Evidence>, WatermarkVerdict]> = {
   'the same server': [{}, UNCHANGED],
   'a renewal whose reply was lost': [{ found: { at: AT + 1, run: RUN } }, UNCHANGED],
-  'an intact mark of any age': [{ now: AT + 100 * MARK_LIFETIME_MS }, UNCHANGED],
-  'a missing mark': [MISSING, { kind: 'lost', since: 0 }],
-  'a missing mark that may have expired': [
-    { ...MISSING, now: AT + MARK_LIFETIME_MS },
+  'an intact watermark of any age': [{ now: AT + 100 * WATERMARK_LIFETIME_MS }, UNCHANGED],
+  'a missing watermark': [MISSING, { kind: 'lost', since: 0 }],
+  'a missing watermark that may have expired': [
+    { ...MISSING, now: AT + WATERMARK_LIFETIME_MS },
     { kind: 'unknown', since: 0 },
   ],
   'a restart after further writes': [RESTART, UNKNOWN],
@@ -42,7 +42,7 @@ const CASES: Record<string, [Partial<Evidence>, MarkVerdict]> = {
   'a restart that has turned AOF off': [{ ...WITH_AOF, ...RESTART }, UNKNOWN],
   'a promoted replica with AOF': [{ ...WITH_AOF, isOriginalPrimary: false }, UNKNOWN],
   'a handover': [{ ...RESTART, isOriginalPrimary: false, isHandover: true }, UNCHANGED],
-  'an older mark, despite AOF, a handover and no writes': [
+  'an older watermark, despite AOF, a handover and no writes': [
     { ...WITH_AOF, found: OLDER, isHandover: true, hasLaterWrites: false },
     { kind: 'lost', since: AT - 1 },
   ],

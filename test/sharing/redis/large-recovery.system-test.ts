@@ -248,7 +248,7 @@ describe('a large fleet whose node restarts empty', () => {
   it('lets the other node decide all the time', async () => {
     const fleet = await Fleet.start();
     fleet.failing.delete();
-    for (const instance of fleet.instances) instance.marks.checkAll();
+    for (const instance of fleet.instances) instance.watermarks.checkAll();
 
     for (let round = 0; round < 3; round++) {
       const reservations = await fleet.request(() => quota('key-1', 100 * INSTANCES));

@@ -24,7 +24,7 @@ const POLICY = { algorithm: 'fixed-window', limit: LIMIT, windowMs: DAY_MS } as 
 const PERMITS = { algorithm: 'concurrency', limit: 2, permitTtlMs: 30_000 } as const;
 const STEP_MS = 10;
 const LATENCY_MS = 10;
-/** Covers the next probe or mark, and a recovery. */
+/** Covers the next probe or watermark, and a recovery. */
 const SETTLED_MS = 4_000;
 const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
 
@@ -327,7 +327,7 @@ describe('a node that takes over while permits are held', () => {
       first.refuses = () => true;
       for (let failed = 0; failed < failures; failed++) await scene.spend(first, permit());
       await scene.cutOff(second);
-      // The permits have expired. The marks are intact, so the verdict is `unchanged`.
+      // The permits have expired. The watermarks are intact, so the verdict is `unchanged`.
       scene.data.delete(':c:');
       scene.replaceNode(first);
       await scene.pass(pauseMs);

@@ -14,7 +14,7 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { RedisTopKeys } from '../../../src/sharing/redis/redis-top-keys.ts';
-import { MarkedRedis, marksOn, runnerOf } from '../../redis/marked-redis.ts';
+import { runnerOf, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -70,7 +70,7 @@ async function join(
     instance,
     assumed: 1,
     resetLog: new ResetLog(silentLogger, () => {}),
-    marks: marksOn({ clock, runner, process: instance }),
+    watermarks: watermarksOn({ clock, runner, process: instance }),
     onTopWanted: (limits) => fleetTop.publish(limits),
   });
   await heartbeat.start();
@@ -207,7 +207,7 @@ describe('the busiest keys of a fleet', { concurrency: 3 }, () => {
 
 describe('the busiest keys of a fleet, in virtual time', () => {
   it('are published by a sample of 256 in a larger fleet, which the result says', async () => {
-    const redis = new MarkedRedis();
+    const redis = new WatermarkedRedis();
     const { clock } = redis;
     for (let i = 0; i < 400; i++) await join(redis, `i${i}`, { alice: 1 }, clock);
     const asker = await join(redis, 'asker', {}, clock);
@@ -220,7 +220,7 @@ describe('the busiest keys of a fleet, in virtual time', () => {
   });
 
   it('include an instance whose heartbeat has just missed a delayed request', async () => {
-    const redis = new MarkedRedis();
+    const redis = new WatermarkedRedis();
     const { clock } = redis;
     const delaying = runnerOf(async (script, ...rest) => {
       if (script.name === 'top_request') await sleep(clock, 1_050);
@@ -235,7 +235,7 @@ describe('the busiest keys of a fleet, in virtual time', () => {
   });
 
   it('include an instance that has published during a pause of the asking instance', async () => {
-    const redis = new MarkedRedis();
+    const redis = new WatermarkedRedis();
     const { clock } = redis;
     const pausing = runnerOf(async (script, ...rest) => {
       const reply = await redis.run(script, ...rest);

@@ -17,7 +17,7 @@ import { check } from '../../conformance/strategy.ts';
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const LIMIT = 100;
 const STEP_MS = 10;
-/** Covers the next mark and a recovery. */
+/** Covers the next watermark and a recovery. */
 const SETTLED_MS = 5_000;
 const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not connected');
 
@@ -118,7 +118,7 @@ describe('a refund that waits for a node which has gone back in time', () => {
     await scene.pass(SETTLED_MS);
     const decision = await scene.spend(strategy, FIRST, 30);
 
-    // The circuit breaker opens, and stays open while the marks reveal the rollback.
+    // The circuit breaker opens, and stays open while the watermarks reveal the rollback.
     scene.refuses = (script) => script !== 'mark';
     for (let failures = 0; failures < 5; failures++) await scene.spend(strategy, quota('other'), 1);
     strategy.settle({ ...FIRST, cost: 30 }, decision, 10);
@@ -136,12 +136,12 @@ describe('a refund that waits for a node which has gone back in time', () => {
   });
 });
 
-describe('a mark that is redirected to another node', () => {
+describe('a watermark that is redirected to another node', () => {
   it('is no rollback if that node has all writes', async () => {
     const scene = new Scene();
     const strategy = await scene.start();
     scene.firstServer = 'c';
-    strategy.marks.checkAll();
+    strategy.watermarks.checkAll();
     await scene.pass(SETTLED_MS);
 
     assert.deepEqual(scene.warnings, []);
@@ -152,7 +152,7 @@ describe('a mark that is redirected to another node', () => {
     const strategy = await scene.start();
     scene.firstServer = 'c';
     scene.isMapOutdated = true;
-    strategy.marks.checkAll();
+    strategy.watermarks.checkAll();
     await scene.pass(SETTLED_MS);
     scene.isMapOutdated = false;
     await scene.spend(strategy, FIRST, 1);
@@ -172,7 +172,7 @@ describe('a mark that is redirected to another node', () => {
       scene.firstSlot.undoSince(snapshotAt);
       scene.firstServer = 'c';
       scene.isMapOutdated = isMapOutdated;
-      strategy.marks.checkAll();
+      strategy.watermarks.checkAll();
       await scene.pass(SETTLED_MS);
 
       assert.equal(await used(strategy, FIRST), 10);

@@ -1,16 +1,17 @@
 /**
- * The mark of this process in one key of Redis. A mark is a timestamp that the process renews
- * regularly. If Redis later returns an older mark or none, it has lost data, for example in a
- * restart or a failover. This file collects the evidence, and `verdict.ts` draws the conclusion.
+ * The watermark of this process in one key of Redis. A watermark is a timestamp that the process
+ * renews regularly. If Redis later returns an older watermark or none, it has lost data, for
+ * example in a restart or a failover. This file collects the evidence, and `verdict.ts` draws the
+ * conclusion.
  */
 import type { Clock } from '../../core/clock.ts';
 import { RedirectedError, unexpectedReply } from '../../core/vocabulary/store-errors.ts';
 import type { ScriptCall } from '../lua-script.ts';
-import type { Evidence, Mark } from './verdict.ts';
-import { MARK_LIFETIME_MS } from './verdict.ts';
+import type { Evidence, Watermark } from './verdict.ts';
+import { WATERMARK_LIFETIME_MS } from './verdict.ts';
 
-/** What the marks of a process have in common. */
-export interface ProcessMarkOptions {
+/** What the watermarks of a process have in common. */
+export interface ProcessWatermarkOptions {
   readonly clock: Clock;
   /** A name that no other process has, not even an earlier run of this instance. */
   readonly process: string;
@@ -19,8 +20,8 @@ export interface ProcessMarkOptions {
 }
 
 /**
- * A reply has found the mark at `to`, although the confirmed mark was at `from`. Calls whose
- * replies have not been handled have moved the mark in between.
+ * A reply has found the watermark at `to`, although the confirmed watermark was at `from`. Calls
+ * whose replies have not been handled have moved the watermark in between.
  */
 interface Gap {
   readonly from: number;
@@ -29,7 +30,7 @@ interface Gap {
 
 /** A call of `lua/mark.lua`. */
 interface Renewal {
-  /** The position among all renewals of the mark, from 1. */
+  /** The position among all renewals of the watermark, from 1. */
   readonly number: number;
   /** The monotonic time at which it was sent. */
   readonly sentAt: number;
@@ -40,11 +41,11 @@ interface Renewal {
 }
 
 /** The reply of `lua/mark.lua`. */
-interface MarkReply extends Pick<Evidence, 'found' | 'now' | 'isOriginalPrimary'> {
+interface WatermarkReply extends Pick<Evidence, 'found' | 'now' | 'isOriginalPrimary'> {
   readonly renewedAt: number;
 }
 
-const NO_MARK: Mark = { at: 0, run: { id: '', hasAof: false } };
+const NO_WATERMARK: Watermark = { at: 0, run: { id: '', hasAof: false } };
 /** A node that was not asked for this long plus a timeout may have failed and been replaced. */
 const MAX_HANDOVER_GAP_MS = 3_000;
 
@@ -52,22 +53,22 @@ const MAX_HANDOVER_GAP_MS = 3_000;
  * Remembers what Redis has confirmed, and turns each reply into {@link Evidence}. The key stays the
  * same if a replica replaces its node, or its slot moves.
  */
-export class ProcessMark {
+export class ProcessWatermark {
   readonly key: string;
-  readonly #options: ProcessMarkOptions;
+  readonly #options: ProcessWatermarkOptions;
   readonly #pending = new Set<Renewal>();
-  #confirmed = NO_MARK;
+  #confirmed = NO_WATERMARK;
   #lastSent: Renewal = { number: 0, sentAt: Number.NEGATIVE_INFINITY, writes: 0, gaps: [] };
   #lastReplied = 0;
   #writes = 0;
-  /** The number of writes that precede the confirmed mark. */
-  #markedWrites = 0;
-  /** The node that has confirmed the mark, unless a call has failed since. */
+  /** The number of writes that precede the confirmed watermark. */
+  #coveredWrites = 0;
+  /** The node that has confirmed the watermark, unless a call has failed since. */
   #answeringNode: string | undefined;
   /** The monotonic time of the last reply or redirection. */
   #answeredAt = Number.NEGATIVE_INFINITY;
 
-  constructor(key: string, options: ProcessMarkOptions) {
+  constructor(key: string, options: ProcessWatermarkOptions) {
     this.key = key;
     this.#options = options;
   }
@@ -77,13 +78,13 @@ export class ProcessMark {
     return this.#options.clock.monotonic() - this.#lastSent.sentAt;
   }
 
-  /** Returns whether this node has confirmed a mark that follows all writes. */
+  /** Returns whether this node has confirmed a watermark that follows all writes. */
   isSettledOn(node: string): boolean {
     const isConfirmed = this.#confirmed.at > 0 && this.#answeringNode === node;
-    return isConfirmed && this.#markedWrites === this.#writes;
+    return isConfirmed && this.#coveredWrites === this.#writes;
   }
 
-  /** Notes that the process is about to use counters for which this mark stands. */
+  /** Notes that the process is about to use counters for which this watermark stands. */
   announceWrite(): void {
     this.#writes += 1;
   }
@@ -103,7 +104,7 @@ export class ProcessMark {
 
     return {
       keys: [this.key],
-      args: [process, this.#confirmed.at, this.#confirmed.run.id, MARK_LIFETIME_MS],
+      args: [process, this.#confirmed.at, this.#confirmed.run.id, WATERMARK_LIFETIME_MS],
       onReply: (reply, replyingNode = node) => {
         this.#pending.delete(renewal);
         if (number < this.#lastReplied) return;
@@ -121,20 +122,20 @@ export class ProcessMark {
     };
   }
 
-  /** Accepts the mark that the node has, so that overlapping calls report a loss only once. */
-  #replied(renewal: Renewal, { renewedAt, ...reply }: MarkReply, node: string): Evidence {
+  /** Accepts the watermark that the node has, so that overlapping calls report a loss only once. */
+  #replied(renewal: Renewal, { renewedAt, ...reply }: WatermarkReply, node: string): Evidence {
     const evidence = {
       ...reply,
       confirmed: this.#confirmed,
       isHandover: this.#isHandover(renewal, node),
-      hasLaterWrites: renewal.writes > this.#markedWrites,
+      hasLaterWrites: renewal.writes > this.#coveredWrites,
     };
 
     const gap = { from: this.#confirmed.at, to: reply.found.at };
     if (gap.from < gap.to) for (const { gaps } of this.#pending) gaps.push(gap);
 
     this.#confirmed = { at: renewedAt, run: reply.found.run };
-    if (renewedAt > reply.found.at) this.#markedWrites = renewal.writes;
+    if (renewedAt > reply.found.at) this.#coveredWrites = renewal.writes;
     this.#lastReplied = renewal.number;
     this.#answeringNode = node;
     this.#answeredAt = this.#options.clock.monotonic();
@@ -157,18 +158,18 @@ export class ProcessMark {
 
 /**
  * Returns whether this call ran before a call whose reply was handled first. A redirection in a
- * Redis Cluster causes that order, and the older mark in this reply then shows no loss.
+ * Redis Cluster causes that order, and the older watermark in this reply then shows no loss.
  *
  * Such a renewal fits into a gap. A renewal after a rollback does not, because it starts before a
- * confirmed mark and repeats a part of the history. If it fits by chance, the node is left with an
- * older mark than the confirmed one, so the next renewal reports the loss.
+ * confirmed watermark and repeats a part of the history. If it fits by chance, the node is left
+ * with an older watermark than the confirmed one, so the next renewal reports the loss.
  */
-function isOvertaken({ gaps }: Renewal, { found, renewedAt }: MarkReply): boolean {
+function isOvertaken({ gaps }: Renewal, { found, renewedAt }: WatermarkReply): boolean {
   const hasRenewed = found.at < renewedAt;
   return hasRenewed && gaps.some(({ from, to }) => from <= found.at && renewedAt <= to);
 }
 
-function decodeReply(reply: unknown): MarkReply {
+function decodeReply(reply: unknown): WatermarkReply {
   const [at, renewedAt, now, id, aof, isOriginal]: unknown[] = Array.isArray(reply) ? reply : [];
   const hasTimes = typeof at === 'number' && typeof renewedAt === 'number';
   if (!hasTimes || typeof now !== 'number' || typeof id !== 'string') throw unexpectedReply('mark');

@@ -5,33 +5,39 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { DAY_MS } from '../../../src/core/units.ts';
 import { Heartbeat } from '../../../src/redis/heartbeat.ts';
-import type { Marks } from '../../../src/redis/loss-detection/marks.ts';
-import type { MarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
-import { MARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import type { WatermarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
+import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import type { Watermarks } from '../../../src/redis/loss-detection/watermarks.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { TimedRunner } from '../../../src/redis/timed-runner.ts';
-import { KEYS, MarkedRedis, marksOn } from '../marked-redis.ts';
+import { KEYS, WatermarkedRedis, watermarksOn } from '../watermarked-redis.ts';
 
 const COUNTER = [KEYS.counter('any')];
-const EMPTY: MarkVerdict = { kind: 'lost', since: 0 };
-const HINT_WITHOUT_MARK =
+const EMPTY: WatermarkVerdict = { kind: 'lost', since: 0 };
+const HINT_WITHOUT_WATERMARK =
   'repeat the resets of keys that you have made since the snapshot that Redis has loaded, ' +
   'or in the last seconds before the loss if it was empty';
 
-/** Returns the marks of a process that has just started, and its verdicts except `unchanged`. */
-async function watch(redis: MarkedRedis, process = 'a', runner: ScriptRunner = redis) {
-  const marks = marksOn({ clock: redis.clock, runner, process });
-  const verdicts: MarkVerdict[] = [];
-  marks.onVerdict((_, verdict) => {
+/**
+ * Returns the watermarks of a process that has just started, and its verdicts except `unchanged`.
+ */
+async function watch(redis: WatermarkedRedis, process = 'a', runner: ScriptRunner = redis) {
+  const watermarks = watermarksOn({ clock: redis.clock, runner, process });
+  const verdicts: WatermarkVerdict[] = [];
+  watermarks.onVerdict((_, verdict) => {
     if (verdict.kind !== 'unchanged') verdicts.push(verdict);
   });
-  assert.ok(await marks.check(redis.node));
-  return { marks, verdicts };
+  assert.ok(await watermarks.check(redis.node));
+  return { watermarks, verdicts };
 }
 
-async function startHeartbeat(redis: MarkedRedis, marks: Marks, runner: ScriptRunner = redis) {
+async function startHeartbeat(
+  redis: WatermarkedRedis,
+  watermarks: Watermarks,
+  runner: ScriptRunner = redis,
+) {
   const heartbeat = new Heartbeat({
     clock: redis.clock,
     random: seededRandom(1),
@@ -39,7 +45,7 @@ async function startHeartbeat(redis: MarkedRedis, marks: Marks, runner: ScriptRu
     keys: KEYS,
     instance: 'instance',
     assumed: 1,
-    marks,
+    watermarks,
     resetLog: new ResetLog(silentLogger, () => {}),
   });
   await heartbeat.start();
@@ -48,47 +54,47 @@ async function startHeartbeat(redis: MarkedRedis, marks: Marks, runner: ScriptRu
 
 describe('a loss', () => {
   it('is reported once, however many calls overlap', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
     redis.data.delete();
-    await Promise.all([marks.check(redis.node), marks.check(redis.node)]);
-    await marks.check(redis.node);
+    await Promise.all([watermarks.check(redis.node), watermarks.check(redis.node)]);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, [EMPTY]);
   });
 
   it('is found again if the reply that shows it gets lost', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
     redis.data.delete();
     redis.failure = 'no reply';
-    assert.equal(await marks.check(redis.node), false);
+    assert.equal(await watermarks.check(redis.node), false);
     redis.failure = undefined;
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, [EMPTY]);
   });
 
   it('is found right after another loss', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
     for (let losses = 0; losses < 2; losses++) {
       redis.data.delete();
-      await marks.check(redis.node);
+      await watermarks.check(redis.node);
       await redis.pass(0);
     }
     assert.deepEqual(verdicts, [EMPTY, EMPTY]);
   });
 
-  it('is followed by a new mark before any restore, which a second loss could undo', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
+  it('is followed by a new watermark before any restore, which a second loss could undo', async () => {
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
     const since = redis.clock.now();
     await redis.pass(2);
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     redis.data.undoSince(since + 1);
 
-    const checked = marks.check(redis.node);
+    const checked = watermarks.check(redis.node);
     redis.calls.length = 0;
-    marks.onVerdict(() => redis.calls.push('restore'));
+    watermarks.onVerdict(() => redis.calls.push('restore'));
     await checked;
 
     assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
@@ -96,32 +102,32 @@ describe('a loss', () => {
   });
 
   it('is not hidden by a process that starts after it', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
     const since = redis.clock.now();
     await redis.pass(2);
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     redis.data.undoSince(since + 1);
     await watch(redis, 'b');
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
   });
 
-  it('is logged with the resets to repeat, also if no mark is left to show a time', async () => {
-    const redis = new MarkedRedis();
+  it('is logged with the resets to repeat, also if no watermark is left to show a time', async () => {
+    const redis = new WatermarkedRedis();
     const warnings: object[] = [];
     const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
-    const marks = marksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
-    await marks.check(redis.node);
+    const watermarks = watermarksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
+    await watermarks.check(redis.node);
     const since = redis.clock.now();
     await redis.pass(2);
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
 
     redis.data.undoSince(since + 1);
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     await redis.pass(0);
     redis.data.delete();
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
 
     assert.deepEqual(warnings, [
       {
@@ -129,29 +135,29 @@ describe('a loss', () => {
         since: new Date(since).toISOString(),
         hint: 'repeat the resets of keys that you have made since then',
       },
-      { node: redis.node, hint: HINT_WITHOUT_MARK },
+      { node: redis.node, hint: HINT_WITHOUT_WATERMARK },
     ]);
   });
 
   it('names the resets since a snapshot that is older than the process', async () => {
-    const redis = new MarkedRedis();
+    const redis = new WatermarkedRedis();
     const savedAt = redis.clock.now();
     await redis.pass(60_000);
     const warnings: object[] = [];
     const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
-    const marks = marksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
-    await marks.check(redis.node);
+    const watermarks = watermarksOn({ clock: redis.clock, runner: redis, process: 'a' }, logger);
+    await watermarks.check(redis.node);
 
     redis.data.undoSince(savedAt);
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
 
-    assert.deepEqual(warnings, [{ node: redis.node, hint: HINT_WITHOUT_MARK }]);
+    assert.deepEqual(warnings, [{ node: redis.node, hint: HINT_WITHOUT_WATERMARK }]);
   });
 
   it('is reported by a heartbeat before the next reply is handled', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
-    await startHeartbeat(redis, marks);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
+    await startHeartbeat(redis, watermarks);
     redis.data.delete();
     redis.clock.advance(1_000);
     // A check decodes its reply in one step, and applies it in the next.
@@ -162,8 +168,8 @@ describe('a loss', () => {
   it('is reported once if it empties any one of four shards behind one address', async () => {
     const SHARDS = 4;
     for (let emptied = 0; emptied < SHARDS; emptied++) {
-      const redis = new MarkedRedis();
-      const shards = Array.from({ length: SHARDS }, () => new MarkedRedis());
+      const redis = new WatermarkedRedis();
+      const shards = Array.from({ length: SHARDS }, () => new WatermarkedRedis());
       const proxy: ScriptRunner = {
         ...redis,
         hasShards: () => true,
@@ -173,13 +179,13 @@ describe('a loss', () => {
           return shard.run(script, keys, args);
         },
       };
-      const { marks, verdicts } = await watch(redis, 'a', proxy);
+      const { watermarks, verdicts } = await watch(redis, 'a', proxy);
       const fleetLosses: unknown[] = [];
-      marks.onFleetEvidence(({ found }) => found.at === 0 && fleetLosses.push(found));
+      watermarks.onFleetEvidence(({ found }) => found.at === 0 && fleetLosses.push(found));
 
       shards[emptied]?.data.delete();
-      marks.start();
-      marks.suspect(KEYS.counter('any'));
+      watermarks.start();
+      watermarks.suspect(KEYS.counter('any'));
       await redis.pass(1);
       assert.deepEqual(verdicts, [EMPTY]);
       assert.equal(fleetLosses.length > 0, emptied === 0, 'only its own shard affects usage');
@@ -187,35 +193,38 @@ describe('a loss', () => {
   });
 });
 
-describe('another server after unmarked writes', () => {
+describe('another server after writes that no watermark covers', () => {
   /** Returns the kinds of the verdicts if `event` follows a write. */
-  async function kindsAfter(redis: MarkedRedis, event: (marks: Marks) => Promise<void> | void) {
-    const { marks, verdicts } = await watch(redis);
-    marks.announceWrite(COUNTER);
-    await event(marks);
+  async function kindsAfter(
+    redis: WatermarkedRedis,
+    event: (watermarks: Watermarks) => Promise<void> | void,
+  ) {
+    const { watermarks, verdicts } = await watch(redis);
+    watermarks.announceWrite(COUNTER);
+    await event(watermarks);
     redis.failure = undefined;
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     return verdicts.map(({ kind }) => kind);
   }
 
   it('may lack them after a restart, unless it continues its AOF', async () => {
     for (const hasAof of [false, true]) {
-      const redis = new MarkedRedis({ hasAof });
+      const redis = new WatermarkedRedis({ hasAof });
       assert.deepEqual(await kindsAfter(redis, () => redis.restart()), hasAof ? [] : ['unknown']);
     }
   });
 
   it('has them after a handover', async () => {
-    const redis = new MarkedRedis();
+    const redis = new WatermarkedRedis();
     assert.deepEqual(await kindsAfter(redis, () => redis.promoteReplica()), []);
   });
 
   for (const failure of ['refused', 'no reply', 'frozen', undefined] as const) {
     it(`may lack them if the previous node was ${failure ?? 'not asked for long'}`, async () => {
-      const redis = new MarkedRedis({ hasAof: true });
-      const kinds = await kindsAfter(redis, async (marks) => {
+      const redis = new WatermarkedRedis({ hasAof: true });
+      const kinds = await kindsAfter(redis, async (watermarks) => {
         redis.failure = failure;
-        if (failure !== undefined) marks.start();
+        if (failure !== undefined) watermarks.start();
         await redis.pass(failure === undefined ? 10 : 2);
         redis.promoteReplica();
       });
@@ -226,24 +235,24 @@ describe('another server after unmarked writes', () => {
 
 describe('an idle process', () => {
   it('makes no calls, and restores nothing after a restart', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
-    marks.start();
-    marks.announceWrite(COUNTER);
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
+    watermarks.start();
+    watermarks.announceWrite(COUNTER);
     await redis.pass(2);
     redis.calls.length = 0;
     await redis.pass(60);
     assert.deepEqual(redis.calls, []);
 
     redis.restart();
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, []);
   });
 
-  it('finds its mark at a reconnect after two months', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
-    const heartbeat = await startHeartbeat(redis, marks);
+  it('finds its watermark at a reconnect after two months', async () => {
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
+    const heartbeat = await startHeartbeat(redis, watermarks);
     await heartbeat.stop();
     for (let day = 0; day < 60; day++) {
       redis.clock.advance(DAY_MS);
@@ -251,16 +260,16 @@ describe('an idle process', () => {
       await heartbeat.stop();
       await watch(redis, `started-on-day-${day}`);
     }
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, []);
   });
 
-  it('does not take a mark that has expired during its absence for a proof', async () => {
-    const redis = new MarkedRedis();
-    const { marks, verdicts } = await watch(redis);
-    redis.clock.advance(MARK_LIFETIME_MS);
+  it('does not take a watermark that has expired during its absence for a proof', async () => {
+    const redis = new WatermarkedRedis();
+    const { watermarks, verdicts } = await watch(redis);
+    redis.clock.advance(WATERMARK_LIFETIME_MS);
     await watch(redis, 'b');
-    await marks.check(redis.node);
+    await watermarks.check(redis.node);
     assert.deepEqual(verdicts, [{ kind: 'unknown', since: 0 }]);
   });
 });

@@ -3,8 +3,8 @@ import { silentLogger } from '../../src/core/logger.ts';
 import { VirtualClock } from '../../src/core/virtual-clock.ts';
 import { silentTelemetry } from '../../src/core/vocabulary/telemetry.ts';
 import type { HeartbeatOptions } from '../../src/redis/heartbeat.ts';
-import type { MarksOptions } from '../../src/redis/loss-detection/marks.ts';
-import { Marks } from '../../src/redis/loss-detection/marks.ts';
+import type { WatermarksOptions } from '../../src/redis/loss-detection/watermarks.ts';
+import { Watermarks } from '../../src/redis/loss-detection/watermarks.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { RedisData } from '../../tools/lab/simulation/redis-data.ts';
@@ -12,13 +12,13 @@ import { RedisData } from '../../tools/lab/simulation/redis-data.ts';
 export const KEYS = redisKeys('team');
 const RUN_ID_LENGTH = 40;
 
-/** Returns the marks of a process, which nothing renews until they are started. */
-export function marksOn(
-  options: Pick<MarksOptions, 'clock' | 'runner' | 'process'>,
+/** Returns the watermarks of a process, which nothing renews until they are started. */
+export function watermarksOn(
+  options: Pick<WatermarksOptions, 'clock' | 'runner' | 'process'>,
   logger = silentLogger,
-): Marks {
+): Watermarks {
   const reporters = { logger, telemetry: silentTelemetry };
-  return new Marks({
+  return new Watermarks({
     ...options,
     ...reporters,
     keys: KEYS,
@@ -39,7 +39,7 @@ export function runnerOf(run: ScriptRunner['run']): ScriptRunner {
 }
 
 /** One node with all slots. */
-export class MarkedRedis implements ScriptRunner {
+export class WatermarkedRedis implements ScriptRunner {
   readonly clock = new VirtualClock(1_700_000_000_000);
   readonly data = new RedisData(() => this.clock.now());
   /** The names of the scripts that were called. */
@@ -97,8 +97,11 @@ export class MarkedRedis implements ScriptRunner {
   }
 }
 
-/** Returns the marks for a heartbeat whose replies a test makes up, and which have no mark. */
-export function noMarks(): HeartbeatOptions['marks'] {
+/**
+ * Returns the watermarks for a heartbeat whose replies a test makes up, and which have no
+ * watermark.
+ */
+export function noWatermarks(): HeartbeatOptions['watermarks'] {
   const call = { keys: [], args: [], onReply: () => {} };
   return { fleetCall: () => call, onVerdict: () => {}, checkAll: () => {} };
 }

@@ -10,13 +10,13 @@ import { heartbeatIntervalMs } from '../fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from '../lua-script.ts';
 import { loadScript, runCall } from '../lua-script.ts';
 import type { RedisKeys } from '../redis-keys.ts';
-import type { ProcessMarkOptions } from './process-mark.ts';
-import { ProcessMark } from './process-mark.ts';
-import type { Evidence, MarkVerdict } from './verdict.ts';
+import type { ProcessWatermarkOptions } from './process-watermark.ts';
+import { ProcessWatermark } from './process-watermark.ts';
+import type { Evidence, WatermarkVerdict } from './verdict.ts';
 import { verdictOf } from './verdict.ts';
 
-/** The settings and dependencies of {@link Marks}. */
-export interface MarksOptions extends ProcessMarkOptions {
+/** The settings and dependencies of {@link Watermarks}. */
+export interface WatermarksOptions extends ProcessWatermarkOptions {
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
   readonly liveInstances: () => number;
@@ -37,68 +37,71 @@ interface Round {
 }
 
 const TICK_MS = 1_000;
-/** The marks on an unused node are renewed this often, so that they do not expire. */
+/** The watermarks on an unused node are renewed this often, so that they do not expire. */
 const IDLE_INTERVAL_MS = 60 * 60 * 1_000;
 /** After a failover, the slot map gives the new primary a single slot until the next refresh. */
 const FEW_SLOTS_GRACE_MS = 3_000;
 /**
- * The number of marks for a service that hides several shards behind one address. With four shards,
- * the chance that a given shard has none of the marks is 1%.
+ * The number of watermarks for a service that hides several shards behind one address. With four
+ * shards, the chance that a given shard has none of the watermarks is 1%.
  */
-const SHARD_MARKS = 16;
+const SHARD_WATERMARKS = 16;
 /**
- * The hint on which resets to repeat if a node has no mark at all. Such a node is empty, or
+ * The hint on which resets to repeat if a node has no watermark at all. Such a node is empty, or
  * has loaded a snapshot from before the start of this process. On an empty node, a reset is only
  * undone if an instance has not heard of it yet, and restores the old count.
  */
-const RESETS_WITHOUT_MARK =
+const RESETS_WITHOUT_WATERMARK =
   'since the snapshot that Redis has loaded, ' +
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Writes a timestamp, the mark, to each node, and renews it regularly. Each renewal returns the
- * mark that the node had. If that mark is older than the last one that the node has confirmed, the
- * node has lost data, and the listeners get a {@link MarkVerdict} that says since when. Each
- * process has its own marks, because other processes would renew a shared mark and hide a loss.
+ * Writes a timestamp, the watermark, to each node, and renews it regularly. Each renewal returns
+ * the watermark that the node had. If that watermark is older than the last one that the node has
+ * confirmed, the node has lost data, and the listeners get a {@link WatermarkVerdict} that says
+ * since when. Each process has its own watermarks, because other processes would renew a shared
+ * watermark and hide a loss.
  *
- * The **main mark** of a node is renewed before the first write after a pause, and in each
- * heartbeat interval with writes. On the node that has the slot of `{fleet}`, the main mark is in
- * that slot, and is renewed with the heartbeats.
+ * The **main watermark** of a node is renewed before the first write after a pause, and in each
+ * heartbeat interval with writes. On the node that has the slot of `{fleet}`, the main watermark is
+ * in that slot, and is renewed with the heartbeats.
  *
- * A node has **further marks** if it hides several shards behind one address, or if a resharding
- * has moved marks to it. These marks are renewed in rotation, so they are too old to show
- * whether the latest writes were lost.
+ * A node has **additional watermarks** if it hides several shards behind one address, or if a
+ * resharding has moved watermarks to it. These watermarks are renewed in rotation, so they are
+ * too old to show whether the latest writes were lost.
  *
  * Invariants:
  * 1. Listeners get a verdict before the reply to any later call is handled.
- * 2. If a node has another mark than it has confirmed, that mark stays until this process has
- *    received it. A reply that gets lost therefore cannot hide a loss.
+ * 2. If a node has a different watermark than it has confirmed, that watermark stays until this
+ *    process has received it. A reply that gets lost therefore cannot hide a loss.
  */
-export class Marks {
-  readonly #options: MarksOptions;
+export class Watermarks {
+  readonly #options: WatermarksOptions;
   readonly #errors: ErrorLog;
   readonly #script = loadScript('mark');
-  /** The marks by their key. */
-  readonly #marks = new Map<string, ProcessMark>();
+  /** The watermarks by their key. */
+  readonly #watermarks = new Map<string, ProcessWatermark>();
   /** The names of the nodes that this process has used, and that may still serve slots. */
   readonly #nodes = new Set<string>();
-  /** The nodes to which this process has written since it last renewed their main mark. */
+  /** The nodes to which this process has written since it last renewed their main watermark. */
   readonly #written = new Set<string>();
   /** The nodes on which a counter was missing since the last tick. The next tick checks them. */
   readonly #suspected = new Set<string>();
-  /** The monotonic time from which to warn of each node without a mark. Infinite once warned. */
+  /**
+   * The monotonic time from which to warn of each node without a watermark. Infinite once warned.
+   */
   readonly #warnAt = new Map<string, number>();
-  readonly #verdictListeners: ((node: string, verdict: MarkVerdict) => void)[] = [];
+  readonly #verdictListeners: ((node: string, verdict: WatermarkVerdict) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
   #timer: Timer | undefined;
 
-  constructor(options: MarksOptions) {
+  constructor(options: WatermarksOptions) {
     this.#options = options;
     this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
   /** Calls `listener` with each verdict, including `unchanged`. */
-  onVerdict(listener: (node: string, verdict: MarkVerdict) => void): void {
+  onVerdict(listener: (node: string, verdict: WatermarkVerdict) => void): void {
     this.#verdictListeners.push(listener);
   }
 
@@ -107,7 +110,7 @@ export class Marks {
     this.#fleetListeners.push(listener);
   }
 
-  /** Starts to renew the marks regularly. */
+  /** Starts to renew the watermarks regularly. */
   start(): void {
     this.#timer ??= this.#options.clock.every(TICK_MS, () => {
       for (const node of this.#watchedNodes()) {
@@ -124,11 +127,11 @@ export class Marks {
   }
 
   /**
-   * Renews all marks on a node, and resolves within one timeout with whether the node has replied.
-   * If a reply shows a loss, the listeners get the verdict before the promise resolves.
+   * Renews all watermarks on a node, and resolves within one timeout with whether the node has
+   * replied. If a reply shows a loss, the listeners get the verdict before the promise resolves.
    */
   async check(node: string): Promise<boolean> {
-    const results = await Promise.allSettled(this.#renew(node, this.#marksOn(node)));
+    const results = await Promise.allSettled(this.#renew(node, this.#watermarksOn(node)));
     return results.some(({ status }) => status === 'fulfilled');
   }
 
@@ -146,11 +149,13 @@ export class Marks {
     if (node !== undefined) this.#suspected.add(node);
   }
 
-  /** Returns a renewal of the mark in the slot of `{fleet}`, which the caller sends at once. */
+  /**
+   * Returns a renewal of the watermark in the slot of `{fleet}`, which the caller sends at once.
+   */
   fleetCall(): ScriptCall {
-    const mark = this.#markIn(this.#options.keys.fleetMarks);
-    const node = this.#nodeOf(mark.key) ?? '';
-    return this.#callFor(mark, { node, awaited: 1, since: undefined });
+    const watermark = this.#watermarkIn(this.#options.keys.fleetWatermarks);
+    const node = this.#nodeOf(watermark.key) ?? '';
+    return this.#callFor(watermark, { node, awaited: 1, since: undefined });
   }
 
   /**
@@ -160,21 +165,23 @@ export class Marks {
   announceWrite([key]: readonly string[]): void {
     const node = key === undefined ? undefined : this.#nodeOf(key);
     if (node === undefined || this.#written.has(node)) return;
-    const mark = this.#mainMarkOn(node);
-    if (mark === undefined) {
-      this.#skipUnmarked(node);
+    const watermark = this.#mainWatermarkOn(node);
+    if (watermark === undefined) {
+      this.#skipNodeWithoutWatermark(node);
       return;
     }
 
     // The node may have lost data during a pause. The renewal is sent before the write, so that the
     // loss is known before a reply with an outdated count can lower an account.
-    if (mark.ageMs > this.#intervalMs()) this.#renewInBackground(node, [mark]);
-    mark.announceWrite();
+    if (watermark.ageMs > this.#intervalMs()) this.#renewInBackground(node, [watermark]);
+    watermark.announceWrite();
     this.#written.add(node);
   }
 
-  /** Warns once of a node without a mark, and leaves the next search for a slot to the tick. */
-  #skipUnmarked(node: string): void {
+  /**
+   * Warns once of a node without a watermark, and leaves the next search for a slot to the tick.
+   */
+  #skipNodeWithoutWatermark(node: string): void {
     this.#nodes.add(node);
     this.#written.add(node);
     const { clock, logger } = this.#options;
@@ -190,11 +197,12 @@ export class Marks {
   }
 
   /**
-   * Returns the nodes whose marks are renewed. After a failover or a resharding, a mark is on
-   * another node. This method adds that node, because an idle process sends no write that would.
+   * Returns the nodes whose watermarks are renewed. After a failover or a resharding, a watermark
+   * is on another node. This method adds that node, because an idle process sends no write that
+   * would.
    */
   #watchedNodes(): readonly string[] {
-    for (const key of this.#marks.keys()) {
+    for (const key of this.#watermarks.keys()) {
       const node = this.#nodeOf(key);
       if (node !== undefined) this.#nodes.add(node);
     }
@@ -202,16 +210,16 @@ export class Marks {
   }
 
   #renewIfDue(node: string): void {
-    const [main, ...further] = this.#marksOn(node);
+    const [main, ...additional] = this.#watermarksOn(node);
     if (main === undefined) return;
 
     const isSettled = main.isSettledOn(node) && !this.#written.has(node);
-    // The main mark is renewed now if its interval would be over at the next tick.
+    // The main watermark is renewed now if its interval would be over at the next tick.
     const isMainDue = main.ageMs + TICK_MS >= (isSettled ? IDLE_INTERVAL_MS : this.#intervalMs());
     const due = isMainDue ? [main] : [];
 
-    const oldestAgeMs = Math.max(...further.map(({ ageMs }) => ageMs));
-    const oldest = further.find(({ ageMs }) => ageMs >= oldestAgeMs);
+    const oldestAgeMs = Math.max(...additional.map(({ ageMs }) => ageMs));
+    const oldest = additional.find(({ ageMs }) => ageMs >= oldestAgeMs);
     if (oldest !== undefined && (isMainDue || oldest.ageMs >= IDLE_INTERVAL_MS)) due.push(oldest);
     this.#renewInBackground(node, due);
   }
@@ -220,14 +228,14 @@ export class Marks {
     return heartbeatIntervalMs(this.#options.liveInstances());
   }
 
-  /** Renews marks without waiting for the replies. The runner reports the calls that fail. */
-  #renewInBackground(node: string, marks: readonly ProcessMark[]): void {
-    void Promise.allSettled(this.#renew(node, marks));
+  /** Renews watermarks without waiting for the replies. The runner reports the calls that fail. */
+  #renewInBackground(node: string, watermarks: readonly ProcessWatermark[]): void {
+    void Promise.allSettled(this.#renew(node, watermarks));
   }
 
-  #renew(node: string, marks: readonly ProcessMark[]): Promise<void>[] {
-    const round: Round = { node, awaited: marks.length, since: undefined };
-    return marks.map((mark) => this.#send(this.#callFor(mark, round)));
+  #renew(node: string, watermarks: readonly ProcessWatermark[]): Promise<void>[] {
+    const round: Round = { node, awaited: watermarks.length, since: undefined };
+    return watermarks.map((watermark) => this.#send(this.#callFor(watermark, round)));
   }
 
   #send(call: ScriptCall): Promise<void> {
@@ -236,13 +244,13 @@ export class Marks {
     return withDeadline(clock, timeoutMs, replied, () => timeoutError('redis'));
   }
 
-  #callFor(mark: ProcessMark, round: Round): ScriptCall {
-    const isMain = mark === this.#mainMarkOn(round.node);
+  #callFor(watermark: ProcessWatermark, round: Round): ScriptCall {
+    const isMain = watermark === this.#mainWatermarkOn(round.node);
     if (isMain) this.#written.delete(round.node);
 
-    return mark.nextCall(round.node, (evidence) => {
+    return watermark.nextCall(round.node, (evidence) => {
       try {
-        this.#judge(mark, round, evidence);
+        this.#judge(watermark, round, evidence);
       } catch (error) {
         // The caller of the renewal would mistake a thrown error for a failure of the node.
         this.#errors.reportIfBug('redis', error);
@@ -250,23 +258,23 @@ export class Marks {
     });
   }
 
-  #judge(mark: ProcessMark, round: Round, evidence: Evidence): void {
+  #judge(watermark: ProcessWatermark, round: Round, evidence: Evidence): void {
     // The call may have been redirected to a node that has taken over the slot.
-    const node = this.#nodeOf(mark.key) ?? round.node;
+    const node = this.#nodeOf(watermark.key) ?? round.node;
     const verdict = verdictOf(evidence);
-    // A new mark is written before the listeners restore counters, so that a second loss is
+    // A new watermark is written before the listeners restore counters, so that a second loss is
     // noticed, too.
-    if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [mark]);
+    if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [watermark]);
 
     this.#deliver(round, node, verdict);
-    if (mark.key !== this.#options.keys.fleetMarks) return;
+    if (watermark.key !== this.#options.keys.fleetWatermarks) return;
 
     for (const listener of this.#fleetListeners) listener(evidence);
     // This slot also had the reports of losses on other nodes, so those nodes are checked again.
     if (verdict.kind === 'lost') this.checkAll();
   }
 
-  #deliver(round: Round, node: string, verdict: MarkVerdict): void {
+  #deliver(round: Round, node: string, verdict: WatermarkVerdict): void {
     round.awaited -= 1;
     if (verdict.kind === 'unchanged') {
       if (round.awaited > 0 || round.since !== undefined) return;
@@ -278,11 +286,11 @@ export class Marks {
     for (const listener of this.#verdictListeners) listener(node, verdict);
   }
 
-  #report(node: string, { kind, since }: Exclude<MarkVerdict, { kind: 'unchanged' }>): void {
+  #report(node: string, { kind, since }: Exclude<WatermarkVerdict, { kind: 'unchanged' }>): void {
     const { logger, telemetry } = this.#options;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
-    const resets = since > 0 ? 'since then' : RESETS_WITHOUT_MARK;
+    const resets = since > 0 ? 'since then' : RESETS_WITHOUT_WATERMARK;
     const hint = `repeat the resets of keys that you have made ${resets}`;
     telemetry.storeRollback();
     logger.warn(
@@ -291,22 +299,25 @@ export class Marks {
     );
   }
 
-  /** Returns the main mark and then the further marks, or none if no slot of the node fits. */
-  #marksOn(node: string): readonly ProcessMark[] {
+  /**
+   * Returns the main watermark and then the additional watermarks, or none if no slot of the node
+   * fits.
+   */
+  #watermarksOn(node: string): readonly ProcessWatermark[] {
     const { runner, keys } = this.#options;
-    const main = this.#mainMarkOn(node);
+    const main = this.#mainWatermarkOn(node);
     if (main === undefined) return [];
 
     if (runner.hasShards?.() === true) {
-      for (let n = 0; n < SHARD_MARKS; n++) this.#markIn(keys.marks(n));
+      for (let n = 0; n < SHARD_WATERMARKS; n++) this.#watermarkIn(keys.watermarks(n));
     }
-    const isFurther = (mark: ProcessMark): boolean =>
-      mark !== main && this.#nodeOf(mark.key) === node;
-    return [main, ...this.#marks.values().filter(isFurther)];
+    const isAdditional = (watermark: ProcessWatermark): boolean =>
+      watermark !== main && this.#nodeOf(watermark.key) === node;
+    return [main, ...this.#watermarks.values().filter(isAdditional)];
   }
 
-  /** Returns undefined, and forgets the node, if it has no slot for a mark. */
-  #mainMarkOn(node: string): ProcessMark | undefined {
+  /** Returns undefined, and forgets the node, if it has no slot for a watermark. */
+  #mainWatermarkOn(node: string): ProcessWatermark | undefined {
     const key = this.#mainKeyOn(node);
     if (key === undefined) {
       this.#nodes.delete(node);
@@ -316,21 +327,21 @@ export class Marks {
 
     this.#nodes.add(node);
     this.#warnAt.delete(node);
-    return this.#markIn(key);
+    return this.#watermarkIn(key);
   }
 
   #mainKeyOn(node: string): string | undefined {
-    const { fleetMarks, marks } = this.#options.keys;
-    if (this.#nodeOf(fleetMarks) === node) return fleetMarks;
+    const { fleetWatermarks, watermarks } = this.#options.keys;
+    if (this.#nodeOf(fleetWatermarks) === node) return fleetWatermarks;
 
-    const number = firstNumberOn(node, (candidate) => this.#nodeOf(marks(candidate)));
-    return number === undefined ? undefined : marks(number);
+    const number = firstNumberOn(node, (candidate) => this.#nodeOf(watermarks(candidate)));
+    return number === undefined ? undefined : watermarks(number);
   }
 
-  #markIn(key: string): ProcessMark {
-    const mark = this.#marks.get(key) ?? new ProcessMark(key, this.#options);
-    this.#marks.set(key, mark);
-    return mark;
+  #watermarkIn(key: string): ProcessWatermark {
+    const watermark = this.#watermarks.get(key) ?? new ProcessWatermark(key, this.#options);
+    this.#watermarks.set(key, watermark);
+    return watermark;
   }
 
   #nodeOf(key: string): string | undefined {

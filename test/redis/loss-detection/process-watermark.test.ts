@@ -1,26 +1,32 @@
 /** Renewals that run in another order than their replies are handled, with the shipped script. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ProcessMark } from '../../../src/redis/loss-detection/process-mark.ts';
+import { ProcessWatermark } from '../../../src/redis/loss-detection/process-watermark.ts';
 import { verdictOf } from '../../../src/redis/loss-detection/verdict.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
-import { KEYS, MarkedRedis } from '../marked-redis.ts';
+import { KEYS, WatermarkedRedis } from '../watermarked-redis.ts';
 
 const SCRIPT = loadScript('mark');
 const STEP_MS = 10;
-/** The steps of the clock of Redis. After the second one, each renewal adds 1 ms to the mark. */
+/**
+ * The steps of the clock of Redis. After the second one, each renewal adds 1 ms to the watermark.
+ */
 const CLOCKS = { 'a steady clock': 0, 'a clock that was set back': -3_600_000 };
 
-/** Returns a process whose mark is confirmed, and the start of each loss that it reports. */
-function confirmedMark() {
-  const redis = new MarkedRedis();
+/** Returns a process whose watermark is confirmed, and the start of each loss that it reports. */
+function confirmedWatermark() {
+  const redis = new WatermarkedRedis();
   const { clock, data } = redis;
-  const mark = new ProcessMark(KEYS.fleetMarks, { clock, process: 'a', timeoutMs: 250 });
+  const watermark = new ProcessWatermark(KEYS.fleetWatermarks, {
+    clock,
+    process: 'a',
+    timeoutMs: 250,
+  });
   const losses: number[] = [];
 
   /** Sends a renewal. The test decides when it runs, and when its reply is handled. */
   const send = () => {
-    const call = mark.nextCall(redis.node, (evidence) => {
+    const call = watermark.nextCall(redis.node, (evidence) => {
       const verdict = verdictOf(evidence);
       if (verdict.kind === 'lost') losses.push(verdict.since);
     });
@@ -37,13 +43,13 @@ function confirmedMark() {
   };
 
   renew();
-  const markedAt = clock.now();
+  const watermarkAt = clock.now();
   const rollBack = (): void => {
     data.delete();
     const source = "return redis.call('ZADD', KEYS[1], ARGV[1], 'a')";
-    data.run({ ...SCRIPT, source, sha: 'restore' }, [mark.key], [markedAt]);
+    data.run({ ...SCRIPT, source, sha: 'restore' }, [watermark.key], [watermarkAt]);
   };
-  return { redis, send, renew, rollBack, markedAt, losses };
+  return { redis, send, renew, rollBack, watermarkAt, losses };
 }
 
 function permutationsOf(items: readonly number[]): number[][] {
@@ -59,7 +65,7 @@ for (const [name, stepMs] of Object.entries(CLOCKS)) {
       const orders = permutationsOf([0, 1, 2, 3]);
       for (const runs of orders) {
         for (const replies of orders) {
-          const { redis, send, renew, losses } = confirmedMark();
+          const { redis, send, renew, losses } = confirmedWatermark();
           redis.clock.stepWall(stepMs);
           const calls = runs.map(() => send());
           for (const index of runs) calls[index]?.run();
@@ -75,7 +81,7 @@ for (const [name, stepMs] of Object.entries(CLOCKS)) {
     });
 
     it('show no loss if the slot moves between them', () => {
-      const { redis, send, renew, losses } = confirmedMark();
+      const { redis, send, renew, losses } = confirmedWatermark();
       redis.clock.stepWall(stepMs);
       const [redirected, heartbeat] = [send(), send()];
       heartbeat.run();
@@ -87,17 +93,17 @@ for (const [name, stepMs] of Object.entries(CLOCKS)) {
     });
 
     it('show a rollback between them at once, with its start', () => {
-      const { redis, send, renew, rollBack, markedAt, losses } = confirmedMark();
+      const { redis, send, renew, rollBack, watermarkAt, losses } = confirmedWatermark();
       const [first, second] = [send(), send()];
       renew(first);
       rollBack();
       redis.clock.stepWall(stepMs);
       renew(second);
-      assert.deepEqual(losses, [markedAt]);
+      assert.deepEqual(losses, [watermarkAt]);
     });
 
     it('show a rollback that only the overtaken reply has seen', () => {
-      const { redis, send, renew, rollBack, markedAt, losses } = confirmedMark();
+      const { redis, send, renew, rollBack, watermarkAt, losses } = confirmedWatermark();
       const [first, redirected, heartbeat] = [send(), send(), send()];
       renew(first);
       rollBack();
@@ -105,11 +111,11 @@ for (const [name, stepMs] of Object.entries(CLOCKS)) {
       redis.clock.stepWall(stepMs);
       renew(redirected);
       heartbeat.reply();
-      assert.deepEqual(losses, [markedAt]);
+      assert.deepEqual(losses, [watermarkAt]);
     });
 
     it('show a rollback even if its reply equals that of an overtaken call', () => {
-      const { redis, send, renew, rollBack, losses } = confirmedMark();
+      const { redis, send, renew, rollBack, losses } = confirmedWatermark();
       const [unanswered, first, second] = [send(), send(), send()];
       unanswered.run();
       renew(first);
