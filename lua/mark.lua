@@ -1,7 +1,7 @@
 --[[
 Renews the watermark that a process keeps on this server. If the watermark is older than the
 confirmed one, or the run ID of the server has changed, the watermark is left as it is, so that the
-process finds it again if this reply is lost. `verdict.ts` draws the conclusions.
+process finds it again if this reply is lost. `loss-status.ts` draws the conclusions.
 
 The script is named `mark`, like its keys. That name appears in the log field `script`.
 

@@ -21,7 +21,7 @@ export interface HeartbeatOptions {
   /** Gets one page of the log with each heartbeat. */
   readonly resetLog: ResetLog;
   /** Each heartbeat renews the watermark in the slot of `{fleet}`. */
-  readonly watermarks: Pick<Watermarks, 'fleetCall' | 'onVerdict' | 'checkAll'>;
+  readonly watermarks: Pick<Watermarks, 'fleetCall' | 'onLossStatus' | 'checkAll'>;
   /** Called when an instance requests the busiest keys of these limits. Must not throw. */
   readonly onTopWanted?: (limits: readonly string[]) => void;
 }
@@ -100,7 +100,7 @@ export class Heartbeat {
   constructor(options: HeartbeatOptions) {
     this.#options = options;
     this.#live = Math.max(1, options.assumed);
-    options.watermarks.onVerdict((_node, { kind }) => {
+    options.watermarks.onLossStatus((_node, { kind }) => {
       if (kind === 'lost') this.#hasFoundRollback = true;
     });
   }

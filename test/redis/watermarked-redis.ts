@@ -103,5 +103,5 @@ export class WatermarkedRedis implements ScriptRunner {
  */
 export function noWatermarks(): HeartbeatOptions['watermarks'] {
   const call = { keys: [], args: [], onReply: () => {} };
-  return { fleetCall: () => call, onVerdict: () => {}, checkAll: () => {} };
+  return { fleetCall: () => call, onLossStatus: () => {}, checkAll: () => {} };
 }

@@ -6,8 +6,8 @@ import type { Telemetry } from '../../core/vocabulary/telemetry.ts';
 import type { FleetSpread } from '../../redis/connections/connection-options.ts';
 import { registrationTtlMs } from '../../redis/fleet-timing.ts';
 import type { HeartbeatOptions, QuestionCarrier } from '../../redis/heartbeat.ts';
-import type { Evidence } from '../../redis/loss-detection/verdict.ts';
-import { verdictOf } from '../../redis/loss-detection/verdict.ts';
+import type { Evidence } from '../../redis/loss-detection/loss-status.ts';
+import { lossStatusOf } from '../../redis/loss-detection/loss-status.ts';
 import type { Watermarks } from '../../redis/loss-detection/watermarks.ts';
 import type { ScriptCall } from '../../redis/lua-script.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
@@ -49,9 +49,9 @@ const LATE_WRITES_MS = 60_000;
 const LOSS_LIFETIME_MS = 132 * DAY_MS;
 
 /**
- * Follows the verdict on the slot of `{fleet}`, and keeps a list of losses in Redis. Each process
- * remembers the list, and writes it back if Redis loses the list, too. `usage_watch.lua` explains
- * the doubt, which covers the losses of processes that have ended.
+ * Follows the loss status of the slot of `{fleet}`, and keeps a list of losses in Redis. Each
+ * process remembers the list, and writes it back if Redis loses the list, too. `usage_watch.lua`
+ * explains the doubt, which covers the losses of processes that have ended.
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
  * {@link countedSince} shows such a loss. If a failover loses every write of a short-lived
@@ -91,14 +91,14 @@ export class UsageLosses {
     this.#run = evidence.found.run.id;
     // `hasLaterWrites` is deliberately false, so that a replaced server alone is not a loss. The
     // doubt covers the writes after an intact watermark.
-    const verdict = verdictOf({ ...evidence, hasLaterWrites: false });
-    if (verdict.kind === 'unchanged' || this.#stage === 'unused') return;
+    const status = lossStatusOf({ ...evidence, hasLaterWrites: false });
+    if (status.kind === 'unchanged' || this.#stage === 'unused') return;
 
     // Periods follow the clocks of instances, while watermarks follow the clock of Redis.
     const now = Math.floor(this.#options.clock.now());
-    const watermarkAt = now - Math.max(0, evidence.now - verdict.since);
+    const watermarkAt = now - Math.max(0, evidence.now - status.since);
     const from = Math.max(watermarkAt, this.countedSince ?? now);
-    this.#note(`between ${from} ${now}`, { reason: REASONS[verdict.kind] });
+    this.#note(`between ${from} ${now}`, { reason: REASONS[status.kind] });
   }
 
   /** Marks the named period as incomplete. The next {@link check} stores the loss. */
@@ -142,7 +142,7 @@ export class UsageLosses {
   }
 
   /**
-   * Gets a new verdict, which heartbeats otherwise do.
+   * Gets a new loss status, which heartbeats otherwise do.
    *
    * @throws StoreError if Redis is unavailable
    */

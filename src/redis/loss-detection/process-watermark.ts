@@ -1,14 +1,14 @@
 /**
  * The watermark of this process in one key of Redis. A watermark is a timestamp that the process
  * renews regularly. If Redis later returns an older watermark or none, it has lost data, for
- * example in a restart or a failover. This file collects the evidence, and `verdict.ts` draws the
- * conclusion.
+ * example in a restart or a failover. This file collects the evidence, and `loss-status.ts` draws
+ * the conclusion.
  */
 import type { Clock } from '../../core/clock.ts';
 import { RedirectedError, unexpectedReply } from '../../core/vocabulary/store-errors.ts';
 import type { ScriptCall } from '../lua-script.ts';
-import type { Evidence, Watermark } from './verdict.ts';
-import { WATERMARK_LIFETIME_MS } from './verdict.ts';
+import type { Evidence, Watermark } from './loss-status.ts';
+import { WATERMARK_LIFETIME_MS } from './loss-status.ts';
 
 /** What the watermarks of a process have in common. */
 export interface ProcessWatermarkOptions {

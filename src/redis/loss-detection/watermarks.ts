@@ -10,10 +10,10 @@ import { heartbeatIntervalMs } from '../fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from '../lua-script.ts';
 import { loadScript, runCall } from '../lua-script.ts';
 import type { RedisKeys } from '../redis-keys.ts';
+import type { Evidence, LossStatus } from './loss-status.ts';
+import { lossStatusOf } from './loss-status.ts';
 import type { ProcessWatermarkOptions } from './process-watermark.ts';
 import { ProcessWatermark } from './process-watermark.ts';
-import type { Evidence, WatermarkVerdict } from './verdict.ts';
-import { verdictOf } from './verdict.ts';
 
 /** The settings and dependencies of {@link Watermarks}. */
 export interface WatermarksOptions extends ProcessWatermarkOptions {
@@ -25,7 +25,7 @@ export interface WatermarksOptions extends ProcessWatermarkOptions {
 }
 
 /**
- * The renewals that are sent to a node together. Listeners get one verdict for the round, and
+ * The renewals that are sent to a node together. Listeners get one loss status for the round, and
  * another one only if a later reply shows that the loss began earlier.
  */
 interface Round {
@@ -58,7 +58,7 @@ const RESETS_WITHOUT_WATERMARK =
 /**
  * Writes a timestamp, the watermark, to each node, and renews it regularly. Each renewal returns
  * the watermark that the node had. If that watermark is older than the last one that the node has
- * confirmed, the node has lost data, and the listeners get a {@link WatermarkVerdict} that says
+ * confirmed, the node has lost data, and the listeners get a {@link LossStatus} that says
  * since when. Each process has its own watermarks, because other processes would renew a shared
  * watermark and hide a loss.
  *
@@ -71,7 +71,7 @@ const RESETS_WITHOUT_WATERMARK =
  * too old to show whether the latest writes were lost.
  *
  * Invariants:
- * 1. Listeners get a verdict before the reply to any later call is handled.
+ * 1. Listeners get a loss status before the reply to any later call is handled.
  * 2. If a node has a different watermark than it has confirmed, that watermark stays until this
  *    process has received it. A reply that gets lost therefore cannot hide a loss.
  */
@@ -91,7 +91,7 @@ export class Watermarks {
    * The monotonic time from which to warn of each node without a watermark. Infinite once warned.
    */
   readonly #warnAt = new Map<string, number>();
-  readonly #verdictListeners: ((node: string, verdict: WatermarkVerdict) => void)[] = [];
+  readonly #statusListeners: ((node: string, status: LossStatus) => void)[] = [];
   readonly #fleetListeners: ((evidence: Evidence) => void)[] = [];
   #timer: Timer | undefined;
 
@@ -100,9 +100,9 @@ export class Watermarks {
     this.#errors = new ErrorLog(options.clock, options.logger);
   }
 
-  /** Calls `listener` with each verdict, including `unchanged`. */
-  onVerdict(listener: (node: string, verdict: WatermarkVerdict) => void): void {
-    this.#verdictListeners.push(listener);
+  /** Calls `listener` with each loss status, including `unchanged`. */
+  onLossStatus(listener: (node: string, status: LossStatus) => void): void {
+    this.#statusListeners.push(listener);
   }
 
   /** Calls `listener` with each reply about the slot of `{fleet}`. */
@@ -128,7 +128,8 @@ export class Watermarks {
 
   /**
    * Renews all watermarks on a node, and resolves within one timeout with whether the node has
-   * replied. If a reply shows a loss, the listeners get the verdict before the promise resolves.
+   * replied. If a reply shows a loss, the listeners get the loss status before the promise
+   * resolves.
    */
   async check(node: string): Promise<boolean> {
     const results = await Promise.allSettled(this.#renew(node, this.#watermarksOn(node)));
@@ -261,32 +262,32 @@ export class Watermarks {
   #judge(watermark: ProcessWatermark, round: Round, evidence: Evidence): void {
     // The call may have been redirected to a node that has taken over the slot.
     const node = this.#nodeOf(watermark.key) ?? round.node;
-    const verdict = verdictOf(evidence);
+    const status = lossStatusOf(evidence);
     // A new watermark is written before the listeners restore counters, so that a second loss is
     // noticed, too.
-    if (verdict.kind !== 'unchanged') this.#renewInBackground(node, [watermark]);
+    if (status.kind !== 'unchanged') this.#renewInBackground(node, [watermark]);
 
-    this.#deliver(round, node, verdict);
+    this.#deliver(round, node, status);
     if (watermark.key !== this.#options.keys.fleetWatermarks) return;
 
     for (const listener of this.#fleetListeners) listener(evidence);
     // This slot also had the reports of losses on other nodes, so those nodes are checked again.
-    if (verdict.kind === 'lost') this.checkAll();
+    if (status.kind === 'lost') this.checkAll();
   }
 
-  #deliver(round: Round, node: string, verdict: WatermarkVerdict): void {
+  #deliver(round: Round, node: string, status: LossStatus): void {
     round.awaited -= 1;
-    if (verdict.kind === 'unchanged') {
+    if (status.kind === 'unchanged') {
       if (round.awaited > 0 || round.since !== undefined) return;
     } else {
-      if (round.since !== undefined && round.since <= verdict.since) return;
-      round.since = verdict.since;
-      this.#report(node, verdict);
+      if (round.since !== undefined && round.since <= status.since) return;
+      round.since = status.since;
+      this.#report(node, status);
     }
-    for (const listener of this.#verdictListeners) listener(node, verdict);
+    for (const listener of this.#statusListeners) listener(node, status);
   }
 
-  #report(node: string, { kind, since }: Exclude<WatermarkVerdict, { kind: 'unchanged' }>): void {
+  #report(node: string, { kind, since }: Exclude<LossStatus, { kind: 'unchanged' }>): void {
     const { logger, telemetry } = this.#options;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict';
 import type { Phase } from '../remote/counter-store.ts';
 
-/** A failure, a reconnect or a verdict can interrupt every phase. */
+/** A failure, a reconnect or a reported loss can interrupt every phase. */
 const INTERRUPTIONS: readonly Phase[] = ['down', 'asking', 'restoring'];
 
 /** The other arrows of the drawing in `node-recovery.ts`. */

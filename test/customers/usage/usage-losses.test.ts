@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { silentTelemetry } from '../../../src/core/vocabulary/telemetry.ts';
 import { RedisUsage } from '../../../src/customers/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/customers/usage/usage-counts.ts';
-import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/loss-status.ts';
 import { KEYS, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';

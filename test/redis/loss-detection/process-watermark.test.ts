@@ -1,8 +1,8 @@
 /** Renewals that run in another order than their replies are handled, with the shipped script. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { lossStatusOf } from '../../../src/redis/loss-detection/loss-status.ts';
 import { ProcessWatermark } from '../../../src/redis/loss-detection/process-watermark.ts';
-import { verdictOf } from '../../../src/redis/loss-detection/verdict.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { KEYS, WatermarkedRedis } from '../watermarked-redis.ts';
 
@@ -27,8 +27,8 @@ function confirmedWatermark() {
   /** Sends a renewal. The test decides when it runs, and when its reply is handled. */
   const send = () => {
     const call = watermark.nextCall(redis.node, (evidence) => {
-      const verdict = verdictOf(evidence);
-      if (verdict.kind === 'lost') losses.push(verdict.since);
+      const status = lossStatusOf(evidence);
+      if (status.kind === 'lost') losses.push(status.since);
     });
     let reply: unknown;
     const run = (): void => {

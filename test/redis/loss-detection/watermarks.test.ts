@@ -5,8 +5,8 @@ import { silentLogger } from '../../../src/core/logger.ts';
 import { seededRandom } from '../../../src/core/random.ts';
 import { DAY_MS } from '../../../src/core/units.ts';
 import { Heartbeat } from '../../../src/redis/heartbeat.ts';
-import type { WatermarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
-import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import type { LossStatus } from '../../../src/redis/loss-detection/loss-status.ts';
+import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/loss-status.ts';
 import type { Watermarks } from '../../../src/redis/loss-detection/watermarks.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
@@ -15,22 +15,23 @@ import { TimedRunner } from '../../../src/redis/timed-runner.ts';
 import { KEYS, WatermarkedRedis, watermarksOn } from '../watermarked-redis.ts';
 
 const COUNTER = [KEYS.counter('any')];
-const EMPTY: WatermarkVerdict = { kind: 'lost', since: 0 };
+const EMPTY: LossStatus = { kind: 'lost', since: 0 };
 const HINT_WITHOUT_WATERMARK =
   'repeat the resets of keys that you have made since the snapshot that Redis has loaded, ' +
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Returns the watermarks of a process that has just started, and its verdicts except `unchanged`.
+ * Returns the watermarks of a process that has just started, and its loss statuses except
+ * `unchanged`.
  */
 async function watch(redis: WatermarkedRedis, process = 'a', runner: ScriptRunner = redis) {
   const watermarks = watermarksOn({ clock: redis.clock, runner, process });
-  const verdicts: WatermarkVerdict[] = [];
-  watermarks.onVerdict((_, verdict) => {
-    if (verdict.kind !== 'unchanged') verdicts.push(verdict);
+  const statuses: LossStatus[] = [];
+  watermarks.onLossStatus((_, status) => {
+    if (status.kind !== 'unchanged') statuses.push(status);
   });
   assert.ok(await watermarks.check(redis.node));
-  return { watermarks, verdicts };
+  return { watermarks, statuses };
 }
 
 async function startHeartbeat(
@@ -55,38 +56,38 @@ async function startHeartbeat(
 describe('a loss', () => {
   it('is reported once, however many calls overlap', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     redis.data.delete();
     await Promise.all([watermarks.check(redis.node), watermarks.check(redis.node)]);
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, [EMPTY]);
+    assert.deepEqual(statuses, [EMPTY]);
   });
 
   it('is found again if the reply that shows it gets lost', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     redis.data.delete();
     redis.failure = 'no reply';
     assert.equal(await watermarks.check(redis.node), false);
     redis.failure = undefined;
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, [EMPTY]);
+    assert.deepEqual(statuses, [EMPTY]);
   });
 
   it('is found right after another loss', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     for (let losses = 0; losses < 2; losses++) {
       redis.data.delete();
       await watermarks.check(redis.node);
       await redis.pass(0);
     }
-    assert.deepEqual(verdicts, [EMPTY, EMPTY]);
+    assert.deepEqual(statuses, [EMPTY, EMPTY]);
   });
 
   it('is followed by a new watermark before any restore, which a second loss could undo', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     const since = redis.clock.now();
     await redis.pass(2);
     await watermarks.check(redis.node);
@@ -94,23 +95,23 @@ describe('a loss', () => {
 
     const checked = watermarks.check(redis.node);
     redis.calls.length = 0;
-    watermarks.onVerdict(() => redis.calls.push('restore'));
+    watermarks.onLossStatus(() => redis.calls.push('restore'));
     await checked;
 
-    assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
+    assert.deepEqual(statuses, [{ kind: 'lost', since }]);
     assert.deepEqual(redis.calls.slice(0, 2), ['mark', 'restore']);
   });
 
   it('is not hidden by a process that starts after it', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     const since = redis.clock.now();
     await redis.pass(2);
     await watermarks.check(redis.node);
     redis.data.undoSince(since + 1);
     await watch(redis, 'b');
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, [{ kind: 'lost', since }]);
+    assert.deepEqual(statuses, [{ kind: 'lost', since }]);
   });
 
   it('is logged with the resets to repeat, also if no watermark is left to show a time', async () => {
@@ -156,13 +157,13 @@ describe('a loss', () => {
 
   it('is reported by a heartbeat before the next reply is handled', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     await startHeartbeat(redis, watermarks);
     redis.data.delete();
     redis.clock.advance(1_000);
     // A check decodes its reply in one step, and applies it in the next.
     await redis.run(loadScript('permissions'), COUNTER, []).then(() => {});
-    assert.deepEqual(verdicts, [EMPTY]);
+    assert.deepEqual(statuses, [EMPTY]);
   });
 
   it('is reported once if it empties any one of four shards behind one address', async () => {
@@ -179,7 +180,7 @@ describe('a loss', () => {
           return shard.run(script, keys, args);
         },
       };
-      const { watermarks, verdicts } = await watch(redis, 'a', proxy);
+      const { watermarks, statuses } = await watch(redis, 'a', proxy);
       const fleetLosses: unknown[] = [];
       watermarks.onFleetEvidence(({ found }) => found.at === 0 && fleetLosses.push(found));
 
@@ -187,24 +188,24 @@ describe('a loss', () => {
       watermarks.start();
       watermarks.suspect(KEYS.counter('any'));
       await redis.pass(1);
-      assert.deepEqual(verdicts, [EMPTY]);
+      assert.deepEqual(statuses, [EMPTY]);
       assert.equal(fleetLosses.length > 0, emptied === 0, 'only its own shard affects usage');
     }
   });
 });
 
 describe('another server after writes that no watermark covers', () => {
-  /** Returns the kinds of the verdicts if `event` follows a write. */
+  /** Returns the kinds of the loss statuses if `event` follows a write. */
   async function kindsAfter(
     redis: WatermarkedRedis,
     event: (watermarks: Watermarks) => Promise<void> | void,
   ) {
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     watermarks.announceWrite(COUNTER);
     await event(watermarks);
     redis.failure = undefined;
     await watermarks.check(redis.node);
-    return verdicts.map(({ kind }) => kind);
+    return statuses.map(({ kind }) => kind);
   }
 
   it('may lack them after a restart, unless it continues its AOF', async () => {
@@ -236,7 +237,7 @@ describe('another server after writes that no watermark covers', () => {
 describe('an idle process', () => {
   it('makes no calls, and restores nothing after a restart', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     watermarks.start();
     watermarks.announceWrite(COUNTER);
     await redis.pass(2);
@@ -246,12 +247,12 @@ describe('an idle process', () => {
 
     redis.restart();
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, []);
+    assert.deepEqual(statuses, []);
   });
 
   it('finds its watermark at a reconnect after two months', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     const heartbeat = await startHeartbeat(redis, watermarks);
     await heartbeat.stop();
     for (let day = 0; day < 60; day++) {
@@ -261,15 +262,15 @@ describe('an idle process', () => {
       await watch(redis, `started-on-day-${day}`);
     }
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, []);
+    assert.deepEqual(statuses, []);
   });
 
   it('does not take a watermark that has expired during its absence for a proof', async () => {
     const redis = new WatermarkedRedis();
-    const { watermarks, verdicts } = await watch(redis);
+    const { watermarks, statuses } = await watch(redis);
     redis.clock.advance(WATERMARK_LIFETIME_MS);
     await watch(redis, 'b');
     await watermarks.check(redis.node);
-    assert.deepEqual(verdicts, [{ kind: 'unknown', since: 0 }]);
+    assert.deepEqual(statuses, [{ kind: 'unknown', since: 0 }]);
   });
 });

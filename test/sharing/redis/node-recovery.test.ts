@@ -231,7 +231,7 @@ describe('a node that returns empty', () => {
     });
   }
 
-  it('lowers no account by a reply that follows the verdict', async () => {
+  it('lowers no account by a reply that follows the loss status', async () => {
     const scene = new Scene();
     const [knowing, other] = [await scene.add(), await scene.add()];
     await scene.spend(knowing, quota(40, 'allow'));
@@ -327,7 +327,7 @@ describe('a node that takes over while permits are held', () => {
       first.refuses = () => true;
       for (let failed = 0; failed < failures; failed++) await scene.spend(first, permit());
       await scene.cutOff(second);
-      // The permits have expired. The watermarks are intact, so the verdict is `unchanged`.
+      // The permits have expired. The watermarks are intact, so the loss status is `unchanged`.
       scene.data.delete(':c:');
       scene.replaceNode(first);
       await scene.pass(pauseMs);
@@ -392,7 +392,7 @@ describe('the timer of a node', () => {
 });
 
 describe('the phases of a node', () => {
-  it('cannot skip the verdict after an outage, or the charges after a restore', () => {
+  it('cannot skip the loss status after an outage, or the charges after a restore', () => {
     const phases = new NodePhases();
     phases.enter(NODE, 'down');
     assert.throws(() => phases.enter(NODE, 'serving'), /cannot go from down to serving/);

@@ -9,7 +9,7 @@ import { DAY_MS } from '../../core/units.ts';
  * Whether a node has all that this process has written or read there. `since` is a time of the
  * node's clock in Unix milliseconds, before which nothing is missing. It is 0 if all may be.
  */
-export type WatermarkVerdict =
+export type LossStatus =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'lost'; readonly since: number }
   | { readonly kind: 'unknown'; readonly since: number };
@@ -48,11 +48,11 @@ export interface Evidence {
 export const WATERMARK_LIFETIME_MS = 7 * DAY_MS;
 
 /**
- * Returns the verdict on a node. A snapshot or a replica has all writes up to some moment, so an
- * older watermark proves a loss. An intact watermark proves nothing about the writes that have
+ * Returns the loss status of a node. A snapshot or a replica has all writes up to some moment, so
+ * an older watermark proves a loss. An intact watermark proves nothing about the writes that have
  * followed it.
  */
-export function verdictOf(evidence: Evidence): WatermarkVerdict {
+export function lossStatusOf(evidence: Evidence): LossStatus {
   const { confirmed, found, now, hasLaterWrites } = evidence;
   if (found.at < confirmed.at) {
     const mayHaveExpired = found.at === 0 && now - confirmed.at >= WATERMARK_LIFETIME_MS;

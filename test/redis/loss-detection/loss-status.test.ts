@@ -1,14 +1,17 @@
 /** What a process concludes from its watermark. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Evidence, WatermarkVerdict } from '../../../src/redis/loss-detection/verdict.ts';
-import { verdictOf, WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/verdict.ts';
+import type { Evidence, LossStatus } from '../../../src/redis/loss-detection/loss-status.ts';
+import {
+  lossStatusOf,
+  WATERMARK_LIFETIME_MS,
+} from '../../../src/redis/loss-detection/loss-status.ts';
 
 const AT = 1_000_000;
 const RUN = { id: 'first', hasAof: false };
 const OTHER_RUN = { id: 'second', hasAof: false };
-const UNCHANGED: WatermarkVerdict = { kind: 'unchanged' };
-const UNKNOWN: WatermarkVerdict = { kind: 'unknown', since: AT };
+const UNCHANGED: LossStatus = { kind: 'unchanged' };
+const UNKNOWN: LossStatus = { kind: 'unknown', since: AT };
 
 const SAME_SERVER: Evidence = {
   confirmed: { at: AT, run: RUN },
@@ -26,7 +29,7 @@ const WITH_AOF = {
 const OLDER = { ...WITH_AOF.found, at: AT - 1 };
 const MISSING = { found: { at: 0, run: RUN } };
 
-const CASES: Record<string, [Partial<Evidence>, WatermarkVerdict]> = {
+const CASES: Record<string, [Partial<Evidence>, LossStatus]> = {
   'the same server': [{}, UNCHANGED],
   'a renewal whose reply was lost': [{ found: { at: AT + 1, run: RUN } }, UNCHANGED],
   'an intact watermark of any age': [{ now: AT + 100 * WATERMARK_LIFETIME_MS }, UNCHANGED],
@@ -49,10 +52,10 @@ const CASES: Record<string, [Partial<Evidence>, WatermarkVerdict]> = {
   'a server without INFO': [{ found: { at: AT, run: { id: '', hasAof: false } } }, UNCHANGED],
 };
 
-describe('the verdict', () => {
-  for (const [name, [evidence, verdict]] of Object.entries(CASES)) {
-    it(`is ${verdict.kind} for ${name}`, () => {
-      assert.deepEqual(verdictOf({ ...SAME_SERVER, ...evidence }), verdict);
+describe('the loss status', () => {
+  for (const [name, [evidence, status]] of Object.entries(CASES)) {
+    it(`is ${status.kind} for ${name}`, () => {
+      assert.deepEqual(lossStatusOf({ ...SAME_SERVER, ...evidence }), status);
     });
   }
 });
