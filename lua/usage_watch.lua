@@ -1,12 +1,12 @@
 --[[
-Exchanges the known losses of usage with a process, and keeps the doubt. A process calls it before
+Exchanges the known losses of usage with a process, and keeps the suspected loss. A process calls it before
 it sends or reports usage, and each of its heartbeats does the same.
 
 A watermark only shows a loss to its own process, and the process that wrote the lost usage may have
 ended. So if another server has taken over without continuing the AOF, the usage since the last call
-is in doubt. The processes that were live at that call are its witnesses. The doubt ends when each
+may be lost. The processes that were live at that call are its witnesses. The suspected loss ends when each
 witness has vouched for the new server, which it does after it has stored the losses that its watermark
-and its batches show. The doubt becomes a loss if there is no witness, or one stays away.
+and its batches show. The suspected loss becomes a loss if there is no witness, or one stays away.
 
 KEYS[1]  sorted set of live processes by the server's time of their last call; 0 for a witness
 KEYS[2]  sorted set of losses by the time at which they were noticed. The member `period <name>`
@@ -14,7 +14,7 @@ KEYS[2]  sorted set of losses by the time at which they were noticed. The member
 KEYS[3]  time since which this Redis holds usage
 KEYS[4]  sorted set with one member: the run ID of the server at the last call, followed by 1 with
          AOF and by 0 without. Its score is the time of that call.
-KEYS[5]  sorted set with the times `from`, `to` and `deadline` of the doubt
+KEYS[5]  sorted set with the times `from`, `to` and `deadline` of the suspected loss
 
 ARGV[1]  name of the process
 ARGV[2]  the time; all times are in Unix ms
@@ -27,10 +27,10 @@ then for each loss that may not be stored:
          its time
 
 Reply    [1] the time since which usage is counted
-         [2] 'unwitnessed' if this call has turned the doubt into a loss, 'new' for the first use of
+         [2] 'unwitnessed' if this call has turned the suspected loss into a loss, 'new' for the first use of
              this Redis, otherwise ''
          [3] '1' with AOF, '0' without, '' if INFO is not available
-         [4] `from` and `to` of the doubt; empty without a doubt
+         [4] `from` and `to` of the suspected loss; empty without a suspected loss
          [5] the member and the time of each loss; absent if the process knows all losses
 ]]
 --- @include "watch_usage"

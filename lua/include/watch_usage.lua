@@ -1,4 +1,5 @@
--- The losses of usage and the doubt, which usage_watch.lua describes. Heartbeats run this, too.
+-- The losses of usage and the suspected loss, which usage_watch.lua describes. Heartbeats run this,
+-- too.
 --- @include "server_run"
 --- @include "server_time"
 
@@ -6,7 +7,7 @@
 local LOSS_LIFETIME_MS = 132 * 24 * 60 * 60 * 1000
 local RUN_ID_LENGTH = 40
 local WITNESS = 0
-local TTLS_PER_DOUBT = 2
+local TTLS_UNTIL_DEADLINE = 2
 
 -- Stores the run of the server. Returns the time of the previous call if another server has taken
 -- over since then without continuing its AOF.
@@ -34,18 +35,19 @@ local function store_run(server_key, now)
   return tonumber(previous[2])
 end
 
--- Raises the doubt, or extends it to another change of the server. Returns the number of witnesses.
-local function raise_doubt(doubt_key, processes_key, from, to, ttl_ms)
+-- Records a suspected loss, or extends it to another change of the server. Returns the number of
+-- witnesses.
+local function suspect_loss(suspected_key, processes_key, from, to, ttl_ms)
   local witnesses = redis.call('ZRANGE', processes_key, 0, -1)
   for at = 1, #witnesses do
     redis.call('ZADD', processes_key, WITNESS, witnesses[at])
   end
 
-  if not redis.call('ZSCORE', doubt_key, 'from') then
-    redis.call('ZADD', doubt_key, from, 'from')
+  if not redis.call('ZSCORE', suspected_key, 'from') then
+    redis.call('ZADD', suspected_key, from, 'from')
   end
-  redis.call('ZADD', doubt_key, to, 'to')
-  redis.call('ZADD', doubt_key, server_time() + TTLS_PER_DOUBT * ttl_ms, 'deadline')
+  redis.call('ZADD', suspected_key, to, 'to')
+  redis.call('ZADD', suspected_key, server_time() + TTLS_UNTIL_DEADLINE * ttl_ms, 'deadline')
   return #witnesses
 end
 
@@ -65,13 +67,13 @@ local function register(processes_key, process, ttl_ms, vouched_run)
   redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS + 1, now - ttl_ms)
 end
 
--- Returns 'cleared', 'open' or 'unwitnessed' for a doubt that has had witnesses.
-local function state_of_doubt(doubt_key, processes_key)
+-- Returns 'cleared', 'open' or 'unwitnessed' for a suspected loss that has had witnesses.
+local function state_of_suspected_loss(suspected_key, processes_key)
   local first = redis.call('ZRANGE', processes_key, 0, 0, 'WITHSCORES')
   if #first == 0 or tonumber(first[2]) ~= WITNESS then
     return 'cleared'
   end
-  local deadline = tonumber(redis.call('ZSCORE', doubt_key, 'deadline'))
+  local deadline = tonumber(redis.call('ZSCORE', suspected_key, 'deadline'))
   return server_time() < deadline and 'open' or 'unwitnessed'
 end
 
@@ -81,7 +83,7 @@ local function watch_usage(keys_before, arguments_before)
   local losses_key = KEYS[keys_before + 2]
   local since_key = KEYS[keys_before + 3]
   local server_key = KEYS[keys_before + 4]
-  local doubt_key = KEYS[keys_before + 5]
+  local suspected_key = KEYS[keys_before + 5]
   local process = ARGV[arguments_before + 1]
   local now = tonumber(ARGV[arguments_before + 2])
   local ttl_ms = tonumber(ARGV[arguments_before + 3])
@@ -111,19 +113,19 @@ local function watch_usage(keys_before, arguments_before)
   local intact_until = store_run(server_key, now)
   local has_witness = true
   if intact_until then
-    has_witness = raise_doubt(doubt_key, processes_key, intact_until, now, ttl_ms) > 0
+    has_witness = suspect_loss(suspected_key, processes_key, intact_until, now, ttl_ms) > 0
   end
   register(processes_key, process, ttl_ms, vouched_run)
 
-  local doubt = {}
-  local from = redis.call('ZSCORE', doubt_key, 'from')
+  local suspected_loss = {}
+  local from = redis.call('ZSCORE', suspected_key, 'from')
   if from then
-    local to = redis.call('ZSCORE', doubt_key, 'to')
-    local state = has_witness and state_of_doubt(doubt_key, processes_key) or 'unwitnessed'
+    local to = redis.call('ZSCORE', suspected_key, 'to')
+    local state = has_witness and state_of_suspected_loss(suspected_key, processes_key) or 'unwitnessed'
     if state == 'open' then
-      doubt = { from, to }
+      suspected_loss = { from, to }
     else
-      redis.call('DEL', doubt_key)
+      redis.call('DEL', suspected_key)
     end
     if state == 'unwitnessed' then
       finding = state
@@ -132,7 +134,7 @@ local function watch_usage(keys_before, arguments_before)
     end
   end
 
-  local reply = { since, finding, server_run().aof, doubt }
+  local reply = { since, finding, server_run().aof, suspected_loss }
   if finding == 'unwitnessed' or redis.call('ZCARD', losses_key) ~= known_losses then
     reply[#reply + 1] = redis.call('ZRANGE', losses_key, 0, -1, 'WITHSCORES')
   end

@@ -28,7 +28,7 @@ type WatchReply = [
   countedSince: number,
   finding: '' | 'new' | 'unwitnessed',
   aof: '' | '0' | '1',
-  doubt: [from: string, to: string] | [],
+  suspectedLoss: [from: string, to: string] | [],
   losses?: string[],
 ];
 
@@ -51,7 +51,7 @@ const LOSS_LIFETIME_MS = 132 * DAY_MS;
 /**
  * Follows the loss status of the slot of `{fleet}`, and keeps a list of losses in Redis. Each
  * process remembers the list, and writes it back if Redis loses the list, too. `usage_watch.lua`
- * explains the doubt, which covers the losses of processes that have ended.
+ * explains suspected losses, which cover the usage of processes that have ended.
  *
  * An empty Redis that no running process has seen before looks like a new Redis. Only
  * {@link countedSince} shows such a loss. If a failover loses every write of a short-lived
@@ -68,8 +68,8 @@ export class UsageLosses {
   readonly #losses = new Map<string, number>();
   /** The losses that Redis may not have. */
   readonly #unsaved = new Map<string, number>();
-  /** The times between which usage is in doubt. Only Redis keeps them, because a doubt can end. */
-  #doubt: { readonly from: number; readonly to: number } | undefined;
+  /** The time span of a suspected loss. It is never written back, because Redis may clear it. */
+  #suspectedLoss: { readonly from: number; readonly to: number } | undefined;
   /** The `run_id` of the Redis server that last replied with the watermark of this process. */
   #run = '';
   /** The last `run_id` that this process has acknowledged in {@link vouchAfter}. */
@@ -90,7 +90,7 @@ export class UsageLosses {
   #judge(evidence: Evidence): void {
     this.#run = evidence.found.run.id;
     // `hasLaterWrites` is deliberately false, so that a replaced server alone is not a loss. The
-    // doubt covers the writes after an intact watermark.
+    // suspected loss covers the writes after an intact watermark.
     const status = lossStatusOf({ ...evidence, hasLaterWrites: false });
     if (status.kind === 'unchanged' || this.#stage === 'unused') return;
 
@@ -136,8 +136,8 @@ export class UsageLosses {
     };
 
     const times = [...this.#losses].filter(([member]) => affectsPeriod(member)).map(([, at]) => at);
-    const doubt = this.#doubt;
-    if (doubt !== undefined && overlaps(doubt.from, doubt.to)) times.push(doubt.to);
+    const suspected = this.#suspectedLoss;
+    if (suspected !== undefined && overlaps(suspected.from, suspected.to)) times.push(suspected.to);
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
@@ -163,8 +163,8 @@ export class UsageLosses {
 
   /**
    * Acknowledges the current run of the Redis server, after a restart or a failover. It first waits
-   * for `checkBatches`, which replays the batches of this process that the server lacks. Usage is
-   * no longer in doubt when all processes have acknowledged the run.
+   * for `checkBatches`, which replays the batches of this process that the server lacks. A
+   * suspected loss is cleared when all processes have acknowledged the run.
    *
    * @throws StoreError if Redis is unavailable
    */
@@ -174,11 +174,12 @@ export class UsageLosses {
     if (run === this.#vouchedRun) return;
 
     this.#vouchedRun = run;
-    if (this.#doubt !== undefined) await this.#exchange();
+    if (this.#suspectedLoss !== undefined) await this.#exchange();
   }
 
   /**
-   * Reports that this process has stored all its usage, so that no later doubt waits for it.
+   * Reports that this process has stored all its usage, so that Redis does not wait for it after a
+   * later failover.
    *
    * @throws StoreError if Redis is unavailable
    */
@@ -201,9 +202,9 @@ export class UsageLosses {
     const since = this.countedSince ?? now;
     const sent = [...this.#unsaved];
 
-    const { usageProcesses, usageLosses, usageSince, usageServer, usageDoubt } = keys;
+    const { usageProcesses, usageLosses, usageSince, usageServer, usageSuspectedLoss } = keys;
     return {
-      keys: [usageProcesses, usageLosses, usageSince, usageServer, usageDoubt],
+      keys: [usageProcesses, usageLosses, usageSince, usageServer, usageSuspectedLoss],
       args: [instance, now, ttlMs, this.#vouchedRun, since, this.#losses.size, ...sent.flat()],
       onReply: (reply) => {
         for (const [member] of sent) this.#unsaved.delete(member);
@@ -214,7 +215,7 @@ export class UsageLosses {
 
   #replied([countedSince, finding, aof, [from, to], stored]: WatchReply, now: number): void {
     this.countedSince = countedSince;
-    this.#doubt = from === undefined ? undefined : { from: Number(from), to: Number(to) };
+    this.#suspectedLoss = from === undefined ? undefined : { from: Number(from), to: Number(to) };
     if (stored !== undefined) this.#merge(stored, now);
 
     if (finding === 'new') this.#reportFirstUse();

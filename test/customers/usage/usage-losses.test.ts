@@ -11,7 +11,7 @@ import { KEYS, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-re
 const NAME = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
 const ONE_UNIT = { ...NO_USAGE, key: 'key', model: '', units: 1 };
-/** Longer than a doubt waits for its witnesses. */
+/** Longer than a suspected loss waits for its witnesses. */
 const SETTLED_SECONDS = 15;
 
 /** Starts a process that can be cut off from Redis, or crash. */
@@ -46,7 +46,7 @@ async function isIncomplete({ usage }: { readonly usage: RedisUsage }): Promise<
 }
 
 describe('usage after a handover', () => {
-  it('is in doubt until every process has returned', async () => {
+  it('is suspected to be lost until every process has returned', async () => {
     const { redis, a } = await setUp();
     for (let handovers = 0; handovers < 2; handovers++) {
       redis.promoteReplica();

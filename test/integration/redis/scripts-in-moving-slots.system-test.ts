@@ -38,8 +38,9 @@ const CASES = [
     expected: 'customer new',
   },
   {
-    // Without a doubt and a loss, some keys are missing, and Redis does not start the script.
-    name: 'the last server is remembered while usage is in doubt',
+    // Without a suspected and a recorded loss, some keys are missing, and Redis does not start the
+    // script.
+    name: 'the last server is remembered while a loss of usage is suspected',
     before: [
       watchUsage('witness', 1),
       ['DEL', inSlot('server')],
