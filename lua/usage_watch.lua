@@ -5,7 +5,7 @@ it sends or reports usage, and each of its heartbeats does the same.
 A watermark only shows a loss to its own process, and the process that wrote the lost usage may have
 ended. So if another server has taken over without continuing the AOF, the usage since the last call
 may be lost. The processes that were live at that call are its witnesses. The suspected loss ends when each
-witness has vouched for the new server, which it does after it has stored the losses that its watermark
+witness has acknowledged the new server, which it does after it has stored the losses that its watermark
 and its batches show. The suspected loss becomes a loss if there is no witness, or one stays away.
 
 KEYS[1]  sorted set of live processes by the server's time of their last call; 0 for a witness
@@ -19,7 +19,7 @@ KEYS[5]  sorted set with the times `from`, `to` and `deadline` of the suspected 
 ARGV[1]  name of the process
 ARGV[2]  the time; all times are in Unix ms
 ARGV[3]  for how many ms after its last call a process is live; 0 if this process ends
-ARGV[4]  ID of the run of the server for which the process vouches, or an empty string
+ARGV[4]  ID of the run of the server that the process acknowledges, or an empty string
 ARGV[5]  [1] of the last reply to the process, or the time
 ARGV[6]  number of losses that the process knows
 then for each loss that may not be stored:

@@ -51,10 +51,10 @@ local function suspect_loss(suspected_key, processes_key, from, to, ttl_ms)
   return #witnesses
 end
 
--- Notes that a process is live or has ended. A witness stays until it vouches for this server.
-local function register(processes_key, process, ttl_ms, vouched_run)
+-- Notes that a process is live or has ended. A witness stays until it acknowledges this server.
+local function register(processes_key, process, ttl_ms, acknowledged_run)
   local is_witness = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == WITNESS
-  if is_witness and vouched_run ~= server_run().id then
+  if is_witness and acknowledged_run ~= server_run().id then
     return
   end
 
@@ -87,7 +87,7 @@ local function watch_usage(keys_before, arguments_before)
   local process = ARGV[arguments_before + 1]
   local now = tonumber(ARGV[arguments_before + 2])
   local ttl_ms = tonumber(ARGV[arguments_before + 3])
-  local vouched_run = ARGV[arguments_before + 4]
+  local acknowledged_run = ARGV[arguments_before + 4]
   local known_since = tonumber(ARGV[arguments_before + 5])
   local known_losses = tonumber(ARGV[arguments_before + 6])
 
@@ -115,7 +115,7 @@ local function watch_usage(keys_before, arguments_before)
   if intact_until then
     has_witness = suspect_loss(suspected_key, processes_key, intact_until, now, ttl_ms) > 0
   end
-  register(processes_key, process, ttl_ms, vouched_run)
+  register(processes_key, process, ttl_ms, acknowledged_run)
 
   local suspected_loss = {}
   local from = redis.call('ZSCORE', suspected_key, 'from')

@@ -210,7 +210,7 @@ export class RedisUsage {
     const send = async (): Promise<void> => {
       if (this.#options.heartbeat?.isRunning !== true) await this.#losses.checkWatermark();
       await this.#losses.check();
-      await this.#losses.vouchAfter(async () => {
+      await this.#losses.acknowledgeAfter(async () => {
         for (const [name, usage] of this.#periods) await this.#sendUsage(name, usage);
       });
       this.#isBatchMissing = false;

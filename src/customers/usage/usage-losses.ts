@@ -72,8 +72,8 @@ export class UsageLosses {
   #suspectedLoss: { readonly from: number; readonly to: number } | undefined;
   /** The `run_id` of the Redis server that last replied with the watermark of this process. */
   #run = '';
-  /** The last `run_id` that this process has acknowledged in {@link vouchAfter}. */
-  #vouchedRun = '';
+  /** The last `run_id` that this process has acknowledged in {@link acknowledgeAfter}. */
+  #acknowledgedRun = '';
   #stage: 'unused' | 'watching' | 'ended' = 'unused';
   #hasWarnedOfAof = false;
 
@@ -82,9 +82,11 @@ export class UsageLosses {
     options.watermarks.onFleetEvidence((evidence) => this.#judge(evidence));
   }
 
-  /** Whether Redis may lack a loss that this process knows, or waits for {@link vouchAfter}. */
+  /**
+   * Whether Redis may lack a loss that this process knows, or waits for {@link acknowledgeAfter}.
+   */
   get hasNews(): boolean {
-    return this.#unsaved.size > 0 || this.#run !== this.#vouchedRun;
+    return this.#unsaved.size > 0 || this.#run !== this.#acknowledgedRun;
   }
 
   #judge(evidence: Evidence): void {
@@ -168,12 +170,12 @@ export class UsageLosses {
    *
    * @throws StoreError if Redis is unavailable
    */
-  async vouchAfter(checkBatches: () => Promise<void>): Promise<void> {
+  async acknowledgeAfter(checkBatches: () => Promise<void>): Promise<void> {
     const run = this.#run;
     await checkBatches();
-    if (run === this.#vouchedRun) return;
+    if (run === this.#acknowledgedRun) return;
 
-    this.#vouchedRun = run;
+    this.#acknowledgedRun = run;
     if (this.#suspectedLoss !== undefined) await this.#exchange();
   }
 
@@ -205,7 +207,7 @@ export class UsageLosses {
     const { usageProcesses, usageLosses, usageSince, usageServer, usageSuspectedLoss } = keys;
     return {
       keys: [usageProcesses, usageLosses, usageSince, usageServer, usageSuspectedLoss],
-      args: [instance, now, ttlMs, this.#vouchedRun, since, this.#losses.size, ...sent.flat()],
+      args: [instance, now, ttlMs, this.#acknowledgedRun, since, this.#losses.size, ...sent.flat()],
       onReply: (reply) => {
         for (const [member] of sent) this.#unsaved.delete(member);
         this.#replied(reply as WatchReply, now);
