@@ -1,14 +1,16 @@
 --[[
-Exchanges the known losses of usage with a process, and keeps the suspected loss. A process calls it before
-it sends or reports usage, and each of its heartbeats does the same.
+Exchanges the known losses of usage with a process, and tracks a suspected loss. A process calls
+this script before it sends or reports usage, and each of its heartbeats does the same.
 
-A watermark only shows a loss to its own process, and the process that wrote the lost usage may have
+A watermark shows a loss only to its own process, and the process that wrote the lost usage may have
 ended. So if another server has taken over without continuing the AOF, the usage since the last call
-may be lost. The processes that were live at that call are its witnesses. The suspected loss ends when each
-witness has acknowledged the new server, which it does after it has stored the losses that its watermark
-and its batches show. The suspected loss becomes a loss if there is no witness, or one stays away.
+is a suspected loss, and all processes that were live at that call become pending.
 
-KEYS[1]  sorted set of live processes by the server's time of their last call; 0 for a witness
+A pending process stores the losses that its watermark and its batches show, and then acknowledges
+the new server. When all processes have done so, the suspected loss is cleared. It is recorded as a
+loss if no process was live, or if a process is still pending at the deadline.
+
+KEYS[1]  sorted set of live processes by the server's time of their last call; 0 while pending
 KEYS[2]  sorted set of losses by the time at which they were noticed. The member `period <name>`
          affects one period; `between <from> <to>` affects what was written between two times.
 KEYS[3]  time since which this Redis holds usage
@@ -27,10 +29,10 @@ then for each loss that may not be stored:
          its time
 
 Reply    [1] the time since which usage is counted
-         [2] 'unwitnessed' if this call has turned the suspected loss into a loss, 'new' for the first use of
-             this Redis, otherwise ''
+         [2] 'unacknowledged' if this call has recorded the suspected loss as a loss, 'new' for the
+             first use of this Redis, otherwise ''
          [3] '1' with AOF, '0' without, '' if INFO is not available
-         [4] `from` and `to` of the suspected loss; empty without a suspected loss
+         [4] `from` and `to` of the suspected loss; empty if there is none
          [5] the member and the time of each loss; absent if the process knows all losses
 ]]
 --- @include "watch_usage"

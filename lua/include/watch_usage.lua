@@ -6,7 +6,8 @@
 -- A month is kept for 100 days after its end.
 local LOSS_LIFETIME_MS = 132 * 24 * 60 * 60 * 1000
 local RUN_ID_LENGTH = 40
-local WITNESS = 0
+-- The score of a process that has not acknowledged the new server yet.
+local PENDING = 0
 local TTLS_UNTIL_DEADLINE = 2
 
 -- Stores the run of the server. Returns the time of the previous call if another server has taken
@@ -36,11 +37,11 @@ local function store_run(server_key, now)
 end
 
 -- Records a suspected loss, or extends it to another change of the server. Returns the number of
--- witnesses.
+-- pending processes.
 local function suspect_loss(suspected_key, processes_key, from, to, ttl_ms)
-  local witnesses = redis.call('ZRANGE', processes_key, 0, -1)
-  for at = 1, #witnesses do
-    redis.call('ZADD', processes_key, WITNESS, witnesses[at])
+  local processes = redis.call('ZRANGE', processes_key, 0, -1)
+  for at = 1, #processes do
+    redis.call('ZADD', processes_key, PENDING, processes[at])
   end
 
   if not redis.call('ZSCORE', suspected_key, 'from') then
@@ -48,13 +49,14 @@ local function suspect_loss(suspected_key, processes_key, from, to, ttl_ms)
   end
   redis.call('ZADD', suspected_key, to, 'to')
   redis.call('ZADD', suspected_key, server_time() + TTLS_UNTIL_DEADLINE * ttl_ms, 'deadline')
-  return #witnesses
+  return #processes
 end
 
--- Notes that a process is live or has ended. A witness stays until it acknowledges this server.
+-- Notes that a process is live or has ended. A process stays pending until it acknowledges this
+-- server.
 local function register(processes_key, process, ttl_ms, acknowledged_run)
-  local is_witness = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == WITNESS
-  if is_witness and acknowledged_run ~= server_run().id then
+  local is_pending = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == PENDING
+  if is_pending and acknowledged_run ~= server_run().id then
     return
   end
 
@@ -64,17 +66,18 @@ local function register(processes_key, process, ttl_ms, acknowledged_run)
   end
   local now = server_time()
   redis.call('ZADD', processes_key, now, process)
-  redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS + 1, now - ttl_ms)
+  redis.call('ZREMRANGEBYSCORE', processes_key, PENDING + 1, now - ttl_ms)
 end
 
--- Returns 'cleared', 'open' or 'unwitnessed' for a suspected loss that has had witnesses.
+-- Returns 'cleared', 'open' or 'unacknowledged' for a suspected loss that has had pending
+-- processes.
 local function state_of_suspected_loss(suspected_key, processes_key)
   local first = redis.call('ZRANGE', processes_key, 0, 0, 'WITHSCORES')
-  if #first == 0 or tonumber(first[2]) ~= WITNESS then
+  if #first == 0 or tonumber(first[2]) ~= PENDING then
     return 'cleared'
   end
   local deadline = tonumber(redis.call('ZSCORE', suspected_key, 'deadline'))
-  return server_time() < deadline and 'open' or 'unwitnessed'
+  return server_time() < deadline and 'open' or 'unacknowledged'
 end
 
 -- Takes the KEYS and ARGV of usage_watch.lua, which follow this many other keys and arguments.
@@ -111,9 +114,9 @@ local function watch_usage(keys_before, arguments_before)
   end
 
   local intact_until = store_run(server_key, now)
-  local has_witness = true
+  local has_pending = true
   if intact_until then
-    has_witness = suspect_loss(suspected_key, processes_key, intact_until, now, ttl_ms) > 0
+    has_pending = suspect_loss(suspected_key, processes_key, intact_until, now, ttl_ms) > 0
   end
   register(processes_key, process, ttl_ms, acknowledged_run)
 
@@ -121,21 +124,22 @@ local function watch_usage(keys_before, arguments_before)
   local from = redis.call('ZSCORE', suspected_key, 'from')
   if from then
     local to = redis.call('ZSCORE', suspected_key, 'to')
-    local state = has_witness and state_of_suspected_loss(suspected_key, processes_key) or 'unwitnessed'
+    local state = has_pending and state_of_suspected_loss(suspected_key, processes_key)
+      or 'unacknowledged'
     if state == 'open' then
       suspected_loss = { from, to }
     else
       redis.call('DEL', suspected_key)
     end
-    if state == 'unwitnessed' then
+    if state == 'unacknowledged' then
       finding = state
       redis.call('ZADD', losses_key, to, 'between ' .. from .. ' ' .. to)
-      redis.call('ZREMRANGEBYSCORE', processes_key, WITNESS, WITNESS)
+      redis.call('ZREMRANGEBYSCORE', processes_key, PENDING, PENDING)
     end
   end
 
   local reply = { since, finding, server_run().aof, suspected_loss }
-  if finding == 'unwitnessed' or redis.call('ZCARD', losses_key) ~= known_losses then
+  if finding == 'unacknowledged' or redis.call('ZCARD', losses_key) ~= known_losses then
     reply[#reply + 1] = redis.call('ZRANGE', losses_key, 0, -1, 'WITHSCORES')
   end
   return reply

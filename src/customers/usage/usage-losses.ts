@@ -26,7 +26,7 @@ export type UsageOptions = Pick<HeartbeatOptions, 'clock' | 'runner' | 'keys' | 
 /** The reply of `usage_watch.lua`. */
 type WatchReply = [
   countedSince: number,
-  finding: '' | 'new' | 'unwitnessed',
+  finding: '' | 'new' | 'unacknowledged',
   aof: '' | '0' | '1',
   suspectedLoss: [from: string, to: string] | [],
   losses?: string[],
@@ -41,7 +41,7 @@ interface LossFields {
 const REASONS = {
   lost: 'Redis has lost writes that it had confirmed',
   unknown: 'this process has not reached Redis for too long to tell whether it has lost writes',
-  unwitnessed: 'Redis has restarted or failed over, and no instance can confirm all usage',
+  unacknowledged: 'Redis has restarted or failed over, and no instance can confirm all usage',
 };
 /** Units of a period reach Redis shortly after its end, too, and clocks differ. */
 const LATE_WRITES_MS = 60_000;
@@ -221,7 +221,7 @@ export class UsageLosses {
     if (stored !== undefined) this.#merge(stored, now);
 
     if (finding === 'new') this.#reportFirstUse();
-    if (finding === 'unwitnessed') this.#report({ reason: REASONS.unwitnessed });
+    if (finding === 'unacknowledged') this.#report({ reason: REASONS.unacknowledged });
     if (aof === '0') this.#warnOfAof();
   }
 

@@ -11,7 +11,7 @@ import { KEYS, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-re
 const NAME = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };
 const ONE_UNIT = { ...NO_USAGE, key: 'key', model: '', units: 1 };
-/** Longer than a suspected loss waits for its witnesses. */
+/** Longer than a suspected loss waits for pending processes. */
 const SETTLED_SECONDS = 15;
 
 /** Starts a process that can be cut off from Redis, or crash. */

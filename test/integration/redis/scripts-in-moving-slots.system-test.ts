@@ -42,7 +42,7 @@ const CASES = [
     // script.
     name: 'the last server is remembered while a loss of usage is suspected',
     before: [
-      watchUsage('witness', 1),
+      watchUsage('pending', 1),
       ['DEL', inSlot('server')],
       ['ZADD', inSlot('server'), '1', 'another run'],
       watchUsage('other', 2),
