@@ -3,7 +3,7 @@
  *
  * A refresh uses the map of the first node that sends one, which is usually a connected primary.
  * That primary may be cut off from the rest, or be left over from a cluster that was replaced.
- * While a primary keeps failing, the loop therefore also asks other nodes for a second opinion.
+ * While a primary keeps failing, the loop therefore also cross-checks the map with other nodes.
  * Their map is used only if more slots work with it, so nothing alternates between the sides of a
  * network partition.
  *
@@ -34,8 +34,8 @@ const REFRESH_TIMEOUT_MS = 500;
 const MAX_REFRESH_TIMEOUT_MS = 4_000;
 /** A retry tries this many unconnected nodes, so that a large dead cluster is not flooded. */
 const ATTEMPTS_PER_REFRESH = 5;
-/** A second opinion needs a new connection, so only one in this many rounds asks for one. */
-const ROUNDS_PER_OPINION = 4;
+/** A cross-check needs a new connection, so only one in this many rounds makes one. */
+const ROUNDS_PER_CROSS_CHECK = 4;
 /** An address that leads to another cluster is logged once in this time. */
 const OTHER_CLUSTER_LOG_INTERVAL_MS = 600_000;
 const OTHER_CLUSTER_HINT =
@@ -83,8 +83,8 @@ export class SlotMapFinder {
   #lastKey: string | undefined;
   /** The number of rounds in a row in which a primary has not worked. */
   #failingRounds = 0;
-  #opinions = 0;
-  #isAskingForOpinion = false;
+  #crossChecks = 0;
+  #isCrossChecking = false;
   #timer: Timer | undefined;
   #outage: PromiseWithResolvers<void> | undefined;
   #isClosed = false;
@@ -152,8 +152,8 @@ export class SlotMapFinder {
     else this.#scheduleRound();
 
     // A refresh that has failed has already asked the other nodes.
-    const isOpinionDue = isFailing && this.#failingRounds % ROUNDS_PER_OPINION === 0;
-    if (isOpinionDue && this.#failedRefreshes === 0) await this.#askForOpinion();
+    const isCrossCheckDue = isFailing && this.#failingRounds % ROUNDS_PER_CROSS_CHECK === 0;
+    if (isCrossCheckDue && this.#failedRefreshes === 0) await this.#crossCheck();
   }
 
   /** Refreshes the slot map, and schedules the next round. Concurrent calls share one refresh. */
@@ -234,20 +234,20 @@ export class SlotMapFinder {
   }
 
   /** Uses the map of a node that is not a known primary, if more slots work with that map. */
-  async #askForOpinion(): Promise<void> {
+  async #crossCheck(): Promise<void> {
     const key = this.#lastKey;
-    if (this.#isAskingForOpinion || this.#isClosed || key === undefined) return;
+    if (this.#isCrossChecking || this.#isClosed || key === undefined) return;
     const address = this.#nextOutsider();
     if (address === undefined) return;
 
-    this.#isAskingForOpinion = true;
+    this.#isCrossChecking = true;
     try {
       const ranges = await this.#askForRanges({ address }, MAX_REFRESH_TIMEOUT_MS);
       if (ranges !== undefined && (await this.#servesMoreSlots(ranges, key))) this.#use(ranges);
     } catch {
-      // The failure of the primary is already reported, and the next opinion asks another node.
+      // The failure of the primary is already reported, and the next cross-check asks another node.
     } finally {
-      this.#isAskingForOpinion = false;
+      this.#isCrossChecking = false;
     }
   }
 
@@ -257,7 +257,7 @@ export class SlotMapFinder {
     const lists = [this.#configured, this.#onlyDiscovered()]
       .map((addresses) => addresses.filter((address) => !watched.has(nameOf(address))))
       .filter((addresses) => addresses.length > 0);
-    const position = this.#opinions++;
+    const position = this.#crossChecks++;
     const [list] = rotate(lists, position);
     return list && rotate(list, Math.floor(position / lists.length))[0];
   }
