@@ -1,15 +1,15 @@
 /**
  * Replaces the credentials for a store while Sluice runs.
  *
- * Connections only use credentials that have worked. New credentials are first tried on a
- * connection of their own, because some servers close a connection that sends a wrong password, and
+ * Connections only use credentials that have worked. New credentials are first probed on a
+ * separate connection, because some servers close a connection that sends a wrong password, and
  * because no open connection can try a certificate:
  *
- *     offer() ──> pending ── the trial succeeds ──> current
+ *     offer() ──> pending ── the probe succeeds ──> current
  *                  ^   │
- *                  └───┘ the trial fails: log it, and try again later
+ *                  └───┘ the probe fails: log it, and try again later
  *
- * A failed trial is repeated, because a secret often reaches Sluice before it reaches the server.
+ * A failed probe is repeated, because a secret often reaches Sluice before it reaches the server.
  */
 
 import type { Backoff } from './backoff.ts';
@@ -31,15 +31,15 @@ export interface CredentialsOptions<T> {
   readonly use: (credentials: T) => void;
 }
 
-/** The pause after a failed trial doubles, because each trial costs the server a handshake. */
-const TRIAL_BACKOFF_MS: Backoff = { first: 1_000, max: 60_000 };
+/** The pause after a failed probe doubles, because each probe costs the server a handshake. */
+const PROBE_BACKOFF_MS: Backoff = { first: 1_000, max: 60_000 };
 
 /** New credentials that have not worked yet. */
 interface Pending<T> {
   readonly credentials: T;
   retries: number;
-  /** The timer of the next trial. It is undefined during a trial. */
-  nextTrial: Timer | undefined;
+  /** The timer of the next probe. It is undefined during a probe. */
+  nextProbe: Timer | undefined;
   loggedReason: string | undefined;
 }
 
@@ -70,7 +70,7 @@ export class Credentials<T> {
     this.#pending = {
       credentials,
       retries: 0,
-      nextTrial: undefined,
+      nextProbe: undefined,
       loggedReason: undefined,
     };
     void this.#try(this.#pending);
@@ -78,19 +78,19 @@ export class Credentials<T> {
 
   /** Tries pending credentials at once, because the server may have dropped the current ones. */
   connectionFailed(): void {
-    if (this.#pending?.nextTrial !== undefined) void this.#try(this.#pending);
+    if (this.#pending?.nextProbe !== undefined) void this.#try(this.#pending);
   }
 
   /** Stops trying the pending credentials, if there are any. */
   withdraw(): void {
-    this.#pending?.nextTrial?.cancel();
+    this.#pending?.nextProbe?.cancel();
     this.#pending = undefined;
   }
 
   async #try(pending: Pending<T>): Promise<void> {
     const { store, logger, tryOut, use } = this.#options;
-    pending.nextTrial?.cancel();
-    pending.nextTrial = undefined;
+    pending.nextProbe?.cancel();
+    pending.nextProbe = undefined;
 
     try {
       await tryOut(pending.credentials);
@@ -116,8 +116,8 @@ export class Credentials<T> {
     }
     pending.loggedReason = reason;
 
-    const pauseMs = backoffDelay(TRIAL_BACKOFF_MS, pending.retries);
-    pending.nextTrial = clock.after(pauseMs, () => void this.#try(pending));
+    const pauseMs = backoffDelay(PROBE_BACKOFF_MS, pending.retries);
+    pending.nextProbe = clock.after(pauseMs, () => void this.#try(pending));
     pending.retries++;
   }
 }

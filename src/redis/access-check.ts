@@ -16,8 +16,8 @@ import { ClusterNodeError, SEE_REDIS_GUIDE } from './redis-errors.ts';
 import type { RedisKeys } from './redis-keys.ts';
 import { redisKeys } from './redis-keys.ts';
 
-/** No request waits for a trial of credentials, so it may take longer than `redis.timeout`. */
-const TRIAL_TIMEOUT_MS = 3_000;
+/** No request waits for a probe of credentials, so it may take longer than `redis.timeout`. */
+const CREDENTIAL_PROBE_TIMEOUT_MS = 3_000;
 /** One probe for each range of this many slots finds every shard that has 512 adjacent slots. */
 const SLOTS_PER_PROBE = 256;
 
@@ -27,14 +27,15 @@ const SLOTS_PER_PROBE = 256;
  */
 export async function tryOut(config: RedisConfig, options: RedisClientOptions): Promise<void> {
   const connection = connect(
-    { ...config, timeoutMs: TRIAL_TIMEOUT_MS },
+    { ...config, timeoutMs: CREDENTIAL_PROBE_TIMEOUT_MS },
+    // In Redis, the client name of a credential probe ends in `-trial`.
     { ...options, logger: silentLogger, instance: `${options.instance}-trial` },
   );
   const late = (): Error => new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply');
   try {
     await connection.start();
     const checked = checkRedisAccess(connection, redisKeys(config.keyPrefix));
-    const failure = await withDeadline(options.clock, TRIAL_TIMEOUT_MS, checked, late);
+    const failure = await withDeadline(options.clock, CREDENTIAL_PROBE_TIMEOUT_MS, checked, late);
     if (failure !== undefined) throw failure;
   } finally {
     connection.close();
