@@ -97,10 +97,7 @@ export class WatermarkedRedis implements ScriptRunner {
   }
 }
 
-/**
- * Returns the watermarks for a heartbeat whose replies a test makes up, and which have no
- * watermark.
- */
+/** Returns a stub for tests whose made-up heartbeat replies contain no watermark. */
 export function noWatermarks(): HeartbeatOptions['watermarks'] {
   const call = { keys: [], args: [], onReply: () => {} };
   return { fleetCall: () => call, onLossStatus: () => {}, checkAll: () => {} };

@@ -1,7 +1,6 @@
 /**
- * Concludes from the watermark of a process whether a node of Redis has lost data. A watermark is a
- * timestamp that each process writes to the node regularly, and compares with what it finds there
- * later. AOF is the append-only file, in which Redis can log each write.
+ * Concludes from the watermark of a process whether a node of Redis has lost data. `watermarks.ts`
+ * has an example of each status. AOF is the append-only file, in which Redis can log each write.
  */
 import { DAY_MS } from '../../core/units.ts';
 

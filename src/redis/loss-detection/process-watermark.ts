@@ -1,8 +1,6 @@
 /**
- * The watermark of this process in one key of Redis. A watermark is a timestamp that the process
- * renews regularly. If Redis later returns an older watermark or none, it has lost data, for
- * example in a restart or a failover. This file collects the evidence, and `loss-status.ts` draws
- * the conclusion.
+ * The watermark of this process in one key of Redis. `watermarks.ts` explains with an example how a
+ * watermark reveals lost data.
  */
 import type { Clock } from '../../core/clock.ts';
 import { RedirectedError, unexpectedReply } from '../../core/vocabulary/store-errors.ts';

@@ -1,4 +1,47 @@
-/** Detects that a node of Redis has rolled back or lost all its data, and since when. */
+/**
+ * Detects that a Redis node has lost data, and since when.
+ *
+ * Redis confirms a write before it reaches a snapshot or a replica. After a crash, a node can
+ * therefore come back with counters that look valid but are too low, and clients could spend their
+ * quota a second time. Each process remembers the counts that it has seen, and can restore them,
+ * but Redis does not tell it when that is needed.
+ *
+ * The simple answers fail. A lower count proves nothing, because another process may have refunded
+ * units. Restoring after every reconnect would undo such refunds. Watching the server's `run_id`,
+ * which changes with each start, misses `FLUSHALL`, and does not show which writes are gone.
+ *
+ * Instead, each process stores the node's current time on the node, and renews this **watermark**
+ * about once per second while it writes. A snapshot or a replica has all writes up to some moment,
+ * so the watermark rolls back together with the counters. For example, with a limit of 100 requests
+ * per hour:
+ *
+ *                                            in Redis            the process remembers
+ *                                            watermark   count   watermark   count
+ *     12:00:10.0  the watermark is renewed   12:00:10    40      12:00:10    40
+ *     12:00:10.5  Redis saves a snapshot     12:00:10    40      12:00:10    40
+ *     12:00:13.0  30 requests, 3 renewals    12:00:13    70      12:00:13    70
+ *     12:00:13.4  5 more requests            12:00:13    75      12:00:13    75
+ *     12:00:13.5  Redis crashes
+ *     12:00:20.0  Redis loads the snapshot   12:00:10    40      12:00:13    75
+ *
+ * The next renewal finds 12:00:10, although Redis had confirmed 12:00:13. The loss status is
+ * `lost`, since 12:00:10. The process restores the counters that it has used since then, so the
+ * client has 25 requests left instead of 60. A counter that it last used at 12:00:05 is left alone,
+ * because the snapshot includes that write. The crash could also end in other ways:
+ * - Redis comes back empty. There is no watermark, so the status is `lost`, and the process
+ *   restores all counters that it remembers.
+ * - A replica takes over, and has the watermark 12:00:13. The watermark is intact, but the last 5
+ *   requests came after it, and may not have reached the replica. The status is `unknown`, since
+ *   12:00:13, and the process restores the counters that it has used since then.
+ * - Redis restarts from its append-only file, and has the watermark 12:00:13. Sluice trusts that
+ *   file to have the last 5 requests, too. The status is `unchanged`, and nothing is restored.
+ *
+ * Processes cannot share one watermark. The first process to return would renew it to 12:00:20, and
+ * the others would never notice the loss, or restore the counters that only they remember.
+ *
+ * `process-watermark.ts` collects the evidence, `loss-status.ts` draws the conclusion, and
+ * `sharing/redis/node-recovery.ts` acts on it.
+ */
 import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import type { Logger } from '../../core/logger.ts';
@@ -56,11 +99,7 @@ const RESETS_WITHOUT_WATERMARK =
   'or in the last seconds before the loss if it was empty';
 
 /**
- * Writes a timestamp, the watermark, to each node, and renews it regularly. Each renewal returns
- * the watermark that the node had. If that watermark is older than the last one that the node has
- * confirmed, the node has lost data, and the listeners get a {@link LossStatus} that says
- * since when. Each process has its own watermarks, because other processes would renew a shared
- * watermark and hide a loss.
+ * Renews the watermarks of this process, and reports the {@link LossStatus} of each node.
  *
  * The **main watermark** of a node is renewed before the first write after a pause, and in each
  * heartbeat interval with writes. On the node that has the slot of `{fleet}`, the main watermark is
