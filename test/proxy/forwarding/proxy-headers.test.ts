@@ -614,6 +614,32 @@ describe('edge cases of HTTP', () => {
     assert.equal(stopped.status, 204);
   });
 
+  test('TRACE is refused if Max-Forwards is zero, and forwarded otherwise', async (t) => {
+    const upstream = await startUpstream(t, echo);
+    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const trace = (hops: number) =>
+      exchange(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
+
+    assert.equal((await trace(0)).status, 501);
+    assert.equal(upstream.sockets.size, 0);
+
+    const { rawHeaders } = JSON.parse((await trace(1)).body) as Echoed;
+    assert.deepEqual(values(rawHeaders, 'max-forwards'), ['0']);
+  });
+
+  test('GET is forwarded even if Max-Forwards is zero', async (t) => {
+    const upstream = await startUpstream(t, echo);
+    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const response = await exchange(
+      t,
+      port,
+      'GET /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n',
+    );
+    assert.equal(response.status, 200);
+    const { rawHeaders } = JSON.parse(response.body) as Echoed;
+    assert.deepEqual(values(rawHeaders, 'max-forwards'), ['0']);
+  });
+
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startGateway(t, { servers: [upstream.origin] });
