@@ -47,7 +47,6 @@ export const UPSTREAM = {
   timeoutMs: 30_000,
   connectTimeoutMs: PATIENCE_MS,
   bodyTimeoutMs: 30_000,
-  maxConnections: 64,
 };
 
 /** The error log for connections without a gateway. It lets a bug fail the test. */

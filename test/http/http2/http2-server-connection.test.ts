@@ -64,10 +64,10 @@ async function start(
 describe('an HTTP/2 connection', { concurrency: true }, () => {
   test('carries many requests at a time, which reach the upstream as HTTP/1.1', async (t) => {
     const upstream = await startUpstream(t, echo);
-    // They share 32 connections.
+    // One client gets about half of the connections, so some of its requests have to wait.
     const { session, event } = await start(t, {
       servers: [upstream.origin],
-      upstream: { connectTimeoutMs: 10_000 },
+      upstream: { maxConnections: 64, connectTimeoutMs: 10_000 },
     });
     const bodies = Array.from({ length: 50 }, (_, i) => `body ${i}`);
     const responses = await Promise.all(

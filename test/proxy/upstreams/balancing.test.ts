@@ -19,6 +19,7 @@ import {
   SERVER,
   startGateway,
   startUpstream,
+  stoppedClock,
   UPSTREAM,
   until,
 } from '../helpers.ts';
@@ -120,10 +121,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
   for (const [share, upstream] of [
     ['its fair share', { maxConnections: 3 }],
     ['maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 2 }],
-    [
-      'maxConnectionsPerClient without maxConnections',
-      { maxConnections: undefined, maxConnectionsPerClient: 2 },
-    ],
+    ['maxConnectionsPerClient without maxConnections', { maxConnectionsPerClient: 2 }],
   ] as const) {
     test(`a server is skipped only for the client that has used ${share}`, async (t) => {
       const { send, hold } = await startHolding(t, { upstream });
@@ -150,10 +148,30 @@ describe('with a limit on connections', { concurrency: true }, () => {
   });
 
   test('a request with a sticky key waits at maxConnectionsPerClient, too', async (t) => {
-    const upstream = { maxConnections: undefined, maxConnectionsPerClient: 1, sticky: HEADER };
+    const upstream = { maxConnectionsPerClient: 1, sticky: HEADER };
     const { hold, sendBehind } = await startHolding(t, { upstream });
     const full = await hold(OTHER, 'X-User: 1\r\n');
     assert.equal(await sendBehind(full.response, 'X-User: 1\r\n'), full.name);
+  });
+
+  test('a failing server with free connections gets no retries, and is ejected', async (t) => {
+    let failures = 0;
+    const failing = await startUpstream(t, ({ socket }) => {
+      failures++;
+      socket.destroy();
+    });
+    const healthy = await startUpstream(t, (_request, response) => void response.end());
+    const { port } = await startGateway(t, {
+      servers: [failing.origin, healthy.origin],
+      // With these weights, the round robin alone would send a retry to the failing server again.
+      upstream: { maxConnections: 8, weights: [9, 1], ejectAfter: 3 },
+      clock: stoppedClock().clock,
+    });
+
+    for (let i = 0; i < 10; i++) {
+      assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 200);
+    }
+    assert.equal(failures, 3);
   });
 
   test('a full server is preferred to a server that may hang', async (t) => {

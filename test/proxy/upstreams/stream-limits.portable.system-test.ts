@@ -32,7 +32,7 @@ async function startProxied(t: TestContext, origin: string, options: GatewayOpti
     ...options,
     servers: [origin],
     trustedProxies: ['127.0.0.1'],
-    upstream: { maxConnections: undefined, connectTimeoutMs: 200, ...options.upstream },
+    upstream: { connectTimeoutMs: 200, ...options.upstream },
     logger: { ...silentLogger, warn: (fields: object) => void warnings.push(fields) },
   };
   const running = await startGateway(t, settings);
