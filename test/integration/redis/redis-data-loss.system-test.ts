@@ -150,7 +150,7 @@ class Fleet implements AsyncDisposable {
 }
 
 describe('three instances on a Redis that restarts without its data', { concurrency: true }, () => {
-  it('allow twenty clients at most 5% more than their limit', async () => {
+  it('allow twenty clients at most the documented excess of an outage', async () => {
     await using fleet = await Fleet.start();
     const clients = Array.from({ length: 20 }, (_, i) => `client-${i}`);
     // Half of the quota, over all instances.
@@ -163,8 +163,15 @@ describe('three instances on a Redis that restarts without its data', { concurre
     await fleet.allows(clients, clients.length * LIMIT * 0.9);
     // An instance that had missed the loss would allow too much in this time.
     await sleep(1_500);
+
+    // A client may exceed its limit by one request and the shares of all instances but one (see
+    // "Excess of an outage" in docs/concepts/guarantees.md). A tighter bound holds only if no
+    // instance stalls, so test/sharing/redis/histories.test.ts checks it in virtual time.
+    const remainingQuota = LIMIT / 2;
+    const share = Math.ceil(remainingQuota / 3);
+    const excess = 1 + 2 * share;
     const total = fleet.total(clients);
-    assert.ok(total <= clients.length * LIMIT * 1.05, `${total} requests allowed`);
+    assert.ok(total <= clients.length * (LIMIT + excess), `${total} requests allowed`);
   });
 
   it('allow one client at most 10% more than its limit, even after three restarts', async () => {

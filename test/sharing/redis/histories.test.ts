@@ -287,3 +287,24 @@ describe('a busy key with leases', () => {
     }
   });
 });
+
+describe('when Redis restarts without its data, and no instance stalls', () => {
+  it('three instances allow twenty clients at most 5% more than their limit', async () => {
+    const instances = 3;
+    const clients = 20;
+    const limit = 40;
+    // Each client sends ten requests per second. It uses half of its quota before the outage and
+    // the rest during the outage, and keeps sending until well after the recovery.
+    const events: HistoryEvent[] = [{ ...outage(4_950, 3_000), losesData: true }];
+    for (let client = 0; client < clients; client++) {
+      for (let i = 0; i < 120; i++) {
+        events.push({ ...request(3_000 + 100 * i, i % instances), client });
+      }
+    }
+    const { requests } = await play({ rate: `${limit}/1h` }, events, { instances });
+
+    const allowed = requests.filter(isAllowed).length;
+    assert.ok(allowed >= clients * limit * 0.9, `only ${allowed} requests allowed`);
+    assert.ok(allowed <= clients * limit * 1.05, `${allowed} requests allowed`);
+  });
+});
