@@ -4,8 +4,8 @@
  */
 import type { Address } from '../../config/config.ts';
 import { isReplyError } from '../redis-errors.ts';
+import { SLOTS } from './hash-slot.ts';
 
-const SLOTS = 16_384;
 /** A node has this host if the cluster announces host names, and the node has none. */
 const UNKNOWN_HOST = '?';
 /** A node has this port if another node has replied at its address. */
