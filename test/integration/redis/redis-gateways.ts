@@ -18,7 +18,6 @@ import type { PrimaryAddress } from '../../../src/redis/connections/redis-connec
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
 import type { LuaScript, ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import type { CounterScripts } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
@@ -67,7 +66,8 @@ export interface GatewayOptions {
   readonly access?: ServerAccess;
   /** The size of the fleet that the gateway believes in. Default 1. */
   readonly instances?: number;
-  readonly scripts?: Partial<CounterScripts> | undefined;
+  /** Each of these scripts runs instead of the shipped script that has the same `name`. */
+  readonly scripts?: Readonly<Record<string, LuaScript>> | undefined;
 }
 
 export const PREFIX = 'team';
@@ -76,6 +76,17 @@ const KEYS = redisKeys(PREFIX);
 /** The Redis key of a counter. */
 export function redisKey(counter: string): string {
   return KEYS.counter(counter);
+}
+
+function withScripts(runner: ScriptRunner, scripts: Record<string, LuaScript>): ScriptRunner {
+  const byName = new Map(Object.values(scripts).map((script) => [script.name, script]));
+  return {
+    slotOf: (key) => runner.slotOf(key),
+    nodeOf: (slot) => runner.nodeOf(slot),
+    onReconnect: (listener) => runner.onReconnect(listener),
+    together: (send) => runner.together(send),
+    run: (script, ...rest) => runner.run(byName.get(script.name) ?? script, ...rest),
+  };
 }
 
 export async function gatewayOn(
@@ -99,7 +110,10 @@ export async function gatewayOn(
   const batches: number[] = [];
   const strategy = new RedisStrategy({
     clock,
-    store: new RedisStore(connection, KEYS, options.scripts),
+    store: new RedisStore(
+      options.scripts ? withScripts(connection, options.scripts) : connection,
+      KEYS,
+    ),
     timeoutMs,
     random: systemRandom,
     instance: 'test',
