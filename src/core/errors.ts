@@ -44,8 +44,39 @@ export class SluiceError extends Error {
   }
 }
 
+/** The causes of a store's failure that code tells apart. Code never examines the message. */
+export type FailureKind =
+  | 'wrong-password'
+  | 'password-required'
+  | 'protected-mode'
+  | 'authentication-disabled'
+  | 'key-permission'
+  | 'other-permission'
+  | 'client-certificate'
+  | 'connection-closed'
+  | 'loading'
+  | 'cluster-down'
+  | 'other';
+
+interface StoreErrorOptions extends ErrorOptions {
+  /** The name of the store, which becomes the prefix of the message, as in `redis: no reply`. */
+  readonly store?: 'redis' | 'etcd' | 'peers';
+  readonly kind?: FailureKind | undefined;
+}
+
 /** The store has failed. The limiter applies the failure policy of the limit. */
-export class StoreError extends SluiceError {}
+export class StoreError extends SluiceError {
+  readonly kind: FailureKind;
+  /** The message without the prefix that the option `store` adds. */
+  readonly text: string;
+
+  constructor(code: ErrorCode, text: string, options: StoreErrorOptions = {}) {
+    const { store, kind = 'other' } = options;
+    super(code, store === undefined ? text : `${store}: ${text}`, options);
+    this.kind = kind;
+    this.text = text;
+  }
+}
 
 /** A peer did not respond. */
 export class PeerError extends SluiceError {

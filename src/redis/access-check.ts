@@ -31,7 +31,7 @@ export async function tryOut(config: RedisConfig, options: RedisClientOptions): 
     // In Redis, the client name of a credential probe ends in `-trial`.
     { ...options, logger: silentLogger, instance: `${options.instance}-trial` },
   );
-  const late = (): Error => new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply');
+  const late = (): Error => new StoreError('SLUICE_STORE_TIMEOUT', 'no reply', { store: 'redis' });
   try {
     await connection.start();
     const checked = checkRedisAccess(connection, redisKeys(config.keyPrefix));
@@ -65,7 +65,7 @@ export async function checkRedisAccess(
     const result = results[i];
     if (result?.status !== 'rejected' || !isAccessError(result.reason)) continue;
 
-    const text = textOf(result.reason);
+    const { text } = result.reason;
     throw accessError(nodes.size === 1 ? text : `${node}: ${text}`);
   }
 
@@ -102,7 +102,7 @@ async function requireAllSlots(runner: ScriptRunner, keys: RedisKeys): Promise<v
 
   const servesSomeSlots = results.some(({ status }) => status === 'fulfilled');
   const hasSeveralOwners = redirections.some(({ owner }) => owner !== redirection.owner);
-  if (servesSomeSlots || hasSeveralOwners) throw accessError(textOf(redirection));
+  if (servesSomeSlots || hasSeveralOwners) throw accessError(redirection.text);
 }
 
 /** Returns keys that are spread evenly over the hash slots of Redis Cluster. */
@@ -172,11 +172,7 @@ function isReply(error: unknown): boolean {
   return error instanceof StoreError && error.code === 'SLUICE_STORE_REPLY';
 }
 
-function textOf({ message }: StoreError): string {
-  return message.replace(/^redis: /, '');
-}
-
 /** Creates the error for an address, credentials or permissions that an operator has to correct. */
 export function accessError(text: string): StoreError {
-  return new StoreError('SLUICE_STORE_REFUSED', `redis: ${text}`);
+  return new StoreError('SLUICE_STORE_REFUSED', text, { store: 'redis' });
 }

@@ -5,10 +5,9 @@ import type { ScriptRunner } from './lua-script.ts';
 import { loadScript } from './lua-script.ts';
 import type { RedisKeys } from './redis-keys.ts';
 
-const UNEXPECTED = new StoreError(
-  'SLUICE_STORE_REPLY',
-  'redis: unexpected reply from the peer registry',
-);
+const UNEXPECTED = new StoreError('SLUICE_STORE_REPLY', 'unexpected reply from the peer registry', {
+  store: 'redis',
+});
 
 /** A list of peers, as Redis has sent it. */
 interface PeerList {

@@ -46,14 +46,16 @@ export class TimedRunner implements ScriptRunner {
     const [firstKey = ''] = keys;
     const node = this.nodeOf(this.slotOf(firstKey));
     if (this.#overdue.values().some((hungNode) => hungNode === node)) {
-      return Promise.reject(new NotExecutedError('SLUICE_STORE_TIMEOUT', 'redis: no reply'));
+      return Promise.reject(
+        new NotExecutedError('SLUICE_STORE_TIMEOUT', 'no reply', { store: 'redis' }),
+      );
     }
 
     const call = this.#connection.run(script, keys, args, onSent);
     return new Promise((resolve, reject) => {
       const onTimeout = (): void => {
         this.#overdue.set(call, node);
-        reject(new StoreError('SLUICE_STORE_TIMEOUT', 'redis: no reply'));
+        reject(new StoreError('SLUICE_STORE_TIMEOUT', 'no reply', { store: 'redis' }));
       };
       const onEnd = (): void => {
         this.#deadlines.remove(onTimeout);

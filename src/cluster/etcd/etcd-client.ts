@@ -9,10 +9,11 @@ import { text } from 'node:stream/consumers';
 import { expiredOn } from '../../config/pem-files.ts';
 import type { Clock } from '../../core/clock.ts';
 import { afterTimeout } from '../../core/clock.ts';
-import type { ErrorCode } from '../../core/errors.ts';
+import type { ErrorCode, FailureKind } from '../../core/errors.ts';
 import { reasonOf, StoreError } from '../../core/errors.ts';
 import { Agent as PlainAgent, request } from '../../core/network/http.ts';
 import { StoreLookups } from '../../core/network/store-lookups.ts';
+import { mayBeRejectedCertificate } from '../../core/vocabulary/store-errors.ts';
 
 /** Endpoints, credentials and TLS settings. */
 export interface EtcdAccess {
@@ -182,12 +183,12 @@ export class EtcdClient {
   /** A server that rejects an expired certificate often closes the connection without a reason. */
   #blameExpiredCertificate(error: StoreError): StoreError {
     const cert = this.#access.tls?.cert;
-    if (cert === undefined || !MAY_BE_CERTIFICATE.test(error.message)) return error;
+    if (cert === undefined || !mayBeRejectedCertificate(error.kind)) return error;
 
     const date = expiredOn(cert, this.#clock.now());
     if (date === undefined) return error;
-    const message = `etcd: client certificate expired on ${date}: renew etcd.tls.cert`;
-    return new StoreError(error.code, message);
+    const message = `client certificate expired on ${date}: renew etcd.tls.cert`;
+    return new StoreError(error.code, message, { store: 'etcd', kind: error.kind });
   }
 
   #connect(): Session {
@@ -222,7 +223,9 @@ export class EtcdClient {
       ({ token }) => token,
       (error: unknown) => {
         // Users may be configured here before authentication is enabled in etcd.
-        if (/authentication is not enabled/.test(reasonOf(error))) return undefined;
+        if (error instanceof StoreError && error.kind === 'authentication-disabled') {
+          return undefined;
+        }
         this.#authToken = undefined;
         throw error;
       },
@@ -248,7 +251,7 @@ export class EtcdClient {
         },
       );
       const timer = afterTimeout(this.#clock, ms, () => {
-        reject(new StoreError('SLUICE_STORE_TIMEOUT', 'etcd: no reply'));
+        reject(new StoreError('SLUICE_STORE_TIMEOUT', 'no reply', { store: 'etcd' }));
         sent.destroy();
       });
       sent.on('error', reject);
@@ -263,7 +266,8 @@ function base64(text: string): string {
 }
 
 /** What errors of etcd, TLS and sockets mean for the operator. */
-const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
+const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string, kind?: FailureKind])[] = [
+  [/authentication is not enabled/, 'authentication is not enabled', 'authentication-disabled'],
   [/authentication failed/, 'wrong username or password: check etcd.username and etcd.password'],
   [/user name is empty/, 'username and password required: set etcd.username and etcd.password'],
   [
@@ -280,10 +284,12 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
   [
     /socket hang up|ECONNRESET|wrong version number|before secure TLS/,
     'connection closed: check whether etcd uses http:// or https://',
+    'connection-closed',
   ],
   [
     /alert.*certificate|certificate required/i,
     'client certificate missing or not accepted: check etcd.tls.cert',
+    'client-certificate',
   ],
   [
     /^CommonName/,
@@ -299,15 +305,18 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string])[] = [
   ],
 ];
 
-/** Matches the explained errors that a rejected client certificate can cause. */
-const MAY_BE_CERTIFICATE = /connection closed|client certificate missing|EPIPE/;
-
 /** Matches the errors after which a call needs a new authentication token. */
 const TOKEN_INVALID = /invalid auth token|user name is empty|auth store is old/;
 
 function failure(code: ErrorCode, reason: string): StoreError {
-  const meaning = MEANINGS.find(([pattern]) => pattern.test(reason))?.[1];
-  return new StoreError(code, `etcd: ${meaning ?? reason}`);
+  const known = MEANINGS.find(([pattern]) => pattern.test(reason));
+  if (known !== undefined) {
+    const [, meaning, kind] = known;
+    return new StoreError(code, meaning, { store: 'etcd', kind });
+  }
+
+  const kind = /connection closed|EPIPE/.test(reason) ? 'connection-closed' : 'other';
+  return new StoreError(code, reason, { store: 'etcd', kind });
 }
 
 /** gRPC's status UNAVAILABLE means that a member is stopping, or has lost the other members. */
@@ -330,12 +339,10 @@ function parseReply(body: string): Reply {
   const reply = Object(json.result ?? json);
   if ('header' in reply) return reply;
 
-  const {
-    message = 'not an etcd server: check etcd.endpoints',
-    code,
-    grpc_code = code,
-  } = { ...json, ...Object(json.error) };
-  const reason = String(message).replace(/^etcdserver: /, '');
+  const { message, code, grpc_code = code } = { ...json, ...Object(json.error) };
+  const reason = String(message ?? '').replace(/^etcdserver: /, '');
   const isWorthRetrying = grpc_code === UNAVAILABLE || TOKEN_INVALID.test(reason);
-  throw failure(isWorthRetrying ? 'SLUICE_STORE_CONNECTION' : 'SLUICE_STORE_REPLY', reason);
+  const errorCode = isWorthRetrying ? 'SLUICE_STORE_CONNECTION' : 'SLUICE_STORE_REPLY';
+  if (message !== undefined) throw failure(errorCode, reason);
+  throw new StoreError(errorCode, 'not an etcd server: check etcd.endpoints', { store: 'etcd' });
 }

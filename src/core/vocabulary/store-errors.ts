@@ -1,5 +1,6 @@
 /** The failures of Redis or a leader that callers tell apart. */
-import { StoreError } from '../errors.ts';
+import type { FailureKind } from '../errors.ts';
+import { reasonOf, StoreError } from '../errors.ts';
 import type { StoreErrorKind } from './telemetry.ts';
 
 /** The section of the configuration that has the settings of a store. */
@@ -28,12 +29,20 @@ export class MalformedReplyError extends StoreError {}
 
 /** Creates the error for an operation without a reply in time. */
 export function timeoutError(section: StoreSection): StoreError {
-  return new StoreError('SLUICE_STORE_TIMEOUT', `${section}: no reply within ${section}.timeout`);
+  return new StoreError('SLUICE_STORE_TIMEOUT', `no reply within ${section}.timeout`, {
+    store: section,
+  });
 }
 
 /** Creates the error for a malformed reply to an operation, such as `check`. */
 export function unexpectedReply(operation: string): StoreError {
   return new MalformedReplyError('SLUICE_STORE_REPLY', `unexpected reply to a ${operation}`);
+}
+
+/** Returns a `StoreError` unchanged, and wraps anything else in one. */
+export function asStoreError(error: unknown): StoreError {
+  if (error instanceof StoreError) return error;
+  return new StoreError('SLUICE_STORE_REPLY', reasonOf(error), { cause: error });
 }
 
 /** Returns whether the reply was not in time. The node may still execute the operation. */
@@ -50,6 +59,11 @@ export function wasNotExecuted(error: unknown): boolean {
 export function isUnanswered(error: unknown): boolean {
   const isDisconnected = error instanceof StoreError && error.code === 'SLUICE_STORE_CONNECTION';
   return isTimeout(error) || (isDisconnected && !wasNotExecuted(error));
+}
+
+/** Returns whether a rejected client certificate can cause this kind of failure. */
+export function mayBeRejectedCertificate(kind: FailureKind): boolean {
+  return kind === 'client-certificate' || kind === 'connection-closed';
 }
 
 /** Returns the label under which metrics count the error. */

@@ -12,7 +12,6 @@ import { OutageLog } from '../../core/logger.ts';
 import { kindOf } from '../../core/vocabulary/store-errors.ts';
 import type { StoreErrorKind } from '../../core/vocabulary/telemetry.ts';
 import { loadScript } from '../../redis/lua-script.ts';
-import { SEE_REDIS_GUIDE } from '../../redis/redis-errors.ts';
 import type { CounterEntry } from '../../sharing/counter-map.ts';
 import { CounterMap } from '../../sharing/counter-map.ts';
 import type { RedisAccess } from '../../sharing/redis/redis-access.ts';
@@ -90,8 +89,6 @@ const TTL_JITTER_SECONDS = 240;
 const SWEEP_MS = 100;
 /** The maximum number of counters that one sweep examines for expiry, or sends again. */
 const SWEEP_STEPS = 2_000;
-/** The advice in a permission error, which names the keys and the page of ordinary limits. */
-const PERMISSION_ADVICE = new RegExp(`(grant ~.*)?${SEE_REDIS_GUIDE}`);
 const SEE_ENVOY_GUIDE = 'see docs/guides/replace-envoys-rate-limit-service.md';
 
 /**
@@ -274,9 +271,19 @@ export class HitCounters {
     };
 
     reply.then(replied, (error: StoreError) => {
-      const reason = error.message.replace(PERMISSION_ADVICE, SEE_ENVOY_GUIDE);
-      if (kindOf(error) === 'reply') this.#log.failed(reason);
+      if (kindOf(error) === 'reply') this.#log.failed(explainForEnvoy(error));
       if (this.#deadlines.remove(late)) failed(kindOf(error));
     });
   }
+}
+
+/** This service needs other permissions than ordinary limits, and its own guide lists them. */
+function explainForEnvoy({ kind, message }: StoreError): string {
+  if (kind === 'key-permission') {
+    return `redis: missing permission for the keys (NOPERM): ${SEE_ENVOY_GUIDE}`;
+  }
+  if (kind === 'other-permission') {
+    return `${message}; for the rate limit service, ${SEE_ENVOY_GUIDE}`;
+  }
+  return message;
 }

@@ -8,7 +8,7 @@ import type { Logger } from '../../core/logger.ts';
 import type { Random } from '../../core/random.ts';
 import { MAX_RECONNECT_MS, retryPauseMs } from '../recovery-timing.ts';
 import type { RedisFailure } from '../redis-errors.ts';
-import { failureOf } from '../redis-errors.ts';
+import { ExplainedError, failureOf } from '../redis-errors.ts';
 import { maxWaitMs } from '../timed-runner.ts';
 
 /** The settings and dependencies of a connection to Redis. */
@@ -89,7 +89,7 @@ export function awaitStart(
   attempt: Promise<void>,
   clock: Clock,
 ): Promise<RedisFailure | undefined> {
-  const timeoutError = (): Error => new Error(`no connection within ${START_WAIT_MS} ms`);
+  const timeoutError = (): Error => new ExplainedError(`no connection within ${START_WAIT_MS} ms`);
   const inTime = withDeadline(clock, START_WAIT_MS, attempt, timeoutError);
   return keepAlive(inTime).then(() => undefined, failureOf);
 }

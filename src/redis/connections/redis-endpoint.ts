@@ -34,13 +34,15 @@ const SLOT_HEX_DIGITS = 12;
 
 const IGNORES_HASH_TAGS = new NotExecutedError(
   'SLUICE_STORE_REFUSED',
-  'redis: redis.url has several shards and ignores hash tags, so it cannot be used: ' +
+  'redis.url has several shards and ignores hash tags, so it cannot be used: ' +
     'enable hash tags in the proxy (Envoy: enable_hashtagging), see docs/guides/set-up-redis.md',
+  { store: 'redis' },
 );
 /** Callers send the counters of such a call again, one by one. */
 const SPANS_SHARDS = new SlotMovingError(
   'SLUICE_STORE_REPLY',
-  'redis: the keys of a call may be on different shards',
+  'the keys of a call may be on different shards',
+  { store: 'redis' },
 );
 
 /**

@@ -3,7 +3,7 @@
  * to CLUSTER SLOTS, and a redirection. This file sends nothing.
  */
 import type { Address } from '../../config/config.ts';
-import { isReplyError } from '../redis-errors.ts';
+import { CLUSTER_DOWN, ExplainedError, isReplyError } from '../redis-errors.ts';
 import { SLOTS } from './hash-slot.ts';
 
 /** A node has this host if the cluster announces host names, and the node has none. */
@@ -105,8 +105,8 @@ export function parseSlotRanges(
   sender: Address,
   known: ReadonlyMap<string, ClusterNode>,
 ): SlotRange[] {
-  if (!Array.isArray(reply)) throw new Error('unexpected reply to CLUSTER SLOTS');
-  if (reply.length === 0) throw new Error('CLUSTERDOWN');
+  if (!Array.isArray(reply)) throw new ExplainedError('unexpected reply to CLUSTER SLOTS');
+  if (reply.length === 0) throw new ExplainedError(CLUSTER_DOWN, { kind: 'cluster-down' });
 
   const ranges: readonly AnnouncedRange[] = reply;
   const addresses = ranges.flatMap(([, , primary]) => addressOf(primary, sender) ?? []);

@@ -3,6 +3,7 @@
 import type { StoreNodeState } from '../../core/vocabulary/telemetry.ts';
 import type { Watermarks } from '../../redis/loss-detection/watermarks.ts';
 import { retryPauseMs } from '../../redis/recovery-timing.ts';
+import type { NodeFailures } from '../../redis/redis-errors.ts';
 import type { RemoteStrategyOptions } from '../remote/remote-strategy.ts';
 import { RemoteStrategy } from '../remote/remote-strategy.ts';
 import type { NodePhases } from './node-phases.ts';
@@ -40,14 +41,27 @@ export class RedisStrategy extends RemoteStrategy {
   }
 
   /**
-   * Describes a node for operators. A node that gets no checks keeps a closed circuit breaker, so
-   * only its connection shows that it is down.
-   * @param connectionFailure why the node cannot be connected, if that is the case
+   * Describes the nodes for operators. A node that gets no checks keeps a closed circuit breaker,
+   * so only its connection shows that it is down.
+   *
+   * By default, all shards of a cluster reply with CLUSTERDOWN once one of them has failed. They
+   * are reported as `waiting`, so that alerts name only the failed shard. If no other failure
+   * explains their replies, they stay `unreachable`, because an alert must still fire.
    */
-  stateOf(node: string, connectionFailure: string | undefined): StoreNodeState {
-    const cause = connectionFailure ?? this.parts.nodes.failureOf(node)?.replace(/^redis: /, '');
-    if (cause !== undefined) return { node, state: 'unreachable', cause };
-    return { node, state: this.#phases.of(node) === 'serving' ? 'up' : 'recovering' };
+  statesOf(connectionFailures: NodeFailures): StoreNodeState[] {
+    const nodes = Array.from(connectionFailures, ([node, failure]) => ({
+      node,
+      failure: failure ?? this.parts.nodes.failureOf(node),
+    }));
+    const hasFailedShard = nodes.some(({ failure }) => failure && failure.kind !== 'cluster-down');
+
+    return nodes.map(({ node, failure }) => {
+      if (failure === undefined) {
+        return { node, state: this.#phases.of(node) === 'serving' ? 'up' : 'recovering' };
+      }
+      const isWaiting = hasFailedShard && failure.kind === 'cluster-down';
+      return { node, state: isWaiting ? 'waiting' : 'unreachable', cause: failure.text };
+    });
   }
 
   override async close(): Promise<void> {

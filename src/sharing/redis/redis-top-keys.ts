@@ -144,7 +144,9 @@ export class RedisTopKeys {
 
     const [ids, sampledFrom, freePlaces]: unknown[] = Array.isArray(reply) ? reply : [];
     if (!Array.isArray(ids) || typeof sampledFrom !== 'number') {
-      throw new StoreError('SLUICE_STORE_REPLY', 'redis: unexpected reply for the busiest keys');
+      throw new StoreError('SLUICE_STORE_REPLY', 'unexpected reply for the busiest keys', {
+        store: 'redis',
+      });
     }
     return {
       ids: ids.map(String),
