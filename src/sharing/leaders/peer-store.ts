@@ -34,8 +34,8 @@ import { partitionOf } from './ledger.ts';
 import { ListReader } from './wire/list-reader.ts';
 import type { Operation } from './wire/operations.ts';
 import { CHECK, operationNamed, PEEK, RESET, RESTORE, SETTLE } from './wire/operations.ts';
-import type { Answer, Call } from './wire/peer-calls.ts';
-import { PeerCalls, STOPPED_DURING_CALL } from './wire/peer-calls.ts';
+import type { Answer, Call, FailedAnswer } from './wire/peer-calls.ts';
+import { PeerCalls } from './wire/peer-calls.ts';
 import type { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link PeerStore}. */
@@ -164,11 +164,11 @@ export class PeerStore implements CounterStore {
       let here = this.#executeIfLeader(partition, execute, false);
       if (here instanceof Promise) here = await here;
       if (here.result === 'done') return here.reply;
-      if (here.result === 'failed') throw notCharged(here.reason);
+      if (here.result === 'failed') throw callError(here);
 
       const call = { operation: operation.name, request: operation.writeRequest(request) };
       const answer = await this.#calls.ask(here.leader, call);
-      if (answer.result === 'failed') throw notCharged(answer.reason);
+      if (answer.result === 'failed') throw callError(answer);
       if (answer.result === 'moved') {
         leadership.redirected(partition, answer.leader);
         continue;
@@ -180,7 +180,7 @@ export class PeerStore implements CounterStore {
         throw error instanceof WireError ? unexpectedReply(operation.name) : error;
       }
     }
-    throw notCharged('the instances disagree on who decides on this key');
+    throw callError({ reason: 'the instances disagree on who decides on this key' });
   }
 
   /** Validates the whole request of a peer first, so that a malformed request charges nothing. */
@@ -217,7 +217,7 @@ export class PeerStore implements CounterStore {
       : leadership.claim(partition, isAskedByPeer);
     if (claim === undefined) return this.#executeOrRedirect(partition, execute);
 
-    const tooSlow = (): StoreError => notCharged(NO_LEADER.reason);
+    const tooSlow = (): StoreError => callError(NO_LEADER);
     return withDeadline(clock, timeoutMs * CLAIM_WAIT_SHARE, claim, tooSlow).then(
       () => this.#executeOrRedirect(partition, execute),
       (error: unknown) => {
@@ -249,8 +249,7 @@ function partitionFor<Request>(operation: Operation<Request, unknown>, request: 
 }
 
 /** The instance that was asked first is not the cause, so its circuit breaker ignores this. */
-function notCharged(reason: string): StoreError {
-  const ErrorClass =
-    reason === STOPPED_DURING_CALL.reason ? RedirectedError : RedirectedNotExecutedError;
-  return new ErrorClass('SLUICE_STORE_CONNECTION', `peers: ${reason}`);
+function callError({ reason, mayBeExecuted }: Omit<FailedAnswer, 'result'>): StoreError {
+  const ErrorClass = mayBeExecuted ? RedirectedError : RedirectedNotExecutedError;
+  return new ErrorClass('SLUICE_STORE_CONNECTION', reason, { store: 'peers' });
 }
