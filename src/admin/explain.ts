@@ -61,6 +61,7 @@ export function explainRequest(
     route: route?.name,
     upstream: route?.upstream,
     ...(route?.priority && { priority: route.priority }),
+    // The status must come first, because `sluice explain` reads it.
     response: denied ? `${denied.status} ${denied.detail}` : route && ownResponseOf(request, route),
     limits: route === undefined || hidesLimits ? [] : route.limits.explain(request, caller),
   };

@@ -207,6 +207,7 @@ function* changesOf(
   } else {
     const before = format(setting, old);
     const after = format(setting, now);
+    // This format is part of the admin API. The dashboard splits it to highlight both values.
     if (before !== after) yield { text: `${name} ${before} → ${after}`, needsRestart };
   }
 }

@@ -211,7 +211,7 @@ export function requireBlock(
   const addIt = HOW_TO_ADD[block];
   const article = block === 'etcd' ? 'an' : 'a';
   const message = `${what} requires ${article} ${block} block, which is missing`;
-  const hint = what.startsWith('sharing') ? `${addIt}, or set sharing: local` : addIt;
+  const hint = path.endsWith('/sharing') ? `${addIt}, or set sharing: local` : addIt;
   reporter(context, `no-${block}`).atValue(path, message, hint);
 }
 

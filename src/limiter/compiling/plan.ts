@@ -208,6 +208,7 @@ function plannedRate(
     capacity: algorithm.capacity(policy),
     counterPrefix: `${limit}:${prefix}${algorithm.stateId(policy)}:`,
     item,
+    // The rate must come first, because the dashboard reads it up to the first space.
     description: label + parts.amount + algorithmName + detail,
     shortDescription: label + parts.amount + detail,
   };

@@ -52,6 +52,8 @@ const MAX_INTEGER = 999_999_999_999_999;
 export interface PolicyItem {
   /** The name in `violated-policies`. */
   readonly name: string;
+  /** The name as a String of RFC 9651, such as `"per-client"`. */
+  readonly quotedName: string;
   /** The item of RateLimit-Policy, such as `"per-client";q=100;w=60`. */
   readonly policy: string;
   /** The item of RateLimit up to the number of available units, such as `"per-client";a=`. */
@@ -75,12 +77,13 @@ export function policyItem(limit: string, policy: Policy, hasSeveralRates: boole
     name = `${limit}/${window}`;
   }
 
-  const quoted = sfString(name);
+  const quotedName = sfString(name);
   const span = timed ? `;w=${Math.ceil(policy.windowMs / 1_000)}` : ';qu="concurrent-requests"';
   return {
     name,
-    policy: `${quoted};q=${sfInteger(policy.limit)}${span}`,
-    available: `${quoted};a=`,
+    quotedName,
+    policy: `${quotedName};q=${sfInteger(policy.limit)}${span}`,
+    available: `${quotedName};a=`,
     quota: policy.limit,
     timed,
     refillMs: timed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
@@ -100,7 +103,7 @@ function amountParameter(units: number): string {
 
 /** Returns the item for a request with this cost. */
 export function withCostField(item: PolicyItem, cost: number): PolicyItem {
-  return { ...item, available: `${item.available.slice(0, -'a='.length)}c=${cost};a=` };
+  return { ...item, available: `${item.quotedName};c=${cost};a=` };
 }
 
 function sfString(text: string): string {
