@@ -16,7 +16,7 @@ import type { Timer } from '../../core/clock.ts';
 import { withDeadline } from '../../core/clock.ts';
 import { LogThrottle } from '../../core/log-throttle.ts';
 import type { RedisFailure } from '../redis-errors.ts';
-import { failureOf, NO_REPLY } from '../redis-errors.ts';
+import { blameExpiredCertificate, failureOf, NO_REPLY } from '../redis-errors.ts';
 import { reconnectDelay } from './connection-options.ts';
 import { DiscoveredNodes } from './discovered-nodes.ts';
 import type { SocketOptions } from './redis-socket.ts';
@@ -73,6 +73,8 @@ export class SlotMapFinder {
   readonly #user: MapUser;
   readonly #discovered = new DiscoveredNodes();
   readonly #otherClusterLog: LogThrottle;
+  /** Why each node has failed to send its slot map, since the last successful refresh. */
+  readonly #failures = new Map<string, RedisFailure>();
   #refreshing: Promise<void> | undefined;
   #refreshTimeoutMs = REFRESH_TIMEOUT_MS;
   #failedRefreshes = 0;
@@ -101,6 +103,11 @@ export class SlotMapFinder {
   /** It is set while no node is reachable. Only refreshes try to connect until it resolves. */
   get outage(): Promise<void> | undefined {
     return this.#outage?.promise;
+  }
+
+  /** Returns why a node has not sent its slot map, if a failing refresh has asked that node. */
+  failureAt(name: string): RedisFailure | undefined {
+    return this.#failures.get(name);
   }
 
   /** Resolves when the first refresh has succeeded or failed. */
@@ -180,7 +187,7 @@ export class SlotMapFinder {
         this.#use(ranges);
         return;
       } catch (error) {
-        failure = failureOf(error) ?? failure;
+        failure = this.#recordFailure(source.address, error) ?? failure;
         // A short timeout skips a frozen node soon, but a busy machine needs longer to connect.
         if (error === NO_REPLY)
           this.#refreshTimeoutMs = Math.min(2 * this.#refreshTimeoutMs, MAX_REFRESH_TIMEOUT_MS);
@@ -194,6 +201,14 @@ export class SlotMapFinder {
       this.#outage ??= Promise.withResolvers();
     }
     this.#failedRefreshes += 1;
+  }
+
+  #recordFailure(address: Address, error: unknown): RedisFailure | undefined {
+    const { access, clock } = this.#options;
+    const known = failureOf(error);
+    const failure = known && blameExpiredCertificate(known, access.tls, clock.now());
+    if (failure !== undefined) this.#failures.set(nameOf(address), failure);
+    return failure;
   }
 
   /** Returns the connected primaries in the order in which a refresh asks them. */
@@ -349,6 +364,7 @@ export class SlotMapFinder {
     this.#discovered.update(nodesOf(ranges));
     this.#refreshTimeoutMs = REFRESH_TIMEOUT_MS;
     this.#failedRefreshes = 0;
+    this.#failures.clear();
     this.#user.onMap(ranges);
   }
 

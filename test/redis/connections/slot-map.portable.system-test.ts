@@ -58,6 +58,20 @@ async function socketsAt(node: Redis): Promise<string[]> {
   return (await node.cli('CLIENT', 'LIST')).match(/^id=\d+(?=.* name=slot-map )/gm) ?? [];
 }
 
+describe('a cluster without a reachable node', () => {
+  it('reports the failure of each node, and not that of the last node tried', async () => {
+    await using cluster = await startPair();
+    using client = await connectTo(addressOf(cluster.first));
+    await Promise.all(cluster.nodes.map((node) => node.kill9()));
+    await client.refreshUntil('a refresh fails', () => /ECONNREFUSED/.test(client.warnings.join()));
+
+    for (const node of cluster.nodes) {
+      const name = nameOf(node);
+      assert.equal(client.connection.nodes().get(name)?.text, `connect ECONNREFUSED ${name}`);
+    }
+  });
+});
+
 describe('a slot map with a gap', () => {
   it('is logged, and is read again without any call until it is complete', async () => {
     await using node = await startClusterNode();
