@@ -152,7 +152,7 @@ export class JwtVerifier {
     });
   }
 
-  /** Verifies a JWT that is not remembered, as a task of the client in the fair queue. */
+  /** Verifies a JWT that is not cached. The work waits in a queue that is fair between clients. */
   async #verify(
     jwt: string,
     id: string,

@@ -1,8 +1,8 @@
 /**
  * Part of the validation of a configuration: reports the settings for queues where they have no
  * effect. With `wait`, a request over its limit waits in a queue instead of being denied. `fair`
- * says which clients share that queue, and `priority` who goes first. With `follow`, a 429 of the
- * upstream pauses the key.
+ * identifies the clients between which that queue alternates, and `priority` says which of them go
+ * first. With `follow`, a 429 from the upstream pauses the key.
  */
 
 import { alternativesOf, effectiveRoutes } from '../alternative-routes.ts';

@@ -144,7 +144,7 @@ export class UsageLosses {
   }
 
   /**
-   * Gets a new loss status, which heartbeats otherwise do.
+   * Checks for lost data now, instead of waiting for the next heartbeat to do so.
    *
    * @throws StoreError if Redis is unavailable
    */
