@@ -39,8 +39,8 @@ interface Section {
   readonly blocks: readonly Block[];
 }
 
-/** The first paragraph of an item in a numbered list. */
-interface NumberedItem {
+/** The first paragraph of an item in a list. */
+interface ListItem {
   /** The text of the paragraph, without markup. */
   readonly text: string;
   readonly links: readonly Link[];
@@ -52,7 +52,7 @@ export interface Page {
   readonly blocks: readonly Block[];
   readonly links: readonly Link[];
   readonly headings: readonly Heading[];
-  readonly numberedItems: readonly NumberedItem[];
+  readonly listItems: readonly ListItem[];
   readonly anchors: ReadonlySet<string>;
   /** Rows of all tables with trimmed cells, without header and delimiter rows. */
   readonly rows: readonly (readonly string[])[];
@@ -122,7 +122,7 @@ export function parsePage(path: string, text: string): Page {
   const blocks: Block[] = [];
   const links: Link[] = [];
   const headings: Heading[] = [];
-  const numberedItems: NumberedItem[] = [];
+  const listItems: ListItem[] = [];
   const rows: string[][] = [];
 
   const tokens = markdown.parse(text, {});
@@ -142,14 +142,14 @@ export function parsePage(path: string, text: string): Page {
       rows.push([]);
     } else if (previous?.type === 'td_open') {
       rows.at(-1)?.push(token.content);
-    } else if (beforePrevious?.type === 'list_item_open' && beforePrevious.markup === '.') {
-      numberedItems.push({ text: plainText(token), links: linksIn(token, line) });
+    } else if (beforePrevious?.type === 'list_item_open') {
+      listItems.push({ text: plainText(token), links: linksIn(token, line) });
     }
   }
 
   const anchors = new Set<string>();
   for (const { title } of headings) anchors.add(unique(slug(title), anchors));
-  return { path, blocks, links, headings, numberedItems, anchors, rows, text };
+  return { path, blocks, links, headings, listItems, anchors, rows, text };
 }
 
 /** Returns the links and images of a paragraph, a heading or a cell. */

@@ -8,8 +8,8 @@ import { readPage } from './markdown.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
 
-it('each number in a claim of the README is on the page that the claim links to', () => {
-  const claims = readPage('README.md').numberedItems;
+it('each number in a list item of the README is on a page that the item links to', () => {
+  const claims = readPage('README.md').listItems.filter(({ text }) => /\d/.test(text));
   assert.ok(claims.length > 0);
 
   for (const claim of claims) {
@@ -38,15 +38,11 @@ it('the table of the README shows the measurements, and the rounded simulation',
 
   for (const [column, sharing] of SHARINGS.entries()) {
     const medianOf = (row: string) => measured.get(row)?.[column]?.replace(/ \(.*/, '');
-    const excess = measured.get('`flood`: excess, %')?.[column] ?? '';
-    const rangeOfExcess = /\((.*)\)/.exec(excess)?.[1] ?? excess;
     const rounded = Number(simulated.get(sharing)?.toPrecision(1));
 
     assert.deepEqual(shown.get(`\`${sharing}\``)?.slice(1), [
-      medianOf('`many`: median latency, ms'),
-      medianOf('`many`: p99 latency, ms'),
-      medianOf('`many`: messages/s'),
-      `${rangeOfExcess}%`,
+      `${medianOf('`many`: median latency, ms')} ms`,
+      `${medianOf('`many`: p99 latency, ms')} ms`,
       rounded === 0 ? '0%' : `about ${rounded}%`,
     ]);
   }

@@ -8,7 +8,7 @@ import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { allPages, ROOT } from '../docs/markdown.ts';
 
-const IMAGES = ['docs/images/sharing-strategies.svg', 'docs/images/sharing-messages.svg'];
+const IMAGES = ['docs/images/sharing-strategies.svg', 'docs/images/sharing-trade-off.svg'];
 const COMMAND = '$ npm run -s lab';
 
 it('the documentation shows what the lab prints and draws', async (t) => {

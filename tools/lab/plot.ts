@@ -63,13 +63,6 @@ export const SERIES: readonly Series[] = [
   },
 ];
 
-const MESSAGES: Panel = {
-  title: 'Messages of all instances',
-  unit: 'messages per second, logarithmic',
-  isLogarithmic: true,
-  value: ({ messagesPerSecond }) => messagesPerSecond,
-};
-
 const PANELS: readonly Panel[] = [
   {
     title: 'Latency added to an allowed request',
@@ -77,7 +70,12 @@ const PANELS: readonly Panel[] = [
     isLogarithmic: false,
     value: ({ p99Ms }) => p99Ms,
   },
-  MESSAGES,
+  {
+    title: 'Messages of all instances',
+    unit: 'messages per second, logarithmic',
+    isLogarithmic: true,
+    value: ({ messagesPerSecond }) => messagesPerSecond,
+  },
   {
     title: 'Accuracy: largest excess',
     unit: '% of the limit',
@@ -100,7 +98,6 @@ const FLOOD: Panel = {
 };
 
 const TITLE = 'Latency, messages and accuracy by the number of instances (lower is better)';
-const MESSAGES_TITLE = 'Messages of all instances, simulated (lower is better)';
 
 // All sizes are in pixels.
 const PADDING = 20;
@@ -111,7 +108,6 @@ const PANEL = { top: 94, width: 430, height: 300, titleHeight: 24 };
 const PLOT_SIZE = { width: PANEL.width, height: PANEL.height - PANEL.titleHeight };
 const COLUMNS = 2;
 const WIDTH = 2 * PADDING + COLUMNS * PANEL.width;
-const MESSAGES_PLOT_SIZE = { width: COLUMNS * PANEL.width, height: 340 };
 /** The symbols of the strategies are this far apart, so that equal values stay visible. */
 const SYMBOL_SPACING = 7;
 
@@ -138,7 +134,7 @@ export function formatPlot(
     const sorted = (panel === FLOOD ? floods : rows)
       .filter(({ run }) => series.some(({ sharing }) => sharing === run.sharing))
       .toSorted((a, b) => a.run.instances - b.run.instances);
-    const plot = drawPanel(panel, series, sorted, PLOT_SIZE);
+    const plot = drawPanel(panel, series, sorted);
     return move(x, y, title + move(0, PANEL.titleHeight, plot));
   });
 
@@ -151,28 +147,7 @@ export function formatPlot(
   ]);
 }
 
-/**
- * Returns the text of an SVG file that has only the panel of the messages.
- *
- * @param rows one for each series and number of instances, with the smallest fleet first
- * @param note a line below the title that describes the simulation
- */
-export function formatMessagesPlot(rows: readonly Result[], note: string): string {
-  const top = LINE_HEIGHT + PANEL.top + PADDING;
-  return drawImage(MESSAGES_TITLE, WIDTH, top + MESSAGES_PLOT_SIZE.height, [
-    drawText(MESSAGES_TITLE, 'title', PADDING, 30),
-    drawText(note, 'note', PADDING, 52),
-    ...drawLegend(SERIES, LINE_HEIGHT + LEGEND.top),
-    move(PADDING, top, drawPanel(MESSAGES, SERIES, rows, MESSAGES_PLOT_SIZE)),
-  ]);
-}
-
-function drawPanel(
-  panel: Panel,
-  series: readonly Series[],
-  rows: readonly Result[],
-  size: { width: number; height: number },
-): string {
+function drawPanel(panel: Panel, series: readonly Series[], rows: readonly Result[]): string {
   const x = ({ run }: Result): number => run.instances;
   const y = ({ measures }: Result): number | null => panel.value(measures);
 
@@ -186,7 +161,7 @@ function drawPanel(
     ];
   });
   return render({
-    ...size,
+    ...PLOT_SIZE,
     marginTop: 32,
     marginRight: 30,
     marginBottom: 52,

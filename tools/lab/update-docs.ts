@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { drawMessagesChart } from './messages-chart.ts';
+import { drawTradeOffChart } from './trade-off-chart.ts';
 
 const LAB = join(import.meta.dirname, 'main.ts');
 /** Captures the start of a block up to the end of its command. */
@@ -33,4 +33,4 @@ for (const name of readdirSync('docs', { encoding: 'utf8', recursive: true })) {
 }
 
 runLab('--scenario', 'double', '--runs', '1', '--svg', 'docs/images/sharing-strategies.svg');
-writeFileSync('docs/images/sharing-messages.svg', await drawMessagesChart());
+writeFileSync('docs/images/sharing-trade-off.svg', await drawTradeOffChart());

@@ -1,0 +1,88 @@
+/**
+ * The chart of the README: the excess of each strategy over its limit, against the latency that it
+ * adds. The chart uses the same two experiments as the README's table.
+ */
+import * as Plot from '@observablehq/plot';
+import { publishedP99Ms } from '../bench/sharing/published-sharings.ts';
+import type { Sharing } from '../bench/sharing/sharing-results.ts';
+import { INSTANCES as MEASURED_INSTANCES, SHARINGS } from '../bench/sharing/sharing-results.ts';
+import { STRATEGY_COLORS } from '../strategy-colors.ts';
+import { FLOOD_SCENARIO } from './overview.ts';
+import { drawImage, drawText, move, render } from './svg.ts';
+import { meanOf } from './table.ts';
+import { simulateAll } from './threads.ts';
+
+// These are the defaults of `npm run lab`.
+const FLOOD = { scenario: FLOOD_SCENARIO, instances: 16, interval: '100ms' };
+const SEEDS = [1, 2, 3];
+
+const TITLE = 'Excess against latency (lower left is better)';
+
+// All sizes are in pixels.
+const WIDTH = 720;
+const TITLE_HEIGHT = 44;
+const PLOT_HEIGHT = 300;
+const PADDING = 20;
+
+interface Point {
+  readonly sharing: Sharing;
+  readonly p99Ms: number;
+  readonly excessPercent: number;
+}
+
+/** Simulates a flood with each strategy, and returns the content of the SVG file. */
+export async function drawTradeOffChart(): Promise<string> {
+  const runs = SHARINGS.flatMap((sharing) => SEEDS.map((seed) => ({ ...FLOOD, sharing, seed })));
+  const results = [];
+  for await (const result of simulateAll(runs)) results.push(result);
+
+  const points: Point[] = [];
+  for (const sharing of SHARINGS) {
+    const { measures } = meanOf(results.filter(({ run }) => run.sharing === sharing));
+    points.push({ sharing, p99Ms: publishedP99Ms(sharing), excessPercent: 100 * measures.excess });
+  }
+
+  return drawImage(TITLE, WIDTH, TITLE_HEIGHT + PLOT_HEIGHT, [
+    drawText(TITLE, 'title', PADDING, 30),
+    move(PADDING, TITLE_HEIGHT, drawPoints(points)),
+  ]);
+}
+
+function drawPoints(points: readonly Point[]): string {
+  const position = { x: 'p99Ms', y: 'excessPercent' };
+  const colorOf = ({ sharing }: Point): string => STRATEGY_COLORS[sharing];
+  // Strategies with equal results share one label, with a line for each name.
+  const labels = Plot.group(
+    { text: (names: string[]) => names.join('\n') },
+    { ...position, text: 'sharing' },
+  );
+
+  return render({
+    width: WIDTH - 2 * PADDING,
+    height: PLOT_HEIGHT,
+    marginTop: 36,
+    marginBottom: 56,
+    marginLeft: 48,
+    x: {
+      label: `Added latency in ms (p99, measured on ${MEASURED_INSTANCES} instances)`,
+      labelAnchor: 'center',
+      labelArrow: 'none',
+      labelOffset: 42,
+      zero: true,
+      nice: true,
+      inset: 48,
+    },
+    y: {
+      label: `Excess over the limit in a flood (simulated with ${FLOOD.instances} instances)`,
+      labelArrow: 'none',
+      tickFormat: (percent) => `${percent}%`,
+      ticks: 5,
+      grid: true,
+      inset: 16,
+    },
+    marks: [
+      Plot.dot(points, { ...position, fill: colorOf, r: 7 }),
+      Plot.text(points, { ...labels, lineAnchor: 'bottom', dy: -13, fontWeight: 600 }),
+    ],
+  });
+}
