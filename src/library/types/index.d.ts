@@ -1,5 +1,6 @@
 /**
- * The types of the package. `src/library/` implements them, so the compiler finds every difference.
+ * The public types of the package. `src/library/` implements them, so the compiler reports any
+ * mismatch between these types and the code.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
@@ -7,11 +8,12 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 export type Rate = `${number}/${string}`;
 /** A number with its unit: `50ms`, `30s`, `10m`. */
 export type Duration = string;
-/** Calls and requests that wait are admitted in this order. */
+/** Waiting calls and requests are admitted by priority, from `high` to `low`. */
 export type Priority = 'high' | 'normal' | 'low';
 /**
- * What a limit counts by, such as a user ID, or several values: `[email, address]`. With several
- * limits: the key of each, by its name. Limits without one do not apply.
+ * The value that a limit counts by, such as a user ID, or an array such as `[email, address]`. If
+ * the limiter has several limits, pass an object that maps each limit's name to its key. Limits
+ * that are missing from the object do not apply.
  */
 export type Key =
   | KeyValue
@@ -19,128 +21,158 @@ export type Key =
   | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
 export type KeyValue = string | number | bigint | Id;
 /**
- * An object with a `toString` of its own, such as an ObjectId of MongoDB. It counts as that text.
+ * An object with its own `toString` method, such as a MongoDB ObjectId. The string that the method
+ * returns is used as the key.
  */
 export type Id = object & { toString(): string; readonly then?: never };
 
-/** Numbers that replace those of the limit. */
+/** The quota of a plan or an override, which replaces the limit's own quota. */
 export interface LimitNumbers {
   readonly rate?: Rate | readonly Rate[];
   readonly burst?: number;
   readonly max?: number;
-  /** No limit applies. */
+  /** If `true`, the limit does not apply to these clients. */
   readonly unlimited?: boolean;
-  /** Always denied. */
+  /** If `true`, these clients are always denied. */
   readonly deny?: boolean;
 }
 
-/** A file with one IP address or network in each line. Changes of it are reloaded. */
+/** A file with one IP address or network per line. The file is reloaded when it changes. */
 interface AddressFile {
   readonly file: string;
 }
 
-/** The patterns for each field of a request. Only the field `ip` takes files. */
+/** The patterns for each field of a request. Only the field `ip` accepts files. */
 interface ConditionFields {
   readonly [field: string]: string | AddressFile | readonly (string | AddressFile)[];
 }
 
-/** The settings of a limit, with the names and defaults of the configuration file. */
+/** The settings of a limit, with the same names and defaults as in the configuration file. */
 export interface LimitOptions {
   /**
-   * Units per window. If there are several rates, all apply. Required, except for `concurrency`
-   * and `deny`.
+   * Units per window. If there are several rates, all apply. Required, unless the limit uses the
+   * `concurrency` algorithm or sets `deny`.
    */
   readonly rate?: Rate | readonly Rate[];
-  /** Adapters: in place of `rate`, refuses the requests to which the limit applies with a 403. */
+  /**
+   * Rejects every request that the limit applies to with a 403. Set it instead of `rate`. Only
+   * adapters use this option.
+   */
   readonly deny?: boolean;
   /**
-   * What adapters count by: `ip`, `header:x-api-key`, `cookie:session`, or `header:x-api-key|ip`
-   * for the first one present. Several parts are combined. Values of headers, cookies and
-   * parameters are hashed. Default: `ip`
+   * What adapters count by, such as `ip`, `header:x-api-key` or `cookie:session`.
+   * `header:x-api-key|ip` uses the header if it is present, and the IP address otherwise. The parts
+   * of an array are combined into one key. Values of headers, cookies and parameters are hashed.
+   * Default: `ip`
    */
   readonly key?: string | readonly string[];
   /**
-   * Adapters: the limit applies only to requests for which each field matches one of its patterns,
-   * such as `{ 'header:user-agent': '*bot*' }`. Of a list, one entry is enough. Case is ignored.
+   * Applies the limit only to matching requests, as in `{ 'header:user-agent': '*bot*' }`. Every
+   * field of a condition must match one of its patterns. If you pass an array of conditions, one
+   * matching condition is enough. Matching is case-insensitive. Only adapters use this option.
    */
   readonly match?: ConditionFields | readonly ConditionFields[];
-  /** Adapters: like `match`, for requests to which the limit does not apply. Case matters. */
+  /**
+   * Excludes matching requests from the limit. It has the same syntax as `match`, but is
+   * case-sensitive. Only adapters use this option.
+   */
   readonly except?: NonNullable<LimitOptions['match']>;
-  /** Default: `sliding-window` */
+  /** The rate limiting algorithm. Default: `sliding-window` */
   readonly algorithm?: 'sliding-window' | 'fixed-window' | 'token-bucket' | 'concurrency';
-  /** `token-bucket`: maximum number of units at once. Default: the count of the rate */
+  /**
+   * For a `token-bucket` limit, the maximum number of units in one burst. Default: the number of
+   * units in the rate, such as 10 for `10/1s`
+   */
   readonly burst?: number;
-  /** `concurrency`: maximum number of calls in progress per key. */
+  /** For a `concurrency` limit, the maximum number of calls in progress per key. */
   readonly max?: number;
-  /** `concurrency`: time until the permits of a crashed process expire. Default: 30 s */
+  /**
+   * For a `concurrency` limit, how long the calls of a crashed process keep counting as in
+   * progress. Default: 30 s
+   */
   readonly leaseTime?: Duration;
   /**
-   * `auto`: processes acquire units of busy keys ahead of demand, and decide in memory. Default:
-   * `none`
+   * With `auto`, each process takes quota for busy keys in advance, and then checks their calls in
+   * memory. Default: `none`
    */
   readonly lease?: 'none' | 'auto';
   /**
-   * Decision while Redis or peers are unreachable. `local`, the default: each process enforces its
-   * share.
+   * What happens to calls while Redis or peers are unreachable. With `local`, the default, each
+   * process enforces its share of the limit in memory.
    */
   readonly onFailure?: 'local' | 'allow' | 'deny';
   /** Longest time that a call or request waits before it is denied, up to 1 h. Default: 0 */
   readonly wait?: Duration;
   /**
-   * Gives the clients that wait equal shares of the limit. Adapters find the client by this
-   * setting, which has the syntax of `key`; calls name their `client`. Requires `wait`.
+   * Gives each waiting client an equal share of the limit. The value tells adapters how to identify
+   * a client, and has the same syntax as `key`. With `take` and `reserve`, identify the client with
+   * the `client` option. Requires `wait`.
    */
   readonly fair?: string | readonly string[];
   /**
-   * Denies all calls and requests of a key for this time, once the limit has denied it `after`
-   * times within a minute (default: 1). `reset` ends a ban. It excludes `wait`, `lease`,
-   * `concurrency`, and `reserve` with a cost above 0.
+   * Bans a key for this duration, so that all its calls and requests are denied. `after` is the
+   * number of denials within a minute that starts a ban (default: 1). Call `reset` to end a ban.
+   * You cannot combine `ban` with `wait`, `lease`, the `concurrency` algorithm, or a `reserve` call
+   * whose cost is above 0.
    */
   readonly ban?: Duration | { readonly for: Duration; readonly after?: number };
-  /** `shadow`: count, but never deny. Default: `enforce` */
+  /** With `shadow`, the limit counts calls but never denies them. Default: `enforce` */
   readonly mode?: 'enforce' | 'shadow';
   /**
-   * Adapters: what happens to requests without the key. `skip`, the default: the limit does not
-   * apply.
+   * What adapters do with a request that lacks the key. With `skip`, the default, the limit does
+   * not apply to the request.
    */
   readonly whenMissing?: 'skip' | 'deny';
-  /** Bits of an IPv4 address by which this limit counts, such as 24. Default: the whole address */
+  /**
+   * The prefix length by which this limit groups IPv4 addresses. With 24, all addresses in a /24
+   * network share one counter. Default: the whole address
+   */
   readonly ipv4Prefix?: number;
-  /** Bits of an IPv6 address by which this limit counts. Default: `ipv6Prefix` of the limiter */
+  /**
+   * The prefix length by which this limit groups IPv6 addresses. Default: the limiter's
+   * `ipv6Prefix`
+   */
   readonly ipv6Prefix?: number;
   /**
-   * Sources in `key` that are not secret, such as `header:x-tenant`. The dashboard of a gateway
-   * that shares the limit shows their values instead of hashes.
+   * The parts of `key` that are not secret, such as `header:x-tenant`. If a gateway shares this
+   * limit, its dashboard shows the values of these parts instead of hashes.
    */
   readonly showKey?: string | readonly string[];
   /**
-   * Adapters: which responses are charged. `{ status: ['2xx', '3xx', '4xx'] }` refunds failures.
-   * Default: all
+   * The response statuses for which adapters charge a request. For example,
+   * `{ status: ['2xx', '3xx', '4xx'] }` refunds requests that fail with a 5xx. Default: all
+   * statuses
    */
   readonly charge?: { readonly status: number | string | readonly (number | string)[] };
-  /** Windows of `1d`, `1w` and `1mo` follow the calendar. Default: only `1mo` does. */
+  /**
+   * Aligns `1d`, `1w` and `1mo` windows with the calendar. By default, only `1mo` windows follow
+   * the calendar.
+   */
   readonly calendar?: { readonly timeZone?: string; readonly firstDay?: number };
   /**
-   * Other numbers for some addresses, or for values of the header in `key`. The first matching
-   * pattern applies.
+   * Different quotas for some IP addresses, or for some values of the header in `key`. The first
+   * matching pattern applies.
    */
   readonly overrides?: readonly (LimitNumbers & { readonly key: string })[];
   /**
-   * Other numbers by the name of a plan: `{ pro: { rate: '1000/1m' } }`. The option `plan` of an
-   * adapter or a call chooses among them.
+   * A quota for each plan, as in `{ pro: { rate: '1000/1m' } }`. Select a plan with the `plan`
+   * option of an adapter or a call.
    */
   readonly plans?: { readonly [name: string]: LimitNumbers & { readonly priority?: Priority } };
-  /** Adapters: the response to denied requests. Default: problem details, or a page for browsers */
+  /**
+   * The response that adapters send for denied requests. Default: problem details in JSON, or an
+   * HTML page for browsers
+   */
   readonly response?: {
     readonly body?: string;
     readonly contentType?: string;
-    /** The status instead of 429: 400 to 499, or 503. */
+    /** The status to send instead of 429: 400 to 499, or 503. */
     readonly status?: number;
     readonly headers?: Readonly<Record<string, string>>;
   };
 }
 
-/** Files of TLS connections. */
+/** Options for TLS connections. `ca`, `cert` and `key` are file paths. */
 export interface TlsOptions {
   readonly ca?: string;
   readonly cert?: string;
@@ -170,18 +202,21 @@ export interface RedisOptions {
   /** Prefix of all keys in Redis. Default: `sluice` */
   readonly keyPrefix?: string;
   /**
-   * Maximum time that a call to Redis may take. Default: 500 ms, because the event loop of an
-   * application is also busy with other work (gateway: 250 ms)
+   * Maximum time that a call to Redis may take. The default is 500 ms, compared with 250 ms in the
+   * gateway, because an application's event loop is also busy with other work.
    */
   readonly timeout?: Duration;
-  /** Number of processes, used until Redis is reachable for the first time. Default: 1 */
+  /**
+   * The number of processes that the limiter assumes until it first reaches Redis.
+   * `onFailure: 'local'` divides the limit by this number. Default: 1
+   */
   readonly instances?: number;
 }
 
 /**
- * A client of ioredis or node-redis for a single server. Its address and credentials are used for
- * another connection; the client stays untouched. The client's `keyPrefix` precedes the prefix of
- * Sluice: `staging:` results in `staging:sluice`.
+ * An ioredis or node-redis client for a single server. The limiter copies the client's address and
+ * credentials, and opens its own connection. It does not change the client. The client's
+ * `keyPrefix` goes in front of Sluice's prefix, so `staging:` results in `staging:sluice`.
  */
 export interface RedisClient {
   readonly options: object | undefined;
@@ -189,17 +224,18 @@ export interface RedisClient {
 
 /** The `peers` block of the configuration file: processes that share limits without Redis. */
 export interface PeersOptions {
-  /** Address for peers. Default: `0.0.0.0:7946` */
+  /** The address on which this process listens for peers. Default: `0.0.0.0:7946` */
   readonly listen?: string;
   readonly advertise?: string;
   /**
-   * The same in all processes, at least 16 characters. Required unless `listen` is a loopback
-   * address. With a list, a process signs with the first secret and accepts all.
+   * A secret of at least 16 characters, which must be the same in all processes. Required unless
+   * `listen` is a loopback address. With a list, a process signs with the first secret and accepts
+   * any secret in the list.
    */
   readonly secret?: string | readonly string[];
   readonly timeout?: Duration;
   readonly forgetAfter?: Duration;
-  /** Exactly one of them. */
+  /** How this process finds its peers. Set exactly one of `hosts`, `file` and `dns`. */
   readonly discovery: {
     readonly hosts?: readonly string[];
     readonly file?: string;
@@ -207,7 +243,7 @@ export interface PeersOptions {
   };
 }
 
-/** Such as pino's. */
+/** A structured logger, such as a pino logger. */
 export interface Logger {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
@@ -217,58 +253,67 @@ export interface Logger {
 
 export interface LimiterOptions extends LimitOptions {
   /**
-   * Name of the limit. Everything with this name in one Redis counts together. Required with
-   * `redis` and `peers`.
+   * Name of the limit. Processes that use the same name and the same Redis share their counters.
+   * Required with `redis` or `peers`, unless you set `limits`.
    */
   readonly name?: string;
   /** Several limits instead of one, by name. Each call charges all of them or none. */
   readonly limits?: { readonly [name: string]: LimitOptions };
   /**
-   * A URL, the `redis` block of the configuration file, or a client of Redis. Without it, this
-   * process counts alone.
+   * A URL, the `redis` block of the configuration file, or a Redis client. If you set neither
+   * `redis` nor `peers`, this process keeps its own counters.
    */
   readonly redis?: string | RedisOptions | RedisClient | undefined;
   readonly peers?: PeersOptions | undefined;
   /**
-   * Networks of proxies whose `X-Forwarded-For` is trusted. Default: the client address of the
-   * framework
+   * Networks of proxies whose `X-Forwarded-For` is trusted. By default, adapters use the client IP
+   * address that the framework reports.
    */
   readonly trustedProxies?: readonly (string | AddressFile)[];
-  /** MaxMind DB files for the key parts `asn` and `country`. Changes of them are reloaded. */
+  /**
+   * MaxMind DB files for the key parts `asn` and `country`. The files are reloaded when they
+   * change.
+   */
   readonly geoip?: string | readonly string[];
-  /** Bits of an IPv6 address that identify a client. Default: 56 */
+  /** The length of the IPv6 prefix that identifies a client. Default: 56 */
   readonly ipv6Prefix?: number;
   /**
-   * Rate limit headers of adapters. Default: `draft`, which are `RateLimit` and `RateLimit-Policy`
+   * The rate limit headers that adapters send. The default, `draft`, sends `RateLimit` and
+   * `RateLimit-Policy`.
    */
   readonly headers?: 'draft' | 'legacy' | 'legacy-unix' | 'both' | 'none';
-  /** Default: warnings and errors go to `process.emitWarning`. */
+  /** Receives log messages. By default, warnings and errors go to `process.emitWarning`. */
   readonly logger?: Logger;
 }
 
 export interface Decision {
   readonly allowed: boolean;
   /**
-   * Milliseconds until the same call can succeed; 0 if it is allowed. Infinity: its cost is above
-   * the limit.
+   * Milliseconds until the same call can succeed. It is 0 if the call is allowed, and `Infinity` if
+   * the call costs more than the whole limit.
    */
   readonly retryAfterMs: number;
-  /** Units left, of the rate with the fewest. Infinity: nothing was counted. */
+  /**
+   * The number of units left. With several rates, this refers to the rate with the fewest units
+   * left. It is `Infinity` if nothing was counted.
+   */
   readonly remaining: number;
   /**
-   * Milliseconds until the rate of `remaining` has all its units again, if nothing else is charged.
-   * It is 0 if nothing was counted, and for `concurrency`.
+   * Milliseconds until `remaining` is back at the full quota, if nothing else is charged. It is 0
+   * for a `concurrency` limit, or if nothing was counted.
    */
   readonly resetMs: number;
-  /** Names of the limits that deny, and of those in shadow mode that would. */
+  /**
+   * Names of the limits that deny the call, and of the limits in shadow mode that would deny it.
+   */
   readonly denied: readonly string[];
 }
 
 export interface Reservation extends Decision {
   /**
-   * Corrects the charge to the units really used, even above the limit. Without `units`, the
-   * estimate stays. Call it in `finally`: until then, the call holds its permit of a `concurrency`
-   * limit.
+   * Replaces the estimate with the units that the call really used, even if they exceed the limit.
+   * If you omit `units`, the estimate stays charged. Call `settle` in a `finally` block, because a
+   * `concurrency` limit counts the call as in progress until then.
    */
   settle(units?: number): void;
 }
@@ -276,67 +321,83 @@ export interface Reservation extends Decision {
 export interface CallOptions {
   /** Units to charge. Default: 1 */
   readonly cost?: number;
-  /** One of the `plans` of the limits. Without it, or if it is unknown, their own numbers apply. */
+  /**
+   * The name of an entry in `plans`. If the plan is missing or unknown, the limit's own quota
+   * applies.
+   */
   readonly plan?: PlanName;
   /**
-   * Longest time to wait for the limits, up to 1 h: `'30s'`, or milliseconds. The call is denied
-   * after it, or at once if it cannot succeed in time. Default: the `wait` of the limits
+   * The longest time to wait for quota, up to 1 h. Pass a duration such as `'30s'`, or a number of
+   * milliseconds. The call is denied when this time has passed, or immediately if it cannot succeed
+   * in time. Default: the `wait` option of the limits
    */
   readonly wait?: Duration | number | undefined;
-  /** Rejects the call with an `AbortError`, whose `cause` is the reason. Nothing is charged. */
+  /**
+   * Aborting this signal rejects the call with an `AbortError`, whose `cause` is the signal's
+   * `reason`. Nothing is charged.
+   */
   readonly signal?: AbortSignal | undefined;
-  /** The place among the calls that wait. Default: that of the plan, or `normal` */
+  /** Priority in the queue of waiting calls. Default: the plan's priority, or `normal` */
   readonly priority?: Priority | undefined;
-  /** For limits with `fair`: for whom the call is made, such as the ID of a tenant. */
+  /** For a limit with `fair`, the client for whom the call is made, such as a tenant ID. */
   readonly client?: string | undefined;
 }
 
 export type PlanName = string | null | undefined;
 
-/** Why a request does not reach its handler, with the response that it gets by default. */
+/** Describes why a request was denied, and the response that the adapter sends by default. */
 export interface Denial {
   /**
-   * 429 if a limit is reached, 403 for a blocked key, 400 for an invalid key, and 503 for
-   * `onFailure: 'deny'`.
+   * 429 if a limit is reached, 403 for a blocked key, 400 for an invalid key, and 503 during an
+   * outage with `onFailure: 'deny'`.
    */
   readonly status: number;
-  /** Names of the limits that deny. */
+  /** Names of the limits that deny the request. */
   readonly denied: readonly string[];
-  /** The time of `Retry-After` in milliseconds. Infinity: a retry does not help. */
+  /** The value of `Retry-After` in milliseconds, or `Infinity` if a retry cannot succeed. */
   readonly retryAfterMs: number;
-  /** The headers that describe `body`. Any response gets `RateLimit` and `Retry-After`. */
+  /**
+   * The headers that describe `body`. The adapter adds `RateLimit` and `Retry-After` itself, even
+   * to a custom response.
+   */
   readonly headers: Record<string, string>;
   readonly body: string;
 }
 
 /**
- * In TypeScript, the functions can name the type of the framework: `(request: Request) =>
- * request.body.email`.
+ * The options that all adapters accept. In TypeScript, you can annotate the callbacks with your
+ * framework's request type, as in `(request: Request) => request.body.email`.
  */
 export interface AdapterOptions<R> {
   /**
-   * Replaces the `key` of the limit: `(request) => request.user?.id`. Without a result,
-   * `whenMissing` applies.
+   * Returns the key for a request, as in `(request) => request.user?.id`. It replaces the limit's
+   * `key` option. If the function returns nothing, the `whenMissing` option applies.
    */
   key?(request: R): Key | null | undefined | Promise<Key | null | undefined>;
   /**
-   * Chooses one of the `plans` of the limits: `(request) => request.user?.plan`. Without a result,
-   * or if the plan is unknown, their own numbers apply.
+   * Returns the name of an entry in `plans`, as in `(request) => request.user?.plan`. If the
+   * function returns nothing or an unknown plan, the limit's own quota applies.
    */
   plan?(request: R): PlanName | Promise<PlanName>;
-  /** Replaces the client address. Of a list such as `X-Forwarded-For`, the last one counts. */
+  /**
+   * Returns the client IP address. If the function returns a list, such as the value of
+   * `X-Forwarded-For`, the last address is used.
+   */
   clientIp?(request: R): string | null | undefined;
-  /** The place among the requests that wait. Default: that of the plan, or `normal` */
+  /** Priority in the queue of waiting requests. Default: the plan's priority, or `normal` */
   readonly priority?: Priority;
-  /** With several limits: those that apply. Default: all; required with a configuration file */
+  /**
+   * The names of the limits that apply. By default, all limits apply. Required if the limiter reads
+   * a configuration file with several limits.
+   */
   readonly limits?: readonly string[];
 }
 
 /** The options for Express and Fastify, whose handlers write to a response `W`. */
 export interface ReplyingOptions<R, W> extends AdapterOptions<R> {
   /**
-   * Answers a denied request instead of the adapter. It must send a response or throw. The status
-   * and the rate limit headers are already set.
+   * Replaces the default response to a denied request. The function must send a response or throw.
+   * The status and the rate limit headers are already set.
    */
   onDenied?(request: R, response: W, denial: Denial): unknown;
 }
@@ -344,8 +405,8 @@ export interface ReplyingOptions<R, W> extends AdapterOptions<R> {
 /** The options for Hono and `fetch`, whose handlers return a response. */
 export interface ReturningOptions<R> extends AdapterOptions<R> {
   /**
-   * Returns the response to a denied request, to which the rate limit headers are added. Without a
-   * result, the default response is sent.
+   * Returns the response to a denied request. The adapter adds the rate limit headers. If the
+   * function returns nothing, the adapter sends the default response.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
   onDenied?(request: R, denial: Denial): Response | void | Promise<Response | void>;
@@ -388,27 +449,27 @@ export interface HonoContextLike {
   header(name: string, value: string, options: { append: boolean }): void;
 }
 
-/** Limit the requests of a framework. */
+/** Methods that apply the limiter to the requests of a web framework. */
 export interface Adapters {
-  /** Middleware: `app.use(limiter.express())` */
+  /** Returns Express middleware: `app.use(limiter.express())` */
   express(
     options?: ReplyingOptions<ExpressRequest, ServerResponse>,
   ): (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void;
-  /** A hook: `app.addHook('onRequest', limiter.fastify())` */
+  /** Returns a Fastify hook: `app.addHook('onRequest', limiter.fastify())` */
   fastify(
     options?: ReplyingOptions<FastifyRequestLike, FastifyReplyLike>,
   ): (request: FastifyRequestLike, reply: FastifyReplyLike, done: (error?: Error) => void) => void;
   /**
-   * Middleware for `@hono/node-server`: `app.use(limiter.hono())`. Elsewhere:
-   * `limiter.fetch(app.fetch, …)`
+   * Returns Hono middleware for `@hono/node-server`: `app.use(limiter.hono())`. If Hono runs on
+   * another server, use `limiter.fetch(app.fetch, …)` instead.
    */
   hono(
     options?: ReturningOptions<HonoContextLike>,
   ): (context: HonoContextLike, next: () => Promise<void>) => Promise<Response | undefined>;
   /**
-   * Wraps a handler, such as a route of Next.js. Requires `clientIp` or `key`. A permit of a
-   * `concurrency` limit is released when the handler returns its response. If the handler returns
-   * nothing, so does the wrapper.
+   * Wraps a handler, such as a Next.js route handler. Requires the option `clientIp` or `key`. A
+   * `concurrency` limit counts the request as finished when the handler returns its response. If
+   * the handler returns nothing, so does the wrapper.
    */
   // biome-ignore lint/suspicious/noConfusingVoidType: a handler without `return` has this type.
   fetch<R extends Request, A extends unknown[], T extends Response | null | undefined | void>(
@@ -419,37 +480,41 @@ export interface Adapters {
 
 export interface Limiter extends Adapters {
   /**
-   * Charges all limits or none. An outage never rejects it: `onFailure` decides.
-   * @throws TypeError for a wrong key or option
+   * Counts one call, and resolves to the decision. If one limit denies the call, none of the limits
+   * is charged. During an outage, the promise does not reject, and the `onFailure` option
+   * determines whether the call is allowed.
+   * @throws TypeError if the key or an option is invalid
    * @throws AbortError if `signal` is aborted before the decision
    */
   take(key: Key, options?: CallOptions): Promise<Decision>;
   /**
-   * Charges an estimate, for calls whose cost is known afterwards, and for `concurrency`. An
-   * estimate above the limit counts as the whole limit.
+   * Charges an estimated cost, which you correct later with `settle`. Use it for calls whose cost
+   * you know only afterwards, and for `concurrency` limits. If the estimate exceeds the limit, only
+   * the whole limit is charged.
    */
   reserve(key: Key, options?: CallOptions): Promise<Reservation>;
   /**
-   * Lets no call of a key pass for some time, as the `Retry-After` of a provider demands. Calls
-   * with `wait` wait for the end, and others are denied. It applies to this process only, and never
-   * shortens a pause.
+   * Holds back all calls with this key for some time, for example to obey a provider's
+   * `Retry-After`. Calls with the `wait` option wait until the pause ends, and other calls are
+   * denied. The pause applies only to this process. Calling `pause` again never shortens a pause.
    * @param time milliseconds, or a duration such as `'30s'`
-   * @throws TypeError for a wrong key or time
+   * @throws TypeError if the key or the time is invalid
    */
   pause(key: Key, time: number | Duration): void;
-  /** Returns all units to a key. Rejects if Redis is unreachable. */
+  /** Gives a key its full quota again. The promise rejects if Redis is unreachable. */
   reset(key: Key): Promise<void>;
   /**
-   * Denies the calls that wait, sends what Redis does not have yet, and releases everything. Later
-   * calls are not counted and do not wait, so close the server first.
+   * Denies the waiting calls, sends unsent counts to Redis, and releases all resources. Later calls
+   * are not counted and do not wait, so close your HTTP server first.
    */
   close(): Promise<void>;
 }
 
 /**
- * Creates a limiter, which starts at once. With `peers`, it keeps the process alive until it is
- * closed. So may unreachable nodes of Redis Cluster or Sentinel.
- * @param options or the path of a configuration file
- * @throws TypeError with all errors in the options, one per line
+ * Creates a limiter, which starts immediately. A limiter with `peers` keeps the process alive until
+ * you close the limiter. This may also happen while Redis Cluster or Sentinel nodes are
+ * unreachable.
+ * @param options the limiter's options, or the path of a configuration file
+ * @throws TypeError if the options are invalid; the message lists all errors, one per line
  */
 export declare function createLimiter(options: LimiterOptions | string): Limiter;
