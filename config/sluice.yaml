@@ -1,10 +1,10 @@
-# The demo of `npm start` as a file, with your own service as the upstream: ten requests per ten seconds for each client
-# address.
+# The configuration of the `npm start` demo, with your own service as the upstream. Each client IP address may send
+# ten requests per ten seconds.
 #
 #   npm run -s sluice -- run --config config/sluice.yaml
 #   for i in $(seq 12); do curl -si http://127.0.0.1:8080/ | head -1; done
 #
-# `npm run -s sluice -- schema` prints the JSON Schema of this file; config/examples/ has one file for each use.
+# `npm run -s sluice -- schema` prints the JSON Schema of this file. See config/examples/ for other use cases.
 
 listen: 127.0.0.1:8080
 
@@ -25,5 +25,5 @@ limits:
   per-client:
     key: ip
     rate: 10/10s
-    # Counters in memory. To share them between instances, add a redis block and set `sharing: redis`.
+    # Counters are kept in memory. To share them between instances, add a redis block and set `sharing: redis`.
     sharing: local

@@ -1,9 +1,9 @@
-# An API with keys: each key has the quota of its plan, and each address a quota for all its requests.
+# Each API key has the quota of its plan. Each IP address also has a quota, which covers all its requests.
 
 listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
-# Shares the counters. Without it, four instances would allow four times the quota.
+# Instances share their counters through Redis. Without Redis, four instances would allow four times the quota.
 redis: { url: "${SLUICE_REDIS_URL}" }
 
 upstreams:

@@ -8,14 +8,14 @@ admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 trustedProxies: [10.0.0.0/8, 2001:db8:10::/48]
 
 server:
-  # Longer than the idle timeout of the load balancer (usually 60s). Otherwise, it could send a request on a connection
-  # that Sluice is closing.
+  # Keep this above the load balancer's idle timeout (usually 60s). Otherwise, the load balancer could send a request
+  # on a connection that Sluice is closing.
   keepAliveTimeout: 75s
   maxBodyBytes: 10MiB
 
-# Time for the load balancer to notice that /readyz fails. Requests are still accepted.
+# At shutdown, Sluice keeps accepting requests for this long, so that the load balancer can notice that /readyz fails.
 shutdownDelay: 5s
-# Keep the sum of both below the termination grace period of your platform.
+# Keep shutdownDelay plus shutdownTimeout below the termination grace period of your platform.
 shutdownTimeout: 20s
 
 log:

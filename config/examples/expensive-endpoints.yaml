@@ -5,7 +5,7 @@ listen: 0.0.0.0:8080
 upstreams:
   reports:
     servers: [http://127.0.0.1:3000]
-    # Reports take long until the first byte.
+    # A report can take a long time to send its first byte.
     timeout: 2m
   api:
     servers: [http://127.0.0.1:3001]
@@ -27,7 +27,7 @@ limits:
     key: header:x-tenant|ip
     algorithm: concurrency
     max: 2
-    # If this instance crashes, its permits expire after this time.
+    # If this instance crashes, its requests stop counting as in progress after this time.
     leaseTime: 5m
   all-reports-at-once:
     key: global
@@ -36,6 +36,6 @@ limits:
     leaseTime: 5m
   query-points:
     key: ip
-    # Expensive queries use more of the quota. The API reports their cost in this header of the response.
+    # Expensive queries use more of the quota. The API reports their cost in this response header.
     cost: { response: header:x-query-cost }
     rate: 10000/1m

@@ -1,4 +1,4 @@
-# Forward auth: your existing proxy sends Sluice a check for each request, and gets a 200 or a 429.
+# Forward auth: your existing proxy asks Sluice whether to allow each request, and gets a 200 or a 429.
 #
 #   nginx     auth_request    to http://127.0.0.1:9089/v1/check
 #   Traefik   forwardAuth     address: http://127.0.0.1:9089/v1/check
@@ -15,7 +15,7 @@ forwardAuth: { listen: 127.0.0.1:9089 }
 trustedProxies: [127.0.0.1, "::1"]
 
 upstreams:
-  # Required, but not used by /v1/check.
+  # The routes require an upstream, but /v1/check does not use it.
   behind:
     servers: [http://127.0.0.1:3000]
 

@@ -1,4 +1,4 @@
-# Like random-leaders.yaml, but only instances that are registered in etcd decide, so a key never has two leaders.
+# Like random-leaders.yaml, but only instances that are registered in etcd can lead, so a key never has two leaders.
 
 listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
@@ -28,5 +28,5 @@ limits:
     key: ip
     rate: 600/1m
     sharing: leader
-    # During a network partition, respond with 503 instead of risking to exceed the limit.
+    # During a network partition, respond with 503 rather than risk exceeding the limit.
     onFailure: deny

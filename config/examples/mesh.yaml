@@ -4,7 +4,7 @@ listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
-  # The same on all instances. To create one: openssl rand -hex 32
+  # Use the same secret on all instances. To create one: openssl rand -hex 32
   secret: "${SLUICE_PEER_SECRET}"
   interval: 100ms
   discovery: { file: peers.txt }

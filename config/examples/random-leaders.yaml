@@ -1,12 +1,12 @@
-# Exact limits without a store: each key has an instance that decides on it.
+# Exact limits without Redis: for each client, one instance (the leader) keeps the counter and checks all requests.
 
 listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 peers:
-  # Resolves to the addresses of all instances.
+  # A DNS name that resolves to the addresses of all instances.
   discovery: { dns: sluice.internal }
-  # The same on all instances. To create one: openssl rand -hex 32
+  # Use the same secret on all instances. To create one: openssl rand -hex 32
   secret: "${SLUICE_PEER_SECRET}"
 
 upstreams:

@@ -4,7 +4,7 @@ listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 
 redis:
-  # List all nodes, including the replicas, so that a new instance starts while some are down.
+  # List all nodes, including the replicas, so that a new instance can start while some nodes are down.
   cluster:
     - rediss://10.0.0.1:6379
     - rediss://10.0.0.2:6379
@@ -15,7 +15,7 @@ redis:
   # docs/guides/make-redis-highly-available.md has the ACL rule for this user.
   username: team-orders
   password: "${SLUICE_REDIS_PASSWORD}"
-  # The name in the certificates of the nodes. For a private certificate authority, add ca: /etc/sluice/redis-ca.pem
+  # The host name in the nodes' certificates. For a private certificate authority, add ca: /etc/sluice/redis-ca.pem
   tls: { servername: redis.internal }
   keyPrefix: team-orders
   timeout: 30ms

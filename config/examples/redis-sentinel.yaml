@@ -1,4 +1,4 @@
-# Redis with replicas: Sluice gets the address of the primary from the sentinels, also after a failover.
+# Redis with replicas: Sluice asks the sentinels for the primary's address, and follows failovers.
 
 listen: 0.0.0.0:8080
 admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
@@ -7,7 +7,7 @@ redis:
   sentinel:
     name: mymaster
     nodes: [10.0.0.1:26379, 10.0.0.2:26379, 10.0.0.3:26379]
-  # Credentials for the servers. If the sentinels need credentials, set them under sentinel.
+  # Credentials for the Redis servers. If the sentinels need credentials, set them under sentinel.
   username: team-orders
   password: "${SLUICE_REDIS_PASSWORD}"
   keyPrefix: team-orders

@@ -1,4 +1,4 @@
-# Several rates in one limit: a short window limits bursts, a long one limits steady overuse.
+# Several rates in one limit: a short window limits bursts, and a long window limits steady overuse.
 
 listen: 0.0.0.0:8080
 
@@ -10,7 +10,7 @@ routes:
   - name: search
     match: { path: /search/* }
     upstream: search
-    # If one limit denies a request, the other is not charged.
+    # If one limit denies a request, the other limit is not charged.
     limits: [per-client, all-clients]
 
 limits:
@@ -18,6 +18,6 @@ limits:
     key: ip
     rate: [20/1s, 300/1m, 5000/1h]
   all-clients:
-    # One counter for all requests: the capacity of the search engine.
+    # One counter for all requests. Its rate is the capacity of the search engine.
     key: global
     rate: 2000/1s

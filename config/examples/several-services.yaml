@@ -11,12 +11,12 @@ upstreams:
 routes:
   - name: www
     match: { host: www.example.com }
-    # Keeps the path and the query.
+    # The redirect keeps the path and the query.
     redirect: { to: https://example.com }
   - name: users
     match: { path: /api/users/* }
     upstream: users
-    # The service gets /7 for /api/users/7.
+    # A request for /api/users/7 reaches the service as /7.
     replacePrefix: /
     requestHeaders:
       set: { X-Real-IP: "{clientIp}" }

@@ -1,4 +1,4 @@
-# A new limit in shadow mode: it counts and reports, but throttles no requests.
+# A new limit in shadow mode: it counts and reports, but does not throttle any requests.
 #
 # Watch sluice_decisions_total{result="shadow_denied"} for a week, then delete the line `mode: shadow`.
 
@@ -18,7 +18,7 @@ limits:
   per-client:
     key: ip
     rate: 1000/1m
-  # Its replacement.
+  # The new limit, which will replace per-client.
   per-client-new:
     key: header:x-api-key|ip
     rate: 300/1m

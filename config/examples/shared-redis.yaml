@@ -6,7 +6,7 @@ admin: { listen: 0.0.0.0:9088, token: "${SLUICE_ADMIN_TOKEN}" }
 redis:
   # For TLS, use rediss://. Keep the password in an environment variable.
   url: "${SLUICE_REDIS_URL}"
-  # Separates the keys of this team. Instances with the same prefix share the counters of limits with the same name.
+  # Keeps this team's Redis keys apart. Instances share a limit's counters if they use the same prefix and limit name.
   keyPrefix: team-orders
   # Maximum time that a request waits for Redis.
   timeout: 30ms
@@ -34,5 +34,5 @@ limits:
   writes:
     key: header:x-tenant|ip
     rate: 100/1m
-    # If Redis fails, respond with 503 instead of risking to exceed the limit.
+    # If Redis fails, respond with 503 rather than risk exceeding the limit.
     onFailure: deny

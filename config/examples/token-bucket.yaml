@@ -20,8 +20,8 @@ limits:
     key: ip
     algorithm: token-bucket
     rate: 10/1s
-    # Enough for a page that loads 40 files at once.
+    # Enough for a page that loads 40 files at the same time.
     burst: 50
     overrides:
-      # The same average, but larger bursts for a nightly import.
+      # A nightly import has the same average rate, but may send larger bursts.
       - { key: 10.1.0.0/16, burst: 500 }
