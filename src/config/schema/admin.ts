@@ -17,9 +17,9 @@ export const adminSettings = section(
     token: value(
       'adminToken',
       { unset: 'none', secret: true, reload: 'immediate', examples: ['${SLUICE_ADMIN_TOKEN}'] },
-      'Bearer token for the admin API, at least 16 characters. This setting or `admin.tokens` ' +
-        'is required unless `admin.listen` is a loopback address. Health checks and metrics ' +
-        'need no token.',
+      'Bearer token for the admin API. It must be at least 16 characters long. This setting or ' +
+        '`admin.tokens` is required unless `admin.listen` is a loopback address. Health checks ' +
+        'and metrics need no token.',
     ),
     tokens: named(
       section({ short: 'token', requiredInMap: ['may'] }, 'A token, alone or with its scopes.', {
@@ -35,9 +35,10 @@ export const adminSettings = section(
         ),
       }),
       { default: {}, secret: true, reload: 'immediate' },
-      'More bearer tokens, by name. Each change through the admin API is logged with the name. ' +
-        'A plain token may do everything. `{ token: …, may: [read] }` restricts it to the listed ' +
-        'scopes: `read`, `customers`, `block` or `all`.',
+      'Additional bearer tokens for the admin API, by name. Sluice logs each change with the ' +
+        'name of the token that made it. A token written as a plain string has full access. ' +
+        '`{ token: …, may: [read] }` restricts a token to the listed scopes: `read`, ' +
+        '`customers`, `block` or `all`.',
     ),
   },
 );

@@ -5,9 +5,9 @@ import { decimal, integer, list, readAs, section, value, word } from '../setting
 
 const maxOutputSetting = integer(
   { min: 1, default: 4096 },
-  'Number of output tokens to expect at most from an LLM request that sets no maximum itself. ' +
-    'With `reserve: max`, Sluice writes this maximum into the request. With `reserve: auto`, it ' +
-    'only assumes it.',
+  'Maximum number of output tokens for an LLM request that does not set its own maximum. With ' +
+    '`reserve: max`, Sluice writes this maximum into the request. With `reserve: auto`, Sluice ' +
+    'only uses it to estimate the cost.',
 );
 
 const tokenPriceSettings = {
@@ -15,17 +15,20 @@ const tokenPriceSettings = {
   cachedInput: value(
     'dollars',
     { unset: 'as input' },
-    'Price of input from the cache. Default: `input`.',
+    'US dollars per million input tokens that are read from the provider’s prompt cache. ' +
+      'Default: the `input` price.',
   ),
   cacheWrite: value(
     'dollars',
     { unset: 'as input' },
-    'Price of input that is written to the cache. Default: `input`.',
+    'US dollars per million input tokens that are written to the provider’s prompt cache. ' +
+      'Default: the `input` price.',
   ),
   cacheWrite1h: value(
     'dollars',
     { unset: 'as cacheWrite' },
-    'Price of input that is cached for an hour. Default: `cacheWrite`.',
+    'US dollars per million input tokens that are written to the prompt cache for one hour. ' +
+      'Default: the `cacheWrite` price.',
   ),
   output: value('dollars', { examples: ['$10'] }, 'US dollars per million output tokens.'),
 };
@@ -57,8 +60,8 @@ const llmPriceSettings = section(
     provider: word(
       [...PRICE_PROVIDERS, 'none'],
       { unset: 'by model' },
-      'Provider whose list prices apply. With `none`, only your own prices apply. Default: ' +
-        'the company that makes the model.',
+      'LLM provider whose list prices Sluice uses. With `none`, only your own prices apply. ' +
+        'Default: the company that makes the model.',
     ),
     prices: list(
       section({}, 'The prices of one model.', {
@@ -66,11 +69,13 @@ const llmPriceSettings = section(
         ...tokenPriceSettings,
       }),
       { default: [] },
-      'Prices that add to the list prices, or replace them.',
+      'Your own prices, for models that have no list price or whose list price you want to ' +
+        'replace.',
     ),
     defaultPrice: section(
       { unset: 'none' },
-      'Prices of all other models. Default: requests for them are refused.',
+      'Prices for models that have no other price. Default: Sluice refuses requests for these ' +
+        'models.',
       tokenPriceSettings,
     ),
     maxOutput: maxOutputSetting,
@@ -88,19 +93,29 @@ export const costSettings = <U extends string = never>(options: Options<U>, desc
     response: value(
       'amount',
       { unset: 'none' },
-      'Cost of the response, written like `request` and added to it.',
+      'Cost of the response, which is added to the cost of the request. It accepts the same ' +
+        'values as `request`.',
     ),
     'llm-tokens': readAs(
       'llmTokens',
-      section({ unset: 'none' }, 'Tokens that an LLM API reports, with the price of each.', {
-        input: decimal({ min: 0, max: 1000, default: 1 }, 'Units per input token.'),
-        cachedInput: decimal(
-          { min: 0, max: 1000, unset: 'as input' },
-          'Units per input token from the cache. Default: `input`.',
-        ),
-        output: decimal({ min: 0, max: 1000, default: 1 }, 'Units per output token.'),
-        maxOutput: maxOutputSetting,
-      }),
+      section(
+        { unset: 'none' },
+        'Charges for the tokens that an LLM API reports. Each kind of token can have its own ' +
+          'weight.',
+        {
+          input: decimal({ min: 0, max: 1000, default: 1 }, 'Units charged for each input token.'),
+          cachedInput: decimal(
+            { min: 0, max: 1000, unset: 'as input' },
+            'Units charged for each input token that is read from the provider’s prompt cache. ' +
+              'Default: the value of `input`.',
+          ),
+          output: decimal(
+            { min: 0, max: 1000, default: 1 },
+            'Units charged for each output token.',
+          ),
+          maxOutput: maxOutputSetting,
+        },
+      ),
     ),
     'llm-price': readAs('llmPrice', llmPriceSettings),
   });

@@ -13,7 +13,7 @@ export const etcdSettings = section(
     endpoints: list(
       value('etcdUrl', {}, 'http://host:port, or https://host:port for TLS.'),
       { examples: [['http://10.0.0.1:2379', 'http://10.0.0.2:2379', 'http://10.0.0.3:2379']] },
-      'Some or all members of the cluster: `http://host:port`, or `https://` for TLS.',
+      'URLs of some or all members of the etcd cluster: `http://host:port`, or `https://` for TLS.',
     ),
     username: value('username', { unset: 'none' }, 'User name for etcd.'),
     password: value(
@@ -25,8 +25,9 @@ export const etcdSettings = section(
     keyPrefix: value(
       'keyPrefix',
       { examples: ['shop'], missingHint: UNIQUE_PREFIX_HINT },
-      'Prefix of all keys. It must be unique to the application, because instances with the same ' +
-        'prefix treat each other as peers. Letters, digits, `:`, `.`, `_`, `-`; up to 64.',
+      'Prefix of all keys that Sluice writes to etcd. It must be unique to the application, ' +
+        'because instances with the same prefix treat each other as peers. It can be up to 64 ' +
+        'characters long, and can contain letters, digits, `:`, `.`, `_` and `-`.',
     ),
   },
 );

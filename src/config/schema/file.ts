@@ -45,13 +45,14 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       reload: 'restart',
       examples: ['0.0.0.0:8080', '[::]:8080', 'unix:/run/sluice.sock'],
     },
-    'Address for clients. Port 0 selects a free port; `0.0.0.0:8080` or `"[::]:8080"` ' +
-      'listens on all interfaces, `unix:/run/sluice.sock` on a Unix socket.',
+    'Address on which Sluice accepts client requests. Use `0.0.0.0:8080` or `"[::]:8080"` to ' +
+      'listen on all interfaces, or `unix:/run/sluice.sock` for a Unix socket. Port 0 selects a ' +
+      'free port.',
   ),
   workers: value(
     'workers',
     { min: 1, max: 256, default: 1, reload: 'restart', examples: [1, 4, 'auto'] },
-    'Number of processes that serve clients. `auto`: one for each core.',
+    'Number of processes that serve clients. `auto` starts one process for each CPU core.',
   ),
   tls: listenerTlsSettings,
   admin: adminSettings,
@@ -60,55 +61,60 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   trustedProxies: list(
     orFile(value('cidr', {}, 'A CIDR range, or unix.')),
     { default: [], examples: [['10.0.0.0/8', '2001:db8::/32'], ['unix']] },
-    'Networks of proxies whose `X-Forwarded-For` is trusted. `unix`: callers through ' +
-      'a Unix socket. `{ file: PATH }`: the networks in a file.',
+    'Networks of the proxies in front of Sluice. Sluice trusts the `X-Forwarded-For` header ' +
+      'that these proxies send. The entry `unix` trusts connections on a Unix socket, and ' +
+      '`{ file: PATH }` reads the networks from a file.',
   ),
   clientIpHeader: value(
     'headerName',
     { default: 'x-forwarded-for', examples: ['cf-connecting-ip', 'forwarded'] },
     'Header from which Sluice reads the client IP address if a request comes from one of ' +
-      '`trustedProxies`. Examples are the header of a CDN, and `forwarded`.',
+      '`trustedProxies`. For example, use `forwarded`, or your CDN’s header, such as ' +
+      '`cf-connecting-ip`.',
   ),
   requestIdHeader: value(
     'headerName',
     { unset: 'none', examples: ['x-request-id'] },
-    'Header with an ID for each request, which the upstream, the client and the access log get.',
+    'Name of the header that carries the ID of each request. Sluice sends the ID to the ' +
+      'upstream and to the client, and writes it to the access log.',
   ),
   geoip: listOrOne(
     value('file', {}, 'A file in MaxMind DB format.'),
     { default: [], examples: [['GeoLite2-ASN.mmdb', 'GeoLite2-Country.mmdb']] },
-    'MaxMind DB files for the key parts `asn` and `country`, relative to the ' +
-      'configuration file. They are reloaded when they change.',
+    'MaxMind DB files in which Sluice looks up a client’s `asn` and `country`. Paths are ' +
+      'relative to the configuration file. Sluice reloads the files when they change.',
   ),
   ipv6Prefix: integer(
     { min: 32, max: 128, default: 56 },
-    'Number of leading bits of an IPv6 address that identify a client. Most providers ' +
+    'Number of leading bits of an IPv6 address that identify a client. Most internet providers ' +
       'assign a /56 to each customer.',
   ),
   headers: word(
     ['draft', 'legacy', 'legacy-unix', 'both', 'none'],
     { default: 'draft' },
-    'Format of the rate limit headers in responses: `RateLimit` and ' +
-      '`RateLimit-Policy` (`draft`), `X-RateLimit-*` (`legacy`), `both` or `none`. ' +
-      '`legacy-unix` is `legacy` with a Unix time in `X-RateLimit-Reset`.',
+    'Format of the rate limit headers in responses. `draft` sends `RateLimit` and ' +
+      '`RateLimit-Policy`, and `legacy` sends `X-RateLimit-*`. `both` sends both formats, and ' +
+      '`none` sends neither. `legacy-unix` is like `legacy`, but puts a Unix time in ' +
+      '`X-RateLimit-Reset`.',
   ),
   server: serverSettings,
   shutdownDelay: duration(
     { min: 0, default: 0 },
-    'Time to keep accepting requests after SIGTERM, while `/readyz` responds with ' +
-      '503. It lets a load balancer notice the shutdown.',
+    'How long Sluice keeps accepting requests after SIGTERM. During this time, `/readyz` ' +
+      'responds with 503, so that a load balancer can notice the shutdown.',
   ),
   shutdownTimeout: duration(
     { min: 0, default: '25s' },
-    'Time for requests in progress to finish after SIGTERM.',
+    'How long Sluice waits for requests in progress to finish after SIGTERM.',
   ),
   log: logSettings,
   memory: memorySettings,
   data: value(
     'file',
     { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
-    'Directory for counters that are not in Redis, so that they survive a restart. ' +
-      'Counters of `mesh` and `gossip` are not saved. Relative to the configuration file.',
+    'Directory in which Sluice saves its in-memory counters, so that they survive a restart. ' +
+      'Limits that are shared through `redis`, `mesh` or `gossip` are not saved in it. The path ' +
+      'is relative to the configuration file.',
   ),
   redis: redisSettings,
   peers: peersSettings,
@@ -118,8 +124,9 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   customers: value(
     'keyPart',
     { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
-    'What identifies a customer, such as `header:x-api-key`. Default: the key that ' +
-      'all limits with `plans` count by, ignoring `ip`.',
+    'The part of a request that identifies a customer, such as `header:x-api-key`. By default, ' +
+      'Sluice looks at the limits that have `plans`, and uses the `key` that they have in ' +
+      'common, ignoring `ip`.',
   ),
   block: list(
     orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
@@ -128,23 +135,24 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
       secret: true,
       examples: [['203.0.113.0/24', 'header:x-api-key=sk-stolen', 'jwt:sub=42']],
     },
-    'Clients that get a 403 on all routes: `203.0.113.7`, `203.0.113.0/24`, ' +
-      '`header:x-api-key=…`, `cookie:…`, `query:…`, `jwt:sub=42` or `certificate=…`. Up to ' +
-      '100 entries can be patterns for the user agent, such as `header:user-agent=*GPTBot*`. ' +
-      '`{ file: PATH }`: the IP addresses in a file.',
+    'Clients that get a 403 on all routes. An entry is an IP address (`203.0.113.7`), a ' +
+      'network (`203.0.113.0/24`), or a value in the request: `header:x-api-key=…`, `cookie:…`, ' +
+      '`query:…`, `jwt:sub=42` or `certificate=…`. Up to 100 entries can be patterns for the ' +
+      'user agent, such as `header:user-agent=*GPTBot*`. `{ file: PATH }` reads IP addresses ' +
+      'from a file.',
   ),
   exempt: list(
     orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
     { default: [], secret: true },
-    'Clients to which no limit applies, written as in `block`. A client in both lists ' +
-      'is blocked.',
+    'Clients to which no limit applies. Entries have the same format as in `block`. A client ' +
+      'that is in both `block` and `exempt` is blocked.',
   ),
   upstreams: named(upstreamSettings, { default: {} }, 'Services behind Sluice, by name.'),
   routes: list(
     routeSettings,
     { default: [] },
     'List of routes. The first matching route applies. Requests without a match get a 404. ' +
-      'Required without rateLimitService.',
+      'Required unless rateLimitService is set.',
   ),
   limits: named(
     limitSettings,

@@ -22,8 +22,8 @@ export const forwardAuthSettings = section(
         reload: 'immediate',
         examples: ['${SLUICE_FORWARD_AUTH_TOKEN}'],
       },
-      'Token that other proxies send in `X-Sluice-Token`. Default: `admin.token`. A ' +
-        'token is required unless `forwardAuth.listen` is a loopback address.',
+      'Token that other proxies send in `X-Sluice-Token`. Default: the value of `admin.token`. ' +
+        'A token is required unless `forwardAuth.listen` is a loopback address.',
     ),
   },
 );

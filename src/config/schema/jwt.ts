@@ -6,14 +6,14 @@ const issuerSettings = {
   jwks: value(
     'url',
     { examples: ['https://id.example.com/jwks.json'] },
-    'URL of the public keys of the issuer (JWKS).',
+    'URL at which the issuer publishes its public keys (JWKS).',
   ),
   issuer: value(
     'sentence',
     { examples: ['https://id.example.com/'] },
-    'Required value of the claim `iss`.',
+    'Value that a token’s `iss` claim must have.',
   ),
-  audience: value('sentence', { examples: ['api'] }, 'Required value of the claim `aud`.'),
+  audience: value('sentence', { examples: ['api'] }, 'Value that a token’s `aud` claim must have.'),
 };
 
 /** The `jwt` block. */
@@ -28,12 +28,13 @@ export const jwtSettings = section(
         sameAs: value(
           'sentence',
           { unset: 'none', examples: ['https://id.example.com/'] },
-          'Declares that this issuer has the same users as another one. The value is the ' +
-            '`issuer` of the other one. A user then has the same ID with either issuer.',
+          'Declares that this issuer has the same users as another issuer. Set it to the other ' +
+            'issuer’s `issuer` value. A user then has the same ID with either issuer.',
         ),
       }),
       { default: {} },
-      'More issuers, by name. The name is part of the IDs of their clients: jwt@<name>:sub=42.',
+      'Additional issuers, by name. The name becomes part of each client’s ID, as in ' +
+        'jwt@<name>:sub=42.',
     ),
   },
 );

@@ -32,17 +32,24 @@ const numberSettings = {
       'Replaces the `rate` of the limit for these clients.',
     ),
   ),
-  burst: integer({ min: 1, unset: 'of the limit' }, '`token-bucket`: replaces `burst`.'),
-  max: integer({ min: 1, unset: 'of the limit' }, '`concurrency`: replaces `max`.'),
+  burst: integer(
+    { min: 1, unset: 'of the limit' },
+    'Replaces the `burst` of a `token-bucket` limit for these clients.',
+  ),
+  max: integer(
+    { min: 1, unset: 'of the limit' },
+    'Replaces the `max` of a `concurrency` limit for these clients.',
+  ),
   unlimited: flag({ default: false }, 'Exempts these clients from the limit.'),
   deny: flag({ default: false }, 'Blocks these clients with a 403.'),
 };
 
-const overrideSettings = section({}, 'Replaces the numbers of the limit for some keys.', {
+const overrideSettings = section({}, 'Sets a different rate, burst or max for some keys.', {
   key: value(
     'glob',
     { examples: ['partner-*', '10.0.0.0/8'] },
-    'Key, pattern with `*`, or CIDR range. The first match applies.',
+    'The clients to which this override applies: an exact key, a pattern with `*`, or a CIDR ' +
+      'range. If several overrides match, the first one applies.',
   ),
   ...numberSettings,
 });
@@ -52,8 +59,8 @@ const conditionPatterns = listOrOne(
     value('glob', { examples: ['*bot*', '10.0.0.0/8'] }, 'Value, pattern with `*`, or CIDR range.'),
   ),
   {},
-  'Patterns for this part of a key, of which one must match. `"*"`: the part is present. ' +
-    '`ip` also takes `{ file: PATH }`.',
+  'Patterns for this field of the request. At least one pattern must match. `"*"` matches ' +
+    'whenever the field is present. The field `ip` also accepts `{ file: PATH }`.',
 );
 
 const conditionMap = recordBy(
@@ -65,19 +72,24 @@ const conditionMap = recordBy(
 
 const responseSettings = section(
   { unset: 'default', secret: true },
-  '429 response of this limit. If several limits deny a request, the first one applies.',
+  '429 response of this limit. If several limits deny a request, Sluice sends the response of ' +
+    'the first limit.',
   {
-    status: value('denialStatus', { default: 429 }, 'Status of the response: 400 to 499, or 503.'),
+    status: value(
+      'denialStatus',
+      { default: 429 },
+      'Status code for requests that this limit denies: 400 to 499, or 503.',
+    ),
     contentType: value(
       'fieldValue',
       { default: 'application/json', examples: ['application/json', 'text/plain'] },
-      'Media type of the body.',
+      '`Content-Type` of the response body.',
     ),
     body: value(
       'body',
       { unset: 'default', examples: ['{"error": "rate_limited", "retry_after": {retryAfter}}'] },
-      'Body of 429 responses. `{retryAfter}` is replaced by the seconds to wait. ' +
-        'Default: problem details, or an HTML page for browsers.',
+      'Body of 429 responses. `{retryAfter}` is replaced by the number of seconds that the ' +
+        'client should wait. Default: problem details in JSON, or an HTML page for browsers.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
@@ -89,7 +101,7 @@ const responseSettings = section(
 
 const planSettings = section(
   {},
-  'Replaces the numbers of the limit for customers with this plan.',
+  'Sets a different rate, burst or max for customers with this plan.',
   {
     ...numberSettings,
     priority: word(
@@ -110,39 +122,42 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
     value(
       'keyPart',
       { examples: ['ip', 'header:x-api-key', 'header:x-api-key|ip'] },
-      `${SOURCE_NOTATIONS.join(', ')}; a|b: the first one present.`,
+      `${SOURCE_NOTATIONS.join(', ')}. With a|b, Sluice uses the first alternative that the ` +
+        'request contains.',
     ),
     { default: [], examples: ['ip', ['header:x-tenant', 'route']] },
     'What the limit counts by, such as `ip` or `header:x-api-key`. With a list, each ' +
-      'combination of values has its own counter. Required, except for `deny` without `ban`.',
+      'combination of values has its own counter. A key is required, unless the limit has ' +
+      '`deny: true` and no `ban`.',
   ),
   match: listOrOne(
     conditionMap,
     { default: [], secret: true, examples: [{ 'header:user-agent': ['*bot*', 'python-*'] }] },
     'Applies the limit only to some requests. For example, `match: { method: POST }` limits ' +
-      'only POST requests. A request must match all fields of a map, and any entry of a list. ' +
-      'Case is ignored.',
+      'only POST requests. If you write several fields in a map, all of them must match. If you ' +
+      'write a list, one matching entry is enough. Matching is case-insensitive.',
   ),
   except: listOrOne(
     conditionMap,
     { default: [], secret: true, examples: [{ ip: ['10.0.0.0/8'] }] },
     'Exempts some requests from the limit. For example, `except: { ip: 10.0.0.0/8 }` exempts ' +
-      'that network. A request must match all fields of a map, and any entry of a list. Case ' +
-      'matters.',
+      'that network. If you write several fields in a map, all of them must match. If you write ' +
+      'a list, one matching entry is enough. Matching is case-sensitive.',
   ),
   rate: readAs(
     'rates',
     listOrOne(
       value('rate', { examples: ['100/1m'] }, 'count/window'),
       { unset: 'none', examples: ['100/1m', ['10/1s', '1000/1h']] },
-      'Units per window, such as `100/1m`. If there are several rates, all apply. ' +
-        'Required, except for `concurrency` and `deny`.',
+      'How many units (usually requests) each key may use per time window, such as `100/1m`. ' +
+        'If you list several rates, a request must be within all of them. Required, unless the ' +
+        'limit has `algorithm: concurrency` or `deny: true`.',
     ),
   ),
   deny: flag(
     { default: false },
-    'In place of `rate`: refuses every request to which the limit applies with a 403, also ' +
-      'those of exempt clients.',
+    'Responds with 403 to every request that this limit applies to, even if the client is ' +
+      'exempt. Use it instead of `rate`.',
   ),
   algorithm: word(
     ALGORITHM_NAMES,
@@ -151,34 +166,36 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   ),
   burst: integer(
     { min: 1, unset: 'default' },
-    '`token-bucket`: maximum number of units at once. Default: the number in the ' +
-      'rate, such as 100 for `100/1m`. Not allowed with several rates.',
+    'For `token-bucket` only. Maximum number of units that a client can use in one burst. ' +
+      'Default: the count of the rate, such as 100 for `100/1m`. You cannot set `burst` on a ' +
+      'limit with several rates.',
   ),
   max: integer(
     { min: 1, unset: 'none', examples: [10] },
-    '`concurrency`: maximum number of requests in progress per key. Required for this ' +
+    'For `concurrency` only. Maximum number of requests in progress per key. Required for this ' +
       'algorithm.',
   ),
   leaseTime: readAs(
     'permitTtlMs',
     duration(
       { min: MIN_PERMIT_TTL_MS, default: '30s' },
-      '`concurrency`: time until the requests of a crashed instance stop counting as in ' +
-        'progress.',
+      'For `concurrency` only. If an instance crashes, its unfinished requests stop counting ' +
+        'toward the limit after this time.',
     ),
   ),
   sharing: word(
     SHARING_NAMES,
     { unset: 'default' },
-    'How instances agree on the count. Default: `redis` if there is a `redis` block, ' +
-      '`random-leaders` if there are only `peers`, otherwise `local`.',
+    'How instances share the counters of this limit. The default is `redis` if the file has a ' +
+      '`redis` block. Otherwise, it is `random-leaders` if the file has a `peers` block, and ' +
+      '`local` if it has neither block.',
   ),
   lease: word(
     ['none', 'auto'],
     { default: 'none' },
-    'With `auto`, an instance takes a part of a busy key’s quota in advance, and then decides ' +
-      'on the next requests in memory. Requires the sharing `redis`, `leader` or ' +
-      '`random-leaders`, and the algorithm `sliding-window` or `fixed-window`.',
+    'With `auto`, an instance acquires part of a busy key’s quota in advance, so that it can ' +
+      'check the next requests in memory. `sharing` must be `redis`, `leader` or ' +
+      '`random-leaders`, and `algorithm` must be `sliding-window` or `fixed-window`.',
   ),
   onFailure: word(
     ['local', 'allow', 'deny'],
@@ -189,20 +206,20 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   mode: word(
     ['enforce', 'shadow'],
     { default: 'enforce' },
-    'With `shadow`, the limit counts requests and reports those that it would deny. It never ' +
-      'throttles them, and sends no headers.',
+    'With `shadow`, the limit counts requests and reports which requests it would deny. It ' +
+      'never throttles a request, and does not send rate limit headers.',
   ),
   whenMissing: word(
     ['skip', 'deny'],
     { default: 'skip' },
-    'What happens to a request that lacks the key, such as one without an API key: `skip` ' +
-      'ignores the limit, and `deny` responds with 429.',
+    'What happens to a request that lacks the key, such as a request without an API key. With ' +
+      '`skip`, the limit does not apply to the request. With `deny`, Sluice responds with 429.',
   ),
   showKey: listOrOne(
     value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
     { unset: 'none', examples: ['header:x-tenant'] },
-    'Parts of `key` that are not secret, such as `header:x-tenant`. The lists of the busiest ' +
-      'keys and the log of denials show their values.',
+    'Parts of `key` that are not secret, such as `header:x-tenant`. Sluice shows their values ' +
+      'when it lists the busiest keys and when it logs a denied request.',
   ),
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },
@@ -219,27 +236,28 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   ),
   wait: duration(
     { min: 0, max: MAX_WAIT_MS, default: 0, examples: ['10s'] },
-    'Longest time that a request waits for the limit before it is denied.',
+    'How long a request that is over the limit may wait for quota before Sluice denies it.',
   ),
   ban: section(
     { unset: 'none', short: 'for', examples: ['10m'] },
-    'Shuts a key out of every route with this limit for some time, after the limit has denied ' +
-      'it. The ban also applies outside `match`, but not within `except`.',
+    'Bans a key for some time after this limit has denied it. The ban applies on every route ' +
+      'that uses this limit, even to requests that the limit’s `match` does not select. Requests ' +
+      'that match `except` are not affected.',
     {
       for: duration({ min: 1_000, examples: ['10m'] }, 'Duration of a ban.'),
       after: integer(
         { min: 1, max: 1_000_000, default: 1 },
-        'Number of denials within a minute that start a ban. Each process ' +
+        'How many times a key must be denied within a minute before it is banned. Each process ' +
           'counts its own denials.',
       ),
     },
   ),
   follow: flag(
     { default: false },
-    'Whether the limit backs off when the upstream responds with 429. Sluice then pauses the ' +
-      'requests with that key for the time in `Retry-After` (at most 60 seconds), or for a ' +
-      'second without that header. With `wait`, it also sends more slowly for a while after the ' +
-      'pause.',
+    'Whether the limit backs off when the upstream responds with 429. Sluice then pauses all ' +
+      'requests with the same key for the time in `Retry-After`, up to 60 seconds. If that ' +
+      'header is missing, the pause lasts one second. If the limit has `wait`, Sluice also ' +
+      'forwards requests more slowly for a while after the pause.',
   ),
   fair: listOrOne(
     value(
@@ -248,26 +266,26 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
       'A part of a key, or none.',
     ),
     { unset: 'none', examples: ['ip', 'none'] },
-    'Divides the limit equally among the clients whose requests wait. The value says what ' +
-      'identifies a client, and is written like `key`, such as `ip`. With `none`, requests pass ' +
-      'in order of arrival. Requires `wait`.',
+    'Divides the limit equally among the clients whose requests are waiting. The value ' +
+      'identifies a client, in the same format as `key`. For example, `fair: ip` gives each IP ' +
+      'address an equal share. With `none`, requests pass in order of arrival. Requires `wait`.',
   ),
   cost: costSettings(
     { default: 1 },
-    'Units that a request uses: a number, `llm-tokens`, `llm-price`, `bytes`, ' +
-      '`header:<name>`, `body:<field>`, or `{ request: …, response: … }`.',
+    'How many units of the limit each request uses: a number, `llm-tokens`, `llm-price`, ' +
+      '`bytes`, `header:<name>`, `body:<field>`, or `{ request: …, response: … }`.',
   ),
   reserve: word(
     ['auto', 'max', 0],
     { default: 'auto' },
-    'What Sluice charges for a request until its cost is known: an estimate (`auto`), ' +
-      'the maximum (`max`) or nothing (`0`).',
+    'What Sluice charges in advance if the cost of a request is known only after the response: ' +
+      'an estimate (`auto`), the maximum (`max`) or nothing (`0`).',
   ),
   allowUnmetered: listOrOne(
     word(UNMETERED, {}, 'A kind of request whose tokens cannot be counted.'),
     { unset: 'none', examples: [['batches']] },
-    'Kinds of calls to LLM APIs that pass although their tokens cannot be counted. ' +
-      'Calls of the kinds that are not listed get a 400.',
+    'Sluice cannot count the tokens of some kinds of LLM API calls, and rejects these calls ' +
+      'with a 400. List the kinds that you want to allow anyway.',
   ),
   charge: section({ unset: 'all' }, 'Which requests are charged. Default: all.', {
     status: listOrOne(
@@ -282,34 +300,36 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
     'Where Sluice reads the name of a client’s plan: `jwt:<claim>`, or `header:<name>` from a ' +
       'trusted proxy. If the claim names several plans, the one that comes first in `plans` ' +
       'applies. A plan that you set for the customer through the admin API takes precedence. ' +
-      'Default: the same as in the other limits.',
+      'Default: the `plan` setting of the other limits.',
   ),
   plans: named(
     planSettings,
     { default: {} },
-    'Numbers by plan. Without one of these plans, those of the limit apply.',
+    'Settings for each plan, by plan name. Clients that are not on one of these plans get the ' +
+      'limit’s own settings.',
   ),
   calendar: section(
     { unset: 'off' },
-    'Windows of 1d, 1w and 1mo follow the calendar. Default: only 1mo does.',
+    'Aligns windows of 1d, 1w and 1mo with calendar days, weeks and months. By default, only ' +
+      '1mo windows are aligned.',
     {
       timeZone: value(
         'timeZone',
         { default: 'UTC', examples: ['Europe/Berlin'] },
-        'Time zone of the calendar. If `calendar` is set, windows of `1d` and `1w` follow ' +
-          'the calendar. `1mo` always does.',
+        'Time zone in which calendar days, weeks and months begin. A `1mo` window always ' +
+          'follows the calendar. `1d` and `1w` windows follow it only if `calendar` is set.',
       ),
       firstDay: integer(
         { min: 1, max: 31, default: 1 },
-        'Day on which a window of `1mo` begins. In a shorter month, the window begins on ' +
-          'the last day.',
+        'Day of the month on which a `1mo` window begins. If a month does not have this day, ' +
+          'the window begins on the month’s last day.',
       ),
     },
   ),
   overrides: list(
     overrideSettings,
     { default: [], secret: true },
-    'Replaces the numbers for some keys. The first matching pattern applies.',
+    'Sets a different rate, burst or max for some keys. The first matching pattern applies.',
   ),
   response: responseSettings,
 });

@@ -21,20 +21,21 @@ const discoverySettings = section(
     file: value(
       'file',
       { unset: 'none', examples: ['peers.txt', '/etc/sluice/peers.txt'] },
-      'File with one host:port per line and `#` comments, relative to the configuration ' +
-        'file. Changes apply without a reload.',
+      'File with one host:port per line and optional `#` comments. The path is relative to the ' +
+        'configuration file. Changes apply without a reload.',
     ),
     registry: word(
       ['redis', 'etcd'],
       { unset: 'none' },
-      'Instances register in Redis or etcd. Requires the `redis` or `etcd` block, with a ' +
-        '`keyPrefix` that is unique to the application.',
+      'Instances find each other by registering in Redis or etcd. Requires the `redis` or ' +
+        '`etcd` block, with a `keyPrefix` that is unique to the application.',
     ),
     dns: value(
       'dnsName',
       { unset: 'none', examples: ['sluice-peers.shop.svc.cluster.local'] },
-      'DNS name that resolves to all instances, or `name:port`. Without a port, the ' +
-        'port of this instance applies.',
+      'DNS name that resolves to the IP addresses of all instances. You can add a port, as in ' +
+        '`name:port`. Without a port, Sluice assumes that its peers use the same port as this ' +
+        'instance.',
     ),
   },
 );
@@ -47,48 +48,50 @@ export const peersSettings = section(
     listen: value(
       'address',
       { default: '0.0.0.0:7946', examples: ['0.0.0.0:7946', '10.1.2.3:7946'] },
-      'Address for peers.',
+      'Address on which this instance listens for the other instances (its peers).',
     ),
     advertise: value(
       'address',
       { unset: 'automatic', examples: ['10.1.2.3:7946', '${POD_IP}:7946'] },
-      'Address at which peers reach this instance, and its unique name. Default: ' +
-        '`listen`. If `listen` covers all interfaces: the address that discovery lists, ' +
-        'or else the network address of the machine.',
+      'Address at which peers reach this instance. It also serves as the instance’s unique ' +
+        'name. The default is `peers.listen`. If that is a wildcard such as `0.0.0.0`, Sluice ' +
+        'uses the address under which discovery lists this instance, or else the machine’s ' +
+        'network address.',
     ),
     secret: readAs(
       'secrets',
       listOrOne(
         value('secret', { examples: ['${SLUICE_PEER_SECRET}'] }, 'A secret.'),
         { unset: 'none', secret: true, reload: 'immediate' },
-        'Secret of at least 16 characters that authenticates all messages. With a list, an ' +
-          'instance signs with the first secret and accepts all, so that you can replace a ' +
-          'secret. Required unless `listen` is a loopback address.',
+        'Secret of at least 16 characters that authenticates all messages between instances. ' +
+          'To rotate it, write a list: an instance signs with the first secret, and accepts any ' +
+          'secret in the list. Required unless `peers.listen` is a loopback address.',
       ),
     ),
     transport: word(
       ['udp', 'tcp'],
       { default: 'tcp' },
-      'Protocol for counters of `mesh` and `gossip`. Everything else uses TCP.',
+      'Protocol over which the `mesh` and `gossip` strategies send counters. All other traffic ' +
+        'between instances uses TCP.',
     ),
     interval: duration(
       { min: 10, max: 10_000, default: '100ms' },
-      'Time between two broadcasts of counts to peers. The windows of limits must be at ' +
-        'least twice as long.',
+      'How often an instance sends its counts to its peers. The window of a `mesh` or `gossip` ' +
+        'limit must be at least twice as long as this interval.',
     ),
     fanout: integer(
       { min: 1, max: 16, default: 3 },
-      '`gossip`: number of peers that receive each broadcast.',
+      'With `sharing: gossip`, the number of peers to which an instance sends each update.',
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '250ms' },
-      '`leader`, `random-leaders`: maximum time that a call to a peer may take. ' +
-        '`onFailure` applies if exceeded.',
+      'Timeout for a call to a peer, with the `leader` and `random-leaders` strategies. If a ' +
+        'call times out, the limit’s `onFailure` setting decides what happens to the request.',
     ),
     forgetAfter: duration(
       { min: 1000, default: '10m' },
-      'Time until an unreachable peer is removed, so that the remaining instances use ' +
-        'its share of each limit.',
+      'How long a peer can be unreachable before it is removed. The remaining instances then ' +
+        'take over its share of each limit.',
     ),
     discovery: discoverySettings,
   },

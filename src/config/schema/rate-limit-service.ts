@@ -15,13 +15,14 @@ export const rateLimitServiceSettings = section(
         reload: 'restart',
         examples: ['0.0.0.0:8081', 'unix:/run/ratelimit.sock'],
       },
-      'Address for gRPC, and for `/json`, `/healthcheck` and `/rlconfig`. Also ' +
-        '`unix:/run/ratelimit.sock`.',
+      'Address on which Sluice serves gRPC, and the HTTP endpoints `/json`, `/healthcheck` and ' +
+        '`/rlconfig`. It can also be a Unix socket, such as `unix:/run/ratelimit.sock`.',
     ),
     http: list(
       value('address', {}, 'host:port'),
       { default: [], reload: 'restart' },
-      'More addresses that serve the same routes as `listen`, without TLS.',
+      'Additional addresses that serve the same endpoints as `rateLimitService.listen`, but ' +
+        'without TLS.',
     ),
     tls: section({ unset: 'off' }, 'TLS for listen.', {
       certificates: listenerTlsSettings.settings.certificates,
@@ -33,19 +34,23 @@ export const rateLimitServiceSettings = section(
       'Directory with the limits, in the file format of `envoyproxy/ratelimit`. Changes ' +
         'apply without a reload.',
     ),
-    xds: section({ unset: 'none' }, 'Gets the limits from an xDS server. Instead of config.', {
-      server: value(
-        'address',
-        { reload: 'restart', examples: ['envoy-gateway:18001'] },
-        'Address of the xDS server that sends the limits, as host:port.',
-      ),
-      node: value(
-        'sentence',
-        { default: 'default', reload: 'restart' },
-        'Node ID with which Sluice identifies itself to the xDS server.',
-      ),
-      tls: tlsSettings('xds', 'If this block exists, the connection uses TLS.'),
-    }),
+    xds: section(
+      { unset: 'none' },
+      'Gets the limits from an xDS server. Use it instead of config.',
+      {
+        server: value(
+          'address',
+          { reload: 'restart', examples: ['envoy-gateway:18001'] },
+          'Address of the xDS server that sends the limits, as host:port.',
+        ),
+        node: value(
+          'sentence',
+          { default: 'default', reload: 'restart' },
+          'Node ID with which Sluice identifies itself to the xDS server.',
+        ),
+        tls: tlsSettings('xds', 'If this block exists, the connection uses TLS.'),
+      },
+    ),
     requireConfig: flag(
       { default: false },
       'Whether `/healthcheck` fails until the xDS server has sent limits.',
@@ -58,7 +63,8 @@ export const rateLimitServiceSettings = section(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
       '`compatible` uses fixed windows, and the same Redis keys as `envoyproxy/ratelimit`. ' +
-        '`exact` uses sliding windows for limits of up to a day, and does not count denials.',
+        '`exact` uses sliding windows if a limit’s window is a day or shorter, and does not ' +
+        'count denied requests.',
     ),
     onFailure: word(
       ['local', 'allow', 'deny'],
@@ -70,12 +76,12 @@ export const rateLimitServiceSettings = section(
       ['enforce', 'shadow', 'quota'],
       { default: 'enforce' },
       '`shadow` counts requests, but never denies them. `quota` denies a request only if all ' +
-        'of its limits are used up, as if each had `quota_mode`.',
+        'of its limits are used up, as if every limit had `quota_mode`.',
     ),
     keyPrefix: value(
       'sentence',
       { unset: 'none', reload: 'restart' },
-      'Prefix of the counters in Redis, for `counting: compatible`.',
+      'Prefix of the Redis keys that hold the counters. Applies with `counting: compatible`.',
     ),
     headers: flag(
       { default: false },
@@ -85,7 +91,7 @@ export const rateLimitServiceSettings = section(
     metricsPath: value(
       'metricsPath',
       { unset: 'none', reload: 'restart', examples: ['/stats/prometheus'] },
-      'A second path for `/metrics` on the admin listener.',
+      'Additional path at which the admin listener serves the same metrics as at `/metrics`.',
     ),
   },
 );

@@ -4,28 +4,32 @@
 import { duration, flag, integer, list, section, value } from '../setting.ts';
 import { tlsFiles } from './tls.ts';
 
-const sentinelSettings = section({ unset: 'none' }, 'Redis Sentinel. Instead of url and cluster.', {
-  name: value(
-    'sentinelName',
-    { examples: ['mymaster'] },
-    'Name of the primary, as configured in the sentinels.',
-  ),
-  nodes: list(
-    value('node', {}, 'host:port of a sentinel.'),
-    { examples: [['10.0.0.1:26379', '10.0.0.2:26379', '10.0.0.3:26379']] },
-    'Some or all sentinels, as host:port.',
-  ),
-  username: value(
-    'username',
-    { unset: 'none' },
-    'ACL user for the sentinels. Default: the default user.',
-  ),
-  password: value(
-    'password',
-    { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
-    'Password for the sentinels.',
-  ),
-});
+const sentinelSettings = section(
+  { unset: 'none' },
+  'Redis Sentinel. Use it instead of url and cluster.',
+  {
+    name: value(
+      'sentinelName',
+      { examples: ['mymaster'] },
+      'Name of the primary, as configured in the sentinels.',
+    ),
+    nodes: list(
+      value('node', {}, 'host:port of a sentinel.'),
+      { examples: [['10.0.0.1:26379', '10.0.0.2:26379', '10.0.0.3:26379']] },
+      'Addresses of some or all sentinels, as host:port.',
+    ),
+    username: value(
+      'username',
+      { unset: 'none' },
+      'ACL user for the sentinels. Default: the Redis user `default`.',
+    ),
+    password: value(
+      'password',
+      { unset: 'none', secret: true, examples: ['${SLUICE_REDIS_PASSWORD}'] },
+      'Password for the sentinels.',
+    ),
+  },
+);
 
 /** The `redis` block. */
 export const redisSettings = section(
@@ -35,20 +39,21 @@ export const redisSettings = section(
     url: value(
       'redisUrl',
       { unset: 'none', examples: ['redis://127.0.0.1:6379', '${SLUICE_REDIS_URL}'] },
-      'A single server: `redis://[user:password@]host:port[/database]`, `rediss://` for ' +
-        'TLS, or `unix:/run/redis.sock`.',
+      'URL of a single Redis server: `redis://[user:password@]host:port[/database]`, ' +
+        '`rediss://` for TLS, or `unix:/run/redis.sock`.',
     ),
     cluster: list(
       value('redisUrl', {}, 'redis://host:port, or rediss:// for TLS.'),
       { unset: 'none', examples: [['redis://10.0.0.1:6379', 'redis://10.0.0.2:6379']] },
-      'Some nodes of a Redis Cluster: `redis://host:port`, or `rediss://` for TLS. ' +
+      'URLs of one or more Redis Cluster nodes: `redis://host:port`, or `rediss://` for TLS. ' +
         'Sluice discovers the other nodes.',
     ),
     sentinel: sentinelSettings,
     username: value(
       'username',
       { unset: 'none' },
-      'ACL user for the servers. Default: the user in the URL, or the default user.',
+      'ACL user for the Redis servers. Default: the user in the URL, or else the Redis user ' +
+        '`default`.',
     ),
     password: value(
       'password',
@@ -58,7 +63,8 @@ export const redisSettings = section(
     passwordFile: value(
       'file',
       { unset: 'none', examples: ['/run/secrets/redis-password'] },
-      'File with the password, instead of `password`. Sluice reads it again when it changes.',
+      'File that contains the Redis password. Use it instead of `password`. Sluice reads the ' +
+        'file again when it changes.',
     ),
     tls: section(
       { unset: 'off' },
@@ -67,24 +73,28 @@ export const redisSettings = section(
         ...tlsFiles('redis'),
         verify: flag(
           { default: true },
-          'Verify the server certificate. `false` is for providers that offer no `ca`.',
+          'Whether Sluice verifies the server’s certificate. Use `false` if your Redis ' +
+            'provider does not offer a CA certificate to put in `ca`.',
         ),
       },
     ),
     keyPrefix: value(
       'keyPrefix',
       { default: 'sluice' },
-      'Prefix of all keys, so that teams can share one Redis. Letters, digits, `:`, ' +
-        '`.`, `_`, `-`; up to 64. Required with `peers.discovery.registry: redis`.',
+      'Prefix of the keys that Sluice writes to Redis, so that teams can share one Redis. It ' +
+        'can be up to 64 characters long, and can contain letters, digits, `:`, `.`, `_` and ' +
+        '`-`. Required with `peers.discovery.registry: redis`.',
     ),
     timeout: duration(
       { min: 1, max: 60_000, default: '250ms' },
-      'Maximum time that a call to Redis may take. `onFailure` applies if exceeded.',
+      'Timeout for a call to Redis. If a call times out, the limit’s `onFailure` setting ' +
+        'decides what happens to the request.',
     ),
     instances: integer(
       { min: 1, max: 10_000, default: 1 },
-      'Number of instances that Sluice assumes until it has reached Redis for the first ' +
-        'time. `onFailure: local` divides limits by this number.',
+      'Expected number of Sluice instances. An instance uses this number only until it reaches ' +
+        'Redis for the first time. With `onFailure: local`, it divides each limit by this number ' +
+        'to get its own share.',
     ),
   },
 );

@@ -22,21 +22,24 @@ const matchSettings = section(
     host: value(
       'host',
       { unset: 'any', examples: ['api.example.com', '*.example.com'] },
-      '`api.example.com`, or `*.example.com` for all its subdomains. Default: any host.',
+      'Host that the route matches, such as `api.example.com`. `*.example.com` matches all ' +
+        'subdomains of `example.com`. Default: any host.',
     ),
     path: value(
       'path',
       { unset: 'any', examples: ['/v1/*', '/login', '/users/{id}/orders'] },
-      '`/login` for one path, `/v1/*` for `/v1` and everything below, `/login*` for ' +
-        'everything that starts with this text, such as `/login-api`, ' +
-        '`/users/{id}/orders` with any text for `{id}`. Default: any path.',
+      'Path that the route matches. `/login` matches that one path. `/v1/*` matches `/v1` and ' +
+        'everything below it. `/login*` matches every path that starts with `/login`, such as ' +
+        '`/login-api`. In `/users/{id}/orders`, `{id}` matches any one path segment. Default: ' +
+        'any path.',
     ),
     method: readAs(
       'methods',
       listOrOne(
         value('method', { examples: ['GET', 'POST'] }, 'A request method.'),
         { unset: 'any', examples: ['POST', ['GET', 'HEAD']] },
-        'Request method, or several. `GET` includes `HEAD`. Default: any method.',
+        'Request method that the route matches, or a list of methods. `GET` also matches ' +
+          '`HEAD`. Default: any method.',
       ),
     ),
   },
@@ -54,19 +57,24 @@ const headerChanges = (entry: Setting<string>, whose: string) =>
 
 /** Where a route sends its requests. `redirectStatus` is the default status of a redirect. */
 const targetSettings = (redirectStatus: 307 | 308) => ({
-  upstream: value('reference', { unset: 'none' }, 'Name of the upstream.'),
-  redirect: section({ unset: 'none' }, 'Redirects clients. Instead of upstream.', {
+  upstream: value(
+    'reference',
+    { unset: 'none' },
+    'Name of the upstream to which Sluice forwards the requests.',
+  ),
+  redirect: section({ unset: 'none' }, 'Redirects clients. Use it instead of upstream.', {
     to: value(
       'location',
       { examples: ['https://example.com', '/new'] },
-      'URL, or a path on the same host. If it has no path or no query, Sluice takes ' +
-        'them from the request.',
+      'Target of the redirect: a URL, or a path on the same host. If the target has no path, ' +
+        'Sluice keeps the request’s path. If it has no query string, Sluice keeps the request’s ' +
+        'query string.',
     ),
     status: word(
       [301, 302, 303, 307, 308],
       { default: redirectStatus },
-      '`307` and `308` keep the method and the body. `301` and `308` are permanent, and ' +
-        'browsers remember them.',
+      'Status code of the redirect. With `307` and `308`, the client keeps the request method ' +
+        'and body. `301` and `308` are permanent, and browsers remember them.',
     ),
   }),
   respond: section({ unset: 'none', secret: true }, 'Responds without an upstream.', {
@@ -79,7 +87,7 @@ const targetSettings = (redirectStatus: 307 | 308) => ({
     contentType: value(
       'fieldValue',
       { default: 'text/plain', examples: ['text/html', 'application/json'] },
-      'Media type of the body.',
+      '`Content-Type` of the response body.',
     ),
   }),
 });
@@ -97,8 +105,8 @@ const rewriteSettings = {
     value(
       'fieldTemplate',
       { examples: ['{clientIp}'] },
-      'Value of the header. {clientIp}, ' +
-        '{host} and {scheme} are replaced by those of the request.',
+      'Value of the header. {clientIp}, {host} and {scheme} are replaced by the request’s ' +
+        'client IP address, host and scheme.',
     ),
     'requests to the upstream',
   ),
@@ -122,7 +130,7 @@ const otherwiseSettings = section(
     name: value(
       'name',
       { unset: 'default' },
-      'Name in metrics and logs. Default: `<route>/<limit>`.',
+      'Name of the route in metrics and logs. Default: `<route>/<limit>`.',
     ),
     // A denial is temporary. After a 308, search engines would list the target instead of the page.
     ...targetSettings(307),
@@ -143,14 +151,15 @@ export const routeSettings = section(
     name: value(
       'name',
       { unset: 'default' },
-      'Name in metrics and logs. Default: `route-1`, `route-2`, … by position.',
+      'Name of the route in metrics and logs. Default: `route-1`, `route-2` and so on, by ' +
+        'position in the list.',
     ),
     match: matchSettings,
     ...targetSettings(308),
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },
-      'Names of limits. Instead of forwarding, the route responds with the quota that ' +
+      'Names of limits. Use it instead of forwarding, the route responds with the quota that ' +
         'the caller has left under these limits, as JSON.',
     ),
     ...rewriteSettings,
@@ -171,9 +180,9 @@ export const routeSettings = section(
         otherwise: otherwiseSettings,
       }),
       { default: [] },
-      'Names of the limits that apply. All of them must allow a request, and they are ' +
-        'charged together or not at all. `{ limit: monthly, cost: 10 }` sets another cost ' +
-        'for this route.',
+      'Names of the limits that apply to this route. A request passes only if all of these ' +
+        'limits allow it. If one limit denies the request, none of them is charged. To change a ' +
+        'limit’s cost on this route, write `{ limit: monthly, cost: 10 }`.',
     ),
   },
 );

@@ -9,45 +9,47 @@ export const serverSettings = section(
   {
     headersTimeout: duration(
       { min: 1, default: '10s' },
-      'Time to receive the header of a request. 408 if exceeded.',
+      'How long a client may take to send the request headers. A slower client gets a 408.',
     ),
     requestTimeout: duration(
       { min: 0, default: 0, examples: ['10m'] },
-      'Time to receive a whole request. 408 if exceeded. `0`: unlimited, as long as ' +
-        '`minBodyRate` is met.',
+      'How long a client may take to send a whole request. A slower client gets a 408. `0` ' +
+        'disables this timeout, but `minBodyRate` still applies.',
     ),
     keepAliveTimeout: duration(
       { min: 1, default: '65s' },
-      'Time until an idle connection is closed. It must be longer than the idle timeout ' +
-        'of a load balancer in front of Sluice.',
+      'How long Sluice keeps an idle client connection open. This time must be longer than the ' +
+        'idle timeout of a load balancer in front of Sluice.',
     ),
     maxConnectionAge: duration(
       { min: 0, default: '10m' },
-      'Time after which a client is asked to open a new connection, so that new instances get ' +
-        'traffic. It varies by up to 10%, and never ends a request. `0`: unlimited.',
+      'When a connection reaches this age, Sluice asks the client to reconnect, so that new ' +
+        'instances receive traffic. Sluice varies the age by up to 10%, and never interrupts a ' +
+        'request. `0` means no maximum age.',
     ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
-      'Longest time without data while a request or response is transferred, or on a WebSocket. ' +
-        '`0`: unlimited.',
+      'How long a request, a response or a WebSocket may go without transferring any data. `0` ' +
+        'disables this timeout.',
     ),
     maxHeaderBytes: size(
       { min: 1024, max: 1_048_576, default: '16KiB' },
-      'Maximum size of a request header. 431 if exceeded.',
+      'Maximum total size of a request’s headers. A request with larger headers gets a 431.',
     ),
     maxHeaderCount: integer(
       { min: 1, max: 10_000, default: 100 },
-      'Maximum number of headers in a request. 431 if exceeded.',
+      'Maximum number of headers in a request. A request with more headers gets a 431.',
     ),
     maxBodyBytes: size(
       { min: 1, unset: 'none', examples: ['1MiB', '10MiB'] },
-      'Maximum size of a request body. 413 if exceeded. Default: unlimited.',
+      'Maximum size of a request body. A request with a larger body gets a 413. Default: ' +
+        'unlimited.',
     ),
     minBodyRate: size(
       { min: 0, default: 500 },
-      'Minimum upload speed in bytes per second. A slower upload gets a 408 once it is 30 ' +
-        'seconds behind. Uploads that take longer than 5 minutes must be faster, up to ten ' +
-        'times this speed. `0`: no minimum.',
+      'Minimum upload speed in bytes per second. An upload gets a 408 once it has fallen 30 ' +
+        'seconds behind this speed. For uploads that last longer than 5 minutes, the required ' +
+        'speed rises, up to ten times this value. `0` disables the minimum.',
     ),
     maxConnections: integer(
       { min: 1, default: 10_000 },
@@ -56,24 +58,25 @@ export const serverSettings = section(
     ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
-      'Maximum number of connections from one IP address, except trusted proxies. ' +
-        'Default: a quarter of `maxConnections`.',
+      'Maximum number of connections from one IP address. It does not apply to trusted ' +
+        'proxies. Default: a quarter of `maxConnections`.',
     ),
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
-      'Maximum number of WebSockets and event streams. 503 if exceeded. Default: three ' +
-        'quarters of `maxConnections`, or as many as the limit of open files allows.',
+      'Maximum number of WebSockets and event streams that can be open at the same time. ' +
+        'Additional streams get a 503. Default: three quarters of `maxConnections`, or as many ' +
+        'as the open file limit allows.',
     ),
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
-      'Maximum number of WebSockets and event streams of one client, also behind trusted ' +
-        'proxies. Default: a fifth of `maxStreams`, and fewer while other clients have ' +
-        'streams open.',
+      'Maximum number of WebSockets and event streams that one client can have open. It also ' +
+        'applies to clients behind trusted proxies. By default, a client can use a fifth of ' +
+        '`maxStreams`, or less while other clients have streams open.',
     ),
     proxyProtocol: flag(
       { default: false },
-      'Read client IP addresses from the PROXY protocol, version 1 or 2. All ' +
-        '`trustedProxies` must use it.',
+      'Whether Sluice reads client IP addresses from the PROXY protocol (version 1 or 2). If ' +
+        'you enable it, every proxy in `trustedProxies` must use the protocol.',
     ),
   },
 );

@@ -17,7 +17,7 @@ export const listenerTlsSettings = section(
         key: value(
           'file',
           { examples: ['/etc/letsencrypt/live/example.com/privkey.pem'] },
-          'PEM file with the private key of `cert`, not encrypted.',
+          'PEM file with the unencrypted private key for `cert`.',
         ),
       }),
       { secret: true, examples: [[{ cert: 'fullchain.pem', key: 'privkey.pem' }]] },
@@ -38,11 +38,12 @@ export const listenerTlsSettings = section(
     redirect: value(
       'address',
       { unset: 'none', examples: ['0.0.0.0:80'] },
-      'Second address, for plain HTTP. Its requests are redirected to HTTPS.',
+      'Additional address on which Sluice accepts plain HTTP requests and redirects them to HTTPS.',
     ),
     publicPort: integer(
       { min: 1, max: 65_535, default: 443 },
-      'Port at which clients reach the HTTPS listener. Redirects to HTTPS name this ' + 'port.',
+      'Port at which clients reach the HTTPS listener. Sluice uses this port in its redirects ' +
+        'to HTTPS.',
     ),
   },
 );
@@ -52,23 +53,24 @@ export const tlsFiles = (kind: string) => ({
   ca: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-ca.pem`] },
-    'PEM file with the certificate authorities. Default: the public authorities.',
+    'PEM file with the certificate authorities (CAs) that Sluice trusts when it verifies the ' +
+      'server. Default: the public CAs.',
   ),
   cert: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-client.pem`] },
-    'PEM file with a client certificate.',
+    'PEM file with the client certificate that Sluice presents to the server.',
   ),
   key: value(
     'file',
     { unset: 'none', secret: true, examples: [`/etc/sluice/${kind}-client.key`] },
-    'PEM file with the private key of `cert`, not encrypted.',
+    'PEM file with the unencrypted private key for `cert`.',
   ),
   servername: value(
     'servername',
     { unset: 'none', examples: [`${kind}.internal`] },
-    'Name to send (SNI) and to expect in the server certificate. ' +
-      'Default: the host in the address.',
+    'Host name that Sluice sends in the TLS handshake (SNI) and expects in the server’s ' +
+      'certificate. Default: the host in the server’s address.',
   ),
 });
 

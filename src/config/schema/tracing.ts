@@ -11,8 +11,8 @@ export const tracingSettings = section(
     endpoint: value(
       'collector',
       { examples: ['http://127.0.0.1:4318', '${OTEL_EXPORTER_OTLP_ENDPOINT}'] },
-      'Base URL of the OTLP/HTTP collector, such as `http://127.0.0.1:4318`. ' +
-        '`/v1/traces` is appended.',
+      'Base URL of the OTLP/HTTP collector, such as `http://127.0.0.1:4318`. Sluice appends ' +
+        '`/v1/traces`.',
     ),
     sample: decimal(
       { min: 0, max: 1, default: 1, examples: [1, 0.01] },
@@ -22,20 +22,20 @@ export const tracingSettings = section(
     serviceName: value(
       'name',
       { default: 'sluice', examples: ['edge', '${OTEL_SERVICE_NAME}'] },
-      '`service.name` in the traces.',
+      'Value of the `service.name` attribute in the traces.',
     ),
     headers: record(
       value('fieldValue', {}, 'Value of the header.'),
       { default: {}, secret: true },
-      'Request headers for the collector, such as an API key.',
+      'Headers that Sluice sends to the collector, such as an API key.',
     ),
     maxSpans: integer(
       { min: 1, max: 1_000_000, default: 4096 },
-      'Maximum number of spans that wait for export. Further spans are dropped.',
+      'Maximum number of spans that wait for export. Additional spans are dropped.',
     ),
     timeout: duration(
       { min: 100, max: 60_000, default: '10s' },
-      'Time to export a batch, including retries.',
+      'Timeout for exporting one batch of spans, including retries.',
     ),
   },
 );

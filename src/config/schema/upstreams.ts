@@ -14,54 +14,59 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   weights: list(
     integer({ min: 1, max: 100 }, 'Weight of a server.'),
     { unset: 'equal', examples: [[3, 1]] },
-    'Shares of the requests that the servers get, in the order of `servers`: `[3, ' +
-      '1]`. Default: equal.',
+    'Weight of each server, in the same order as `servers`. With `[3, 1]`, the first server ' +
+      'receives three times as many requests as the second. Default: equal weights.',
   ),
   sticky: value(
     'keyPart',
     { unset: 'off', examples: ['ip', 'header:x-api-key', 'cookie:session'] },
-    'Sends requests with the same key to the same server, as long as it is available. ' +
-      'Write the key as in a limit, such as `ip`, `header:x-api-key` or ' +
-      '`cookie:session`. Default: off.',
+    'Sends requests with the same key to the same server, as long as that server is available. ' +
+      'Write the key as in a limit, such as `ip`, `header:x-api-key` or `cookie:session`. ' +
+      'Default: off.',
   ),
   timeout: duration(
     { min: 1, default: '10m' },
-    'Time from the end of the request until the response header arrives. 504 if exceeded.',
+    'How long Sluice waits for the response headers after it has sent the whole request. If ' +
+      'they do not arrive in time, the client gets a 504.',
   ),
   connectTimeout: duration(
     { min: 1, default: '2s' },
-    'Maximum time to wait for a free connection to a server (503 if exceeded), and to open a ' +
-      'new one (502 if exceeded).',
+    'How long Sluice waits for a connection to a server. If no connection becomes free in ' +
+      'time, the client gets a 503. If opening a new connection takes too long, the client gets ' +
+      'a 502.',
   ),
   bodyTimeout: duration(
     { min: 1, default: '300s' },
-    'Maximum pause in the response body. The response is aborted if exceeded.',
+    'How long a server may pause while it sends the response body. After a longer pause, ' +
+      'Sluice aborts the response.',
   ),
   usageTimeout: duration(
     { min: 0, default: '2s' },
-    'Maximum time to keep reading the response of an LLM call after its client has ' +
-      'left, to learn how many tokens it used. `0`: cancel at once.',
+    'If a client disconnects during an LLM call, Sluice keeps reading the response for up to ' +
+      'this long, to learn how many tokens the call used. `0` cancels the call immediately.',
   ),
   maxConnections: integer(
     { min: 1, unset: '1024, plus streams', examples: [100] },
-    'Maximum number of connections to each address of a server, including WebSockets and ' +
-      'event streams. Default: 1,024 for all its addresses together, not counting streams.',
+    'Maximum number of connections to each address of a server, including WebSockets and event ' +
+      'streams. If you do not set it, all addresses of a server share 1,024 connections, and ' +
+      'WebSockets and event streams do not count toward that number.',
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum number of connections to each address of a server that one client may use, ' +
+    'Maximum number of connections that one client may use to each address of a server, ' +
       'including WebSockets and event streams. Default: a client may use up to half of the ' +
       'connections that other clients are not using. To allow more, also set `maxConnections`.',
   ),
   http2: flag(
     { default: false },
-    'Use HTTP/2, with many requests on each connection. Required for gRPC. `http://` ' +
-      'servers must support it without an upgrade.',
+    'Whether Sluice connects to the servers over HTTP/2, which carries many requests on each ' +
+      'connection. Required for gRPC. An `http://` server must accept HTTP/2 directly, without ' +
+      'an upgrade from HTTP/1.1.',
   ),
   keepAlive: flag(
     { default: true },
-    'Reuse HTTP/1.1 connections. `false`: each request gets its own, except with NTLM or ' +
-      'Negotiate.',
+    'Whether Sluice reuses HTTP/1.1 connections to the servers. With `false`, it opens a new ' +
+      'connection for each request, unless the client uses NTLM or Negotiate authentication.',
   ),
   retries: integer(
     { min: 0, max: 10, default: 1 },
@@ -69,60 +74,64 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   ejectAfter: integer(
     { min: 1, default: 5 },
-    'Number of consecutive failures after which a server is ejected: it gets no ' +
-      'requests for `ejectFor`.',
+    'Number of consecutive failures after which a server is ejected. Sluice then stops sending ' +
+      'requests to that server for the time set in `ejectFor`.',
   ),
   ejectFor: duration(
     { min: 1, default: '10s' },
-    'Time for which an ejected server gets no requests. The last server is never ' + 'ejected.',
+    'How long Sluice stops sending requests to a server after ejecting it for repeated ' +
+      'failures. The last remaining server is never ejected.',
   ),
   healthCheck: section(
     { unset: 'off' },
-    'Regular requests to each server. ' +
-      'After a failed one, the server gets no others until one succeeds.',
+    'Periodic health checks of each server. If a check fails, Sluice stops forwarding requests ' +
+      'to that server until a check succeeds.',
     {
       path: value(
         'requestPath',
         { examples: ['/healthz'] },
-        'Path of regular health checks, such as `/healthz`. 2xx and 3xx are healthy.',
+        'Path that Sluice requests periodically to check each server, such as `/healthz`. A ' +
+          '2xx or 3xx response means that the server is healthy.',
       ),
       host: value(
         'authority',
         { unset: 'automatic', examples: ['shop.example.com'] },
-        '`Host` of the checks, with an optional port. It does not change `tls.servername`. ' +
-          'Default: the server’s address.',
+        '`Host` header of health check requests, with an optional port. It does not change ' +
+          '`tls.servername`. Default: the server’s address.',
       ),
       interval: duration(
         { min: 100, default: '10s' },
-        'Time from one check of a server to the next.',
+        'Time between two health checks of a server.',
       ),
       timeout: duration(
         { min: 1, default: '2s' },
-        'Maximum time until the response to a health check is complete.',
+        'How long Sluice waits for the complete response to a health check.',
       ),
     },
   ),
   requestBufferBytes: size(
     // Joining the parts of a larger body would block the event loop for too long.
     { min: 1, max: 33_554_432, unset: 'off', examples: ['10MiB'] },
-    'Buffer request bodies of unknown length up to this size, and send them with ' +
-      '`Content-Length` and without trailers. 413 if exceeded. gRPC is exempt. Default: off.',
+    'If a request body has an unknown length, Sluice buffers it up to this size. It then ' +
+      'forwards the body with `Content-Length` and without trailers. If the body does not fit in ' +
+      'the buffer, the client gets a 413. gRPC calls are not buffered. Default: off.',
   ),
   preserveHost: flag(
     { default: true },
-    'Forward the client’s `Host`. `false`: send the server’s address.',
+    'Whether Sluice forwards the client’s `Host` header. With `false`, it sends the server’s ' +
+      'address as the `Host`.',
   ),
   tls: section({ unset: 'off' }, 'TLS settings for https:// servers.', {
     ...tlsFiles('shop'),
     verify: flag(
       { default: true },
-      'Verify the server certificate. `false` is for development only.',
+      'Whether Sluice verifies the server’s certificate. Use `false` only in development.',
     ),
   }),
   paths: word(
     ['loose', 'exact'],
     { default: 'loose' },
-    'How routes compare paths. `loose` ignores case, trailing slashes and ' +
-      '`;parameters`, as many frameworks do.',
+    'How the routes to this upstream compare request paths. `loose` ignores case, trailing ' +
+      'slashes and `;parameters`, as many frameworks do.',
   ),
 });
