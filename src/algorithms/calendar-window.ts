@@ -42,7 +42,7 @@ const MIN_PERIOD_RATIO = 0.9;
  * Bound: at most `limit` in each period.
  */
 export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWindowState> = {
-  summary: 'at most the limit in each day, week or month of the calendar',
+  summary: 'enforces the limit in each calendar day, week or month',
   settings: [],
   policies: () => [],
   describe: ({ limit, windowMs }, isMoney) => ({

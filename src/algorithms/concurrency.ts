@@ -21,11 +21,11 @@ export interface ConcurrencyPolicy {
  * Redis has lost its data, because requests in flight then register their permits again.
  */
 export const concurrency: Algorithm<ConcurrencyPolicy> = {
-  summary: 'a maximum number of requests in progress',
+  summary: 'limits the number of requests in progress',
   settings: ['max', 'leaseTime'],
   policies: ({ max, permitTtlMs }) => [{ algorithm: 'concurrency', limit: max, permitTtlMs }],
   describe: ({ limit, permitTtlMs }) => ({
-    amount: `${limit} at once`,
+    amount: `${limit} at a time`,
     detail: `lease ${formatDuration(permitTtlMs)}`,
   }),
   stateId: () => 'c',

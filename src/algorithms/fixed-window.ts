@@ -26,7 +26,7 @@ export interface FixedWindowState {
  * length, which bursts just before and after the end of a window reach.
  */
 export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> = {
-  summary: 'at most the limit in each window, aligned to Unix time',
+  summary: 'enforces the limit in consecutive windows that are aligned to Unix time',
   settings: [],
   policies: ({ rates }) =>
     rates.map(({ count, windowMs }) => ({ algorithm: 'fixed-window', limit: count, windowMs })),

@@ -36,7 +36,7 @@ export interface TokenBucketState {
  * decision in between, and never exceeds the bound.
  */
 export const tokenBucket: CounterAlgorithm<TokenBucketPolicy, TokenBucketState> = {
-  summary: 'an average rate with bursts',
+  summary: 'enforces an average rate, and allows bursts',
   settings: ['burst'],
   policies: ({ rates, burst }) =>
     rates.map(({ count, windowMs }) => ({

@@ -45,13 +45,20 @@ export function readConditionField(text: string): ParseResult<KeySource> {
     error: { code: 'bad-key-part', message, hint },
   });
   if (text.includes('|')) {
-    return invalid('a condition has no alternatives with |', 'use a list: [{ a: … }, { b: … }]');
+    return invalid(
+      'a condition does not support alternatives with |',
+      'use a list: [{ a: … }, { b: … }]',
+    );
   }
 
   const source = readSource(text.trim());
-  if (typeof source === 'string') return invalid('this is not a field of a request', FIELD_HINT);
+  if (typeof source === 'string')
+    return invalid('this is not a request field that a condition can match', FIELD_HINT);
   if (source.kind !== 'route') return { value: source };
-  return invalid('a condition cannot read the route', 'list the limit only on its routes');
+  return invalid(
+    'a condition cannot match on the route',
+    'add the limit only to the routes where it should apply',
+  );
 }
 
 /** Lists the entries of one valid map. */

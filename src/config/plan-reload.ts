@@ -48,7 +48,7 @@ export function planReload(
   }
 
   if (loaded.jwt !== undefined && running.jwt === undefined) {
-    return { error: 'the jwt block requires a restart' };
+    return { error: 'adding the jwt block requires a restart' };
   }
   // Its tokens would stay valid until the restart, and no limit would find their claims.
   const kept = separateIssuersOf(loaded.jwt ?? running.jwt);
@@ -64,7 +64,7 @@ export function planReload(
     return { error: 'removing peers.secret requires a restart' };
   }
   if (loaded.routes.length > 0 && running.routes.length === 0) {
-    return { error: 'the first route requires a restart' };
+    return { error: 'adding routes to a configuration that had none requires a restart' };
   }
 
   // An extension can also get its data from a server. The loaded file then has none.

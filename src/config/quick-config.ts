@@ -63,8 +63,9 @@ const HTTPS_NAME = /^https:\/\/(?![\d.]+(?:[:/]|$)|\[)/i;
 const FLAG_HINTS: Readonly<Record<string, string>> = {
   'open-admin': 'set SLUICE_ADMIN_TOKEN, or listen on 127.0.0.1',
   'open-peers':
-    'set SLUICE_PEER_SECRET, the same on all instances, or use addresses such as 127.0.0.1:7946',
-  'unsigned-peers': 'set SLUICE_PEER_SECRET, the same on all instances',
+    'set SLUICE_PEER_SECRET to the same value on all instances, or use addresses such as ' +
+    '127.0.0.1:7946',
+  'unsigned-peers': 'set SLUICE_PEER_SECRET to the same value on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
   'forgotten-quota': 'use --redis, or a configuration file with data: <directory>',
   'large-fleet': 'use --redis instead of --peers; see docs/concepts/fleet-sizes.md',

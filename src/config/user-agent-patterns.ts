@@ -83,7 +83,7 @@ export interface ListingError {
 
 /** The error for each pattern after the first {@link MAX_BLOCK_PATTERNS}. */
 export const TOO_MANY_PATTERNS: ListingError = {
-  message: `block takes at most ${MAX_BLOCK_PATTERNS} patterns`,
+  message: `the block list can contain at most ${MAX_BLOCK_PATTERNS} patterns`,
   hint: 'remove one, or use a limit with match and deny: true',
 };
 
@@ -122,16 +122,19 @@ export function wildcardErrorOf(
 
   const literal = 'or write %2A for a literal *';
   if (list === 'exemption') {
-    return { message: 'exempt takes no patterns', hint: `use except on a limit, ${literal}` };
+    return {
+      message: 'the exempt list does not support patterns',
+      hint: `use the "except" condition of a limit, ${literal}`,
+    };
   }
   if (!isUserAgentPattern(client)) {
-    const message = 'block takes patterns only for header:user-agent';
+    const message = 'the block list supports patterns only for header:user-agent';
     return { message, hint: `use a limit with match and deny: true, ${literal}` };
   }
 
   const hint = 'use the name of the bot, such as header:user-agent=*GPTBot*';
   if (percentDecoded(client.value).length > MAX_PATTERN_LENGTH) {
-    return { message: `a pattern has at most ${MAX_PATTERN_LENGTH} characters`, hint };
+    return { message: `a pattern must not exceed ${MAX_PATTERN_LENGTH} characters`, hint };
   }
   if (COMMON_BROWSERS.map(comparable).some(globOf(client.value))) {
     return { message: 'this pattern would block common browsers', hint };

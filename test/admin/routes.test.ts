@@ -388,8 +388,8 @@ describe('listening', () => {
         assert.equal(error.code, 'SLUICE_LISTEN');
         assert.equal(
           error.message,
-          `cannot listen on 127.0.0.1:${running.port}: address in use ` +
-            '(another Sluice? choose another with --admin, or admin.listen in the file)',
+          `cannot listen on 127.0.0.1:${running.port}: address in use (another Sluice? choose ` +
+            'another address with --admin, or admin.listen in the file)',
         );
         return true;
       },

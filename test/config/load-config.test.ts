@@ -265,12 +265,10 @@ test('a missing file, a directory and a file that is too large are errors, not e
 
 test('a message stays on one line and has no escape sequences', () => {
   assert.deepEqual(errorsOf(`"a\\nb\\e[2J\\u202E": 1\n${SMALL}`), [
-    'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" ' +
-      '(known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, ' +
-      'clientIpHeader, requestIdHeader, geoip, ipv6Prefix, headers, server, shutdownDelay, ' +
-      'shutdownTimeout, log, memory, ' +
-      'data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, ' +
-      'limits)',
+    'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" (valid keys here: listen, workers, tls, ' +
+      'admin, forwardAuth, rateLimitService, trustedProxies, clientIpHeader, requestIdHeader, ' +
+      'geoip, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, data, ' +
+      'redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
   ]);
   assert.match(
     errorsOf(`headers: "dr\\u2028ft\\e"\n${SMALL}`).join('|'),

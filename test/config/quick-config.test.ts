@@ -63,8 +63,8 @@ test('only an upstream and a limit are required', () => {
 test('a key that clients can invent causes a warning', () => {
   const result = loadFromFlags({ ...DROP_IN, key: 'header:x-api-key|ip', env: {} });
   assert.deepEqual('warnings' in result && result.warnings, [
-    '--key: clients can evade this limit: each invented key gets a new quota ' +
-      '(use a configuration file, and add a limit with key: ip)',
+    '--key: clients can evade this limit: every key that they make up gets a fresh quota (use ' +
+      'a configuration file, and add a limit with key: ip)',
   ]);
 });
 
@@ -180,7 +180,7 @@ test('instances that know each other share the limit without a store', () => {
   const second = 'the second secret, with a comma';
   const both = { SLUICE_PEER_SECRET: secret, SLUICE_SECOND_PEER_SECRET: second };
   assert.deepEqual(configOf(others, both).peers?.secrets, [secret, second]);
-  assert.match(errorsOf(others).join(), /^--peers: .* \(set SLUICE_PEER_SECRET, /);
+  assert.match(errorsOf(others).join(), /^--peers: .* \(set SLUICE_PEER_SECRET to /);
 });
 
 test('an error is one line that names the flag', () => {

@@ -111,7 +111,7 @@ test('a single server may be on a Unix socket', () => {
 test('an invalid part neither hides other errors nor causes false ones', () => {
   assert.deepEqual(errorsOf({ url: 'http://h', tls: { cert: '' } }), [
     'redis/url: the Redis URL must start with redis:// or rediss://',
-    'redis/tls/cert: "" is not the path of a file',
+    'redis/tls/cert: "" is not a valid file path',
   ]);
   assert.deepEqual(errorsOf({ ulr: 'redis://h' }), ['redis: unknown key "ulr"']);
 });

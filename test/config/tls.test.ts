@@ -52,7 +52,7 @@ describe('the certificates for clients', () => {
     assert.equal(warnings(a, aAndB), '');
     assert.match(warnings(a, aAgain), /^tls\/certificates\/1\/cert: .* never used.*$/);
     assert.match(warnings(a, b, bRsa), /^tls\/certificates\/2\/cert: .* never used.*$/);
-    assert.match(warnings(a, bRsa), /^tls\/certificates\/1\/cert: .* another type of key.*$/);
+    assert.match(warnings(a, bRsa), /^tls\/certificates\/1\/cert: .* a different key type.*$/);
   });
 
   it('need their own keys, which must not be encrypted', () => {
@@ -94,8 +94,8 @@ describe('the certificates for clients', () => {
     assert.deepEqual(
       messages({ certificates: [{ cert: 'server.pem', key: 'server.key' }] }, 'unix:/run/a.sock'),
       [
-        'tls: a Unix socket does not support TLS ' +
-          '(remove tls; the proxy in front of the socket has certificates)',
+        'tls: a Unix socket does not support TLS (remove tls; terminate TLS at the proxy in ' +
+          'front of the socket)',
       ],
     );
   });
@@ -107,7 +107,7 @@ describe('the certificates for clients', () => {
     });
     assert.match(
       warning,
-      /^tls\/certificates\/0\/cert: the certificate expired on .* 20\d\d GMT \(renew it; changes of the file apply without a restart\)$/,
+      /^tls\/certificates\/0\/cert: the certificate expired on .* 20\d\d GMT \(renew it; changes to the file apply without a restart\)$/,
     );
     assert.deepEqual(others, []);
   });

@@ -75,6 +75,6 @@ test('the error for a port in use names the setting', async (t) => {
   const { gateway, port } = await startGateway(t, {});
   await assert.rejects(
     gateway.serveAt({ host: '127.0.0.1', port }, () => {}, 'forwardAuth.listen'),
-    /address in use \(another Sluice\? choose another with forwardAuth\.listen\)/,
+    /address in use \(another Sluice\? choose another address with forwardAuth\.listen\)/,
   );
 });

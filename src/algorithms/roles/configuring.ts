@@ -15,7 +15,7 @@ export interface LimitNumbers {
 
 /** The parts of a text for operators, such as `100/1m token-bucket, burst 200`. */
 export interface PolicyDescription {
-  /** How much the policy allows, such as `100/1m`, `$5/1mo` or `10 at once`. */
+  /** How much the policy allows, such as `100/1m`, `$5/1mo` or `10 at a time`. */
   readonly amount: string;
   /** The name of the algorithm, unless the amount already implies it. */
   readonly algorithm?: string;
@@ -28,7 +28,7 @@ export interface PolicyDescription {
  * counter is decided, such as 100 units per minute.
  */
 export interface Configuring<P> {
-  /** A short description, for the documentation of the setting `algorithm`. */
+  /** Follows the name of the algorithm in the description of the setting `algorithm`. */
   readonly summary: string;
   /** Settings that are valid only with this algorithm, such as `burst`. */
   readonly settings: readonly string[];

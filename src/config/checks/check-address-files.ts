@@ -28,7 +28,7 @@ export function checkAddressFiles(context: ValidationContext): void {
       if (formatPart(part) === 'ip') {
         checkContent(entry.file, path, context);
       } else {
-        const message = 'only the field ip takes a file';
+        const message = 'only the ip field can read its values from a file';
         reporter(context, 'address-file').atKey(path, message, 'list the patterns here');
       }
     }
@@ -48,6 +48,6 @@ function checkContent(file: string, path: string, context: ValidationContext): v
   }
 
   const message = `${context.places.show(path, file)} cannot be used: ${reason}`;
-  const hint = 'name a file with one IP address or network in each line';
+  const hint = 'use a file with one IP address or network per line';
   reporter(context, 'address-file').atValue(path, message, hint);
 }

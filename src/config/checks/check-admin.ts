@@ -48,7 +48,7 @@ function checkScopes(context: ValidationContext): void {
   for (const { name, token, may } of admin.tokens.values()) {
     const path = `admin/tokens/${name}`;
     if (name === MAIN_TOKEN_NAME && admin.token !== undefined) {
-      const message = 'the setting admin.token already has this name';
+      const message = 'this name is reserved for the token in admin.token';
       reporter(context, 'duplicate-token').atKey(path, message, 'choose another name');
     }
 
@@ -57,7 +57,7 @@ function checkScopes(context: ValidationContext): void {
     if (twin === undefined) {
       seen.set(token, { setting: `admin.tokens.${name}`, scopes });
     } else if (twin.scopes !== scopes) {
-      const message = `${twin.setting} is the same token, with other scopes`;
+      const message = `${twin.setting} is the same token, but has different scopes`;
       const hint = 'generate another one with openssl rand -hex 32';
       reporter(context, 'duplicate-token').atValue(`${path}/token`, message, hint);
     }
@@ -85,9 +85,9 @@ function checkPeerSecret(context: ValidationContext): void {
   if (peers === undefined || peers.secrets !== undefined || !isLoopback(peers.listen.host)) return;
   reporter(context, 'unsigned-peers').atKey(
     'peers',
-    'without peers.secret, any program on this machine ' +
-      'can write exemptions without the admin token',
-    `add secret: \${SLUICE_PEER_SECRET} to peers, the same on all instances`,
+    'without peers.secret, any program on this machine can exempt clients from limits without ' +
+      'the admin token',
+    `add secret: \${SLUICE_PEER_SECRET} to peers, with the same value on all instances`,
   );
 }
 

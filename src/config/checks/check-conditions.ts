@@ -45,7 +45,9 @@ export function checkConditions(context: ValidationContext): void {
   const evadable = new Set(routes.flatMap((route) => evadableLimitOf(route, context) ?? []));
   for (const limit of evadable) {
     const setting = hasCondition(limit.match) ? 'match' : 'except';
-    const message = 'a client can leave all limits of a route with this limit by what it sends';
+    const message =
+      'a client can change its request so that neither this limit nor any other limit of the ' +
+      'route applies';
     const hint = 'add a limit with key: ip and without conditions to the same route';
     warner(context, 'evadable-route').atKey(`limits/${limit.name}/${setting}`, message, hint);
   }
@@ -94,7 +96,9 @@ function mismatchInForm(
   if (!new RegExp(form.pattern, 'i').test(pattern)) {
     return { reason: `${source} never has this form`, hint };
   }
-  return setting === 'except' ? { reason: 'except respects case', hint } : undefined;
+  return setting === 'except'
+    ? { reason: 'patterns in "except" are case-sensitive', hint }
+    : undefined;
 }
 
 function checkExcept(limit: LimitShape, context: ValidationContext): void {
@@ -104,17 +108,24 @@ function checkExcept(limit: LimitShape, context: ValidationContext): void {
   // Without `match`, nothing is known about a request.
   const matched = match.length === 0 ? [[]] : match;
   if (matched.every((given) => implies(given, maps))) {
-    const message = 'this limit has no effect: except holds for every request that it matches';
-    reporter(context, 'never-denies').atKey(path, message, 'narrow or remove except');
+    const message =
+      'this limit has no effect: its "except" condition excludes every request that the limit ' +
+      'would apply to';
+    reporter(context, 'never-denies').atKey(
+      path,
+      message,
+      'narrow or remove the "except" condition',
+    );
     return;
   }
 
   for (const except of openExceptionsOf(limit, context)) {
     const sources = except.map(({ written }) => written).join(' and ');
-    const message = `any client can leave this limit by its choice of ${sources}`;
+    const message = `any client can bypass this limit, because the client controls ${sources}`;
     const hint = except.some(({ part }) => part.some(({ kind }) => kind === 'path'))
-      ? '*.css also frees /login.css; give the paths below a prefix a route of their own'
-      : 'add ip, a claim of a token or a whole API key to except';
+      ? 'for example, *.css also exempts /login.css; to exempt a path prefix, give it its own ' +
+        'route'
+      : 'add ip, a JWT claim or a complete API key to the "except" condition';
     warner(context, 'open-except').atKey(path, message, hint);
   }
 }

@@ -36,7 +36,7 @@ import { reporter, warner } from './validation-context.ts';
 export function checkSemantics(context: ValidationContext): void {
   const { file } = context;
   if (file.routes.length === 0 && file.rateLimitService === undefined) {
-    const hint = 'add routes: list of routes';
+    const hint = 'add a routes list with at least one route';
     reporter(context, 'missing-key').atValue('', 'the configuration has no routes', hint);
     return;
   }
@@ -129,7 +129,8 @@ function checkUpstreams(context: ValidationContext): void {
     const path = `upstreams/${name}`;
     checkStickyKey(sticky, `${path}/sticky`, context);
     if (http2 && !keepAlive) {
-      const message = 'keepAlive cannot be false with http2, whose requests share connections';
+      const message =
+        'keepAlive cannot be false with http2, because HTTP/2 requests share connections';
       const hint = 'remove keepAlive or http2';
       reporter(context, 'http2-keep-alive').atValue(`${path}/keepAlive`, message, hint);
     }
@@ -229,7 +230,7 @@ function checkInventedKeys(context: ValidationContext): void {
     const [first] = enforced;
     if (first === undefined || !enforced.every(hasKeyChosenByClient)) continue;
 
-    const message = 'clients can evade this limit: each invented key gets a new quota';
+    const message = 'clients can evade this limit: every key that they make up gets a fresh quota';
     const path = `limits/${first.name}/key`;
     warner(context, 'made-up-keys').atValue(path, message, hintAgainstInventedKeys(first));
   }

@@ -80,7 +80,7 @@ function checkCost(
 
   if (limit?.algorithm === 'concurrency' && request !== undefined && request !== 1) {
     const message = 'a concurrency limit cannot have a cost';
-    const hint = 'every request holds one permit; remove cost';
+    const hint = 'every request counts as one; remove cost';
     reporter(context, 'concurrency-cost').atValue(path, message, hint);
   } else if (llmTokens !== undefined && (request !== undefined || response !== undefined)) {
     const message = 'llm-tokens cannot be combined with other costs';
@@ -89,10 +89,10 @@ function checkCost(
     const message = 'llm-price cannot be combined with other costs';
     reporter(context, 'one-of').atValue(path, message, 'remove one of them');
   } else if (limit?.reserve === 'max' && response !== undefined) {
-    const hint = 'remove reserve: max; only llm-tokens have a maximum';
+    const hint = 'remove reserve: max; Sluice knows a maximum only for LLM tokens';
     reporter(context, 'idle-reserve').atValue(path, 'the maximum of this cost is unknown', hint);
   } else if (header !== undefined && context.file.trustedProxies.length === 0) {
-    const message = `${header} is ignored and the cost is 1, because clients could choose it`;
+    const message = `${header} is ignored and the cost is 1, because clients could forge it`;
     const hint =
       'add the proxy that sets it to trustedProxies, ' +
       `or let the upstream set it: cost: { response: header:${header} }`;
@@ -112,7 +112,7 @@ function checkCostOfRoute(
   if (exceeded === undefined) return;
 
   const message = `every request would be denied: its cost exceeds ${formatRate(exceeded)}`;
-  reporter(context, 'cost-too-high').atValue(path, message, 'lower it, or raise the limit');
+  reporter(context, 'cost-too-high').atValue(path, message, 'lower the cost, or raise the limit');
 }
 
 /** A charge can be corrected only if the algorithm keeps it in a bucket of time. */
@@ -135,7 +135,8 @@ function warnIfChargesDenials(
 ): void {
   if (!charge?.status.some(({ from }) => from === TOO_MANY_REQUESTS)) return;
 
-  const message = 'charge sees a 429 of the upstream, but not the denials of Sluice';
+  const message =
+    'charge.status matches a 429 from the upstream, but not a 429 that Sluice itself sends';
   const hint = 'to lock out clients that exceed a limit, set ban on that limit';
   warner(context, 'unseen-denials').atValue(path, message, hint);
 }
@@ -143,7 +144,10 @@ function warnIfChargesDenials(
 function warnIfForwardAuthIgnores(path: string, context: ValidationContext): void {
   if (context.file.forwardAuth === undefined) return;
 
-  const message = 'forward auth ignores this limit, because it sees neither bodies nor responses';
-  const hint = 'send these requests through Sluice, or add a limit that it can apply';
+  const message =
+    'forward auth ignores this limit, because forward auth cannot see request bodies or responses';
+  const hint =
+    'send these requests through Sluice, or add a limit that needs neither the body nor the ' +
+    'response';
   warner(context, 'idle-check').atValue(path, message, hint);
 }

@@ -41,8 +41,8 @@ export function checkCustomers(context: ValidationContext): void {
   for (const [name, limit] of limits) {
     const path = `limits/${name}`;
     if (!canIdentifyCustomers && needsCustomers(limit)) {
-      const message = 'it is unclear what identifies a customer';
-      const hint = 'set it, for example customers: jwt:sub';
+      const message = 'Sluice cannot tell which part of a request identifies a customer';
+      const hint = 'add a top-level setting such as customers: jwt:sub';
       reporter(context, 'no-customers').atKey(path, message, hint);
     }
     checkPlanSource(limit, `${path}/plan`, context);
@@ -63,8 +63,12 @@ function checkPlanSource(
   checkPresence(plan, path, context);
   if (plan.every(({ kind }) => kind === 'jwt' || kind === 'header')) return;
 
-  const hint = 'use jwt:<claim>, or header:<name> of a trusted proxy';
-  reporter(context, 'bad-key-part').atValue(path, 'clients could choose their plan', hint);
+  const hint = 'use jwt:<claim>, or header:<name> for a header that a trusted proxy sets';
+  reporter(context, 'bad-key-part').atValue(
+    path,
+    'clients control this value, so they could choose their own plan',
+    hint,
+  );
 }
 
 /** Checks an entry of `block` or `exempt`. */
@@ -116,14 +120,17 @@ function checkExemption(client: ClientPattern, path: string, context: Validation
   if (!isSentByClient || CREDENTIAL_NAMES.includes(source.name)) return;
 
   const field = `${source.kind}:${source.name}`;
-  const alternatives = 'exempt an address, an API key or a claim of a token';
+  const alternatives = 'exempt an IP address, an API key or a JWT claim';
   const risk = `any client can send ${field}`;
   if (context.file.trustedProxies.length === 0) {
     warn(`${risk}, so this exempt entry has no effect without trustedProxies`, alternatives);
   } else if (field === 'header:user-agent') {
-    warn(`${risk}, so it exempts only the requests of trusted proxies themselves`, alternatives);
+    warn(
+      `${risk}, so this entry exempts only requests that a trusted proxy makes itself`,
+      alternatives,
+    );
   } else {
-    const hint = `${alternatives}, or let the proxy remove it from the requests of clients`;
+    const hint = `${alternatives}, or make the proxy remove this value from client requests`;
     warn(`${risk} through a trusted proxy, and is then exempt`, hint);
   }
 }
@@ -173,7 +180,7 @@ function warnIfLower(
     if (lower === undefined) continue;
 
     const message = `limit "${other.name}" allows these clients only ${formatRate(lower)}`;
-    warner(context, 'lower-limit').atKey(path, message, 'raise it, or add plans to it');
+    warner(context, 'lower-limit').atKey(path, message, 'raise that limit, or add plans to it');
   }
 }
 
@@ -216,7 +223,7 @@ export function checkMissingPlans(context: ValidationContext): void {
       if (limit.plans.has(plan)) continue;
 
       const message = `plan "${plan}" is missing, but another limit of the same route has it`;
-      const hint = `add it; ${plan}: {} keeps the numbers of the limit`;
+      const hint = `add the plan; write ${plan}: {} if it should use the defaults of this limit`;
       warner(context, 'missing-plan').atKey(`limits/${limit.name}/plans`, message, hint);
     }
   }

@@ -26,7 +26,9 @@ export function checkDurability(limit: LimitShape, path: string, context: Valida
     const restart = sharing === 'local' ? 'a restart' : 'a restart of all instances';
     warnings.add(places.valueAt(ratePath), ratePath, {
       code: 'forgotten-quota',
-      message: `${restart} resets the quota of ${formatRate(long)}, which is only in memory`,
+      message:
+        `${restart} resets the quota of ${formatRate(long)}, because its counters are kept ` +
+        'only in memory',
       hint: hintFor(sharing, file.redis !== undefined),
     });
     return;
@@ -47,7 +49,10 @@ function ratesByPath(limit: LimitShape, path: string): ReadonlyMap<string, reado
 
 function hintFor(sharing: SharingName, hasRedis: boolean): string {
   if (isReplicated(sharing)) {
-    return `${sharing} cannot save counters; use sharing: redis, or random-leaders with data`;
+    return (
+      `${sharing} cannot save counters; use sharing: redis, or random-leaders with a data ` +
+      'directory'
+    );
   }
   const useRedis = hasRedis ? 'set sharing: redis' : 'use redis';
   return `add data: <directory> to save the counters, or ${useRedis}`;

@@ -34,7 +34,9 @@ export function checkGeoIp(context: ValidationContext): void {
         const hint = `add a MaxMind DB file: geoip: [${EXAMPLES[kind]}]`;
         reporter(context, 'no-geoip').atValue(path, `${kind} requires geoip`, hint);
       } else {
-        const message = `no file of geoip seems to contain ${kind}, so its value is unknown`;
+        const message =
+          `none of the geoip files seems to contain ${kind} data, ` +
+          'so the value will be "unknown"';
         const hint = `add a file such as ${EXAMPLES[kind]}`;
         warner(context, 'geoip-lacks-part').atValue(path, message, hint);
       }
@@ -59,7 +61,7 @@ function readDatabase(
   }
 
   const message = `${places.show(path, file)} cannot be read: ${reason}`;
-  const hint = 'name an unpacked .mmdb file, relative to the configuration file';
+  const hint = 'use the path of an unpacked .mmdb file, relative to the configuration file';
   reporter(context, 'geoip-file').atValue(path, message, hint);
   return undefined;
 }

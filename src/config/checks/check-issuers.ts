@@ -25,7 +25,8 @@ export function checkIssuers(context: ValidationContext): void {
     seen.add(issuer);
 
     if (sameAs !== undefined && !originals.some((original) => original.issuer === sameAs)) {
-      const message = 'sameAs must be the issuer setting of an entry without sameAs';
+      const message =
+        'sameAs must name another configured issuer, which must not have sameAs itself';
       const hint = `use ${originals.map((original) => original.issuer).join(' or ')}`;
       reporter(context, 'unknown-issuer').atValue(`${path}/sameAs`, message, hint);
     }
@@ -43,7 +44,7 @@ export function checkIssuerNames(
     const name = source.kind === 'jwt' ? source.issuer : undefined;
     if (name === undefined || names.includes(name)) continue;
 
-    const message = `jwt.otherIssuers has no entry "${name}" without sameAs`;
+    const message = `jwt.otherIssuers has no entry "${name}", or that entry has sameAs`;
     const hint = 'add the entry, or use jwt:<claim>';
     reporter(context, 'unknown-issuer').atValue(path, message, hint);
   }

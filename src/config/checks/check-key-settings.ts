@@ -38,9 +38,12 @@ function checkShownSources(limit: LimitShape, limitPath: string, context: Valida
         const message = `${text} is not in the key of this limit`;
         reporter(context, 'idle-show-key').atValue(path, message, `use ${inKey.join(' or ')}`);
       } else if (grantsAccess || hasNameOfCredential(source)) {
-        const reason = grantsAccess ? 'requireCustomer accepts it as a' : 'its name is that of a';
+        const reason = grantsAccess
+          ? 'requireCustomer accepts it as a'
+          : 'its name suggests that it is a';
         const message = `${text} cannot be shown: ${reason} credential`;
-        const hint = 'remove it; to see names, give the records of customers a label';
+        const hint =
+          'remove it; to see customer names instead, add a label to each customer record';
         reporter(context, 'shown-credential').atValue(path, message, hint);
       }
     }

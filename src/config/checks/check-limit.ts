@@ -124,7 +124,12 @@ class LimitCheck {
     const sources = part.map(formatSource);
     for (const [i, source] of sources.entries()) {
       if (sources.indexOf(source) < i) {
-        this.#report(at, 'duplicate-part', `${source} is in this part twice`, 'remove one');
+        this.#report(
+          at,
+          'duplicate-part',
+          `${source} appears twice in this part of the key`,
+          'remove one',
+        );
         return;
       }
       const present = part.slice(0, i).find((earlier) => !mayBeMissing([earlier]));
@@ -141,7 +146,7 @@ class LimitCheck {
       if (other === algorithm) continue;
       for (const key of ALGORITHMS[other].settings) {
         if (!this.#isWritten(key)) continue;
-        const hint = `${key} belongs to ${other}; remove it, or write algorithm: ${other}`;
+        const hint = `${key} applies only to ${other}; remove it, or write algorithm: ${other}`;
         this.#report(key, 'other-algorithm', `${key} is not supported by ${algorithm}`, hint);
       }
     }
@@ -184,7 +189,7 @@ class LimitCheck {
 
     const unfitRate = calendar && rates.find((rate) => withCalendar(rate) === undefined);
     if (unfitRate !== undefined) {
-      const message = `${formatRate(unfitRate)} does not fit the calendar`;
+      const message = `${formatRate(unfitRate)} cannot be aligned with the calendar`;
       report(message, 'use 1d, 1w or 1mo, or a window below one day');
       return;
     }
@@ -198,9 +203,9 @@ class LimitCheck {
 
     const sharing = sharingOf(this.#limit, this.#context.file);
     if (algorithm === 'token-bucket') {
-      report('token-bucket does not support the calendar', 'use algorithm: fixed-window');
+      report('token-bucket does not support calendar windows', 'use algorithm: fixed-window');
     } else if (isReplicated(sharing)) {
-      const message = `sharing: ${sharing} does not support the calendar`;
+      const message = `sharing: ${sharing} does not support calendar windows`;
       report(message, 'use sharing: redis or random-leaders');
     }
   }
@@ -217,7 +222,7 @@ class LimitCheck {
     if (lease === 'none') return;
     const leasable = ALGORITHM_NAMES.filter((name) => 'bucketMs' in ALGORITHMS[name]);
     if (!leasable.includes(algorithm)) {
-      const hint = `lease: auto belongs to ${leasable.join(' and ')}; remove it`;
+      const hint = `lease: auto works only with ${leasable.join(' and ')}; remove it`;
       const message = `lease: auto is not supported by ${algorithm}`;
       this.#report('lease', 'other-algorithm', message, hint);
     } else if (!SHARINGS[sharingOf(this.#limit, this.#context.file)].isRemote) {
@@ -298,7 +303,7 @@ class LimitCheck {
     const ownSetting = this.#isWritten('cost') ? 'cost' : 'burst';
     const exceeded = capacity === policy.limit ? rateOf(policy) : `a burst of ${capacity}`;
     const message = `every request would be denied: its cost exceeds ${exceeded}`;
-    const hint = `the cost is ${cost}; lower it, or raise the limit`;
+    const hint = `the cost is ${cost}; lower the cost, or raise the limit`;
     this.#report(override || ownSetting, 'cost-too-high', message, hint);
     return true;
   }
@@ -312,7 +317,7 @@ class LimitCheck {
     for (const [i, policy] of policies.entries()) {
       const rate = rateOf(policy, isMoney);
       if (policies.slice(0, i).some((other) => other.windowMs === policy.windowMs)) {
-        const message = `there is already a rate with the window of ${rate}`;
+        const message = `another rate already has the same window as ${rate}`;
         this.#report(at(i), 'same-window', message, 'keep the lower one');
         continue;
       }

@@ -26,8 +26,8 @@ function checkRepeatedLimits(
 
     const message =
       name === limit
-        ? `limit "${name}" has already denied the requests that take otherwise`
-        : `limit "${name}" applies already, because the route has it`;
+        ? `limit "${name}" has already denied every request that reaches this alternative route`
+        : `limit "${name}" already applies, because the main route lists it`;
     const hint = 'remove it here, or name another limit';
     reporter(context, 'duplicate-entry').atValue(`${path}/limits/${i}/limit`, message, hint);
   }
@@ -39,8 +39,8 @@ function warnIfUnlimited({ route, path }: WrittenAlternative, context: Validatio
   const isLimited = route.limits.some(({ name }) => limits.get(name)?.mode !== 'shadow');
   if (route.upstream === undefined || isLimited) return;
 
-  const message = 'otherwise forwards the denied requests without a limit of its own';
-  const hint = 'add limits to otherwise, with a rate that the upstream can serve';
+  const message = 'this alternative route forwards denied requests, but has no limit of its own';
+  const hint = 'add a limit to otherwise.limits, with a rate that the upstream can serve';
   warner(context, 'unlimited-otherwise').atKey(path, message, hint);
 }
 
@@ -52,10 +52,10 @@ function warnIfIdle(
   const { limits, forwardAuth } = context.file;
   const effective = withInheritedChanges(alternative, route);
   if (limits.get(limit)?.mode === 'shadow') {
-    const message = `no request takes otherwise while limit "${limit}" is in shadow mode`;
+    const message = `this alternative route is never used while limit "${limit}" is in shadow mode`;
     warner(context, 'idle-otherwise').atKey(path, message, 'set mode: enforce to use it');
   } else if (forwardAuth !== undefined && !worksInForwardAuth(effective, route)) {
-    const message = 'forward auth denies these requests, because it cannot change their way';
+    const message = 'forward auth denies these requests, because it cannot reroute or rewrite them';
     const hint = 'use redirect or respond, or send these requests through Sluice';
     warner(context, 'idle-check').atKey(path, message, hint);
   }

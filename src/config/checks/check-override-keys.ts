@@ -55,10 +55,10 @@ function checkOrder(
     } else if (/^\*+$/.test(key) && !hasExceptions(overrides.slice(0, index), unlimited)) {
       const message = unlimited
         ? 'this limit has no effect: the override * exempts every key'
-        : 'the numbers of the limit have no effect: the override * matches every key';
+        : 'the rate or max of this limit is never used: the override * matches every key';
       const hint = deny
         ? 'write deny: true in the limit, in place of rate and this override'
-        : 'set the numbers in the limit, or narrow the pattern';
+        : 'set these values on the limit itself, or narrow the pattern';
       reporter(context, 'never-denies').atValue(keyPath(index), message, hint);
     }
 
@@ -103,7 +103,9 @@ function checkParts(
 
 function wrongPartCount(found: number, expected: number): PatternMismatch {
   return {
-    reason: `it has ${found} ${found === 1 ? 'part' : 'parts'}, and keys have ${expected}`,
+    reason:
+      `it has ${found} ${found === 1 ? 'part' : 'parts'}, but the key of this limit has ` +
+      `${expected}`,
     hint: 'separate the parts with commas, and use * for any value',
   };
 }
@@ -125,7 +127,7 @@ export function patternMismatchOf(
     const isNetwork = text.includes('/') && isAddressBlock(text.replace(IP_PREFIX, ''));
     if (!isNetwork) return undefined;
     const hint = 'to select a network, use match or except with ip: [10.0.0.0/8]';
-    return { reason: 'it is a network, and this part of the key is not ip', hint };
+    return { reason: 'it is a network, but this part of the key is not ip', hint };
   }
 
   const hasPrefix = text.startsWith(IP_PREFIX);
@@ -135,7 +137,10 @@ export function patternMismatchOf(
     return { reason, hint: 'add ip=' };
   }
   if (ipIndex === 0 && hasPrefix) {
-    return { reason: 'keys of the first alternative have no prefix ip=', hint: 'remove ip=' };
+    return {
+      reason: 'the prefix ip= is not used when ip is the first alternative of the key',
+      hint: 'remove ip=',
+    };
   }
 
   if (isAddressPattern(hasPrefix ? text.slice(IP_PREFIX.length) : text)) return undefined;
@@ -154,8 +159,9 @@ function warnIfEvadable(
   if (first === undefined || !text.startsWith(IP_PREFIX)) return;
   if (!later.some(({ kind }) => kind === 'ip')) return;
 
-  const message = `these clients are only blocked without ${formatSource(first)}`;
-  const hint = 'to block them on all routes, whatever they send, use the setting block';
+  const message = `these clients are blocked only if they do not send ${formatSource(first)}`;
+  const hint =
+    'to block them on all routes, whatever they send, add them to the top-level block list';
   warner(context, 'evadable-block').atValue(path, message, hint);
 }
 

@@ -60,8 +60,12 @@ function checkUse(
   );
   if (lacking === undefined) return;
 
-  const message = `requests of the route for ${lacking} never have ${formatPart(part)}`;
-  report.atValue(path, message, 'name the segment in its match.path, or remove the limit from it');
+  const message = `requests on the route for ${lacking} never have ${formatPart(part)}`;
+  report.atValue(
+    path,
+    message,
+    'name the segment in match.path of that route, or remove the limit from the route',
+  );
 }
 
 function countIn(pattern: string, param: KeySource & { readonly name: string }): number {

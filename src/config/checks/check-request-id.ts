@@ -16,12 +16,13 @@ export function checkRequestId(context: ValidationContext): void {
   if (purpose === undefined) return;
 
   const message = `${name} cannot contain the request ID: ${purpose}`;
-  const hint = 'use a header of its own, such as x-request-id';
+  const hint = 'use a dedicated header, such as x-request-id';
   reporter(context, 'request-id-header').atValue('requestIdHeader', message, hint);
 }
 
 function otherPurposeOf(name: string, { file }: ValidationContext): string | undefined {
-  if (hasNameOfCredential({ kind: 'header', name })) return 'its name is that of a credential';
+  if (hasNameOfCredential({ kind: 'header', name }))
+    return 'its name suggests that it is a credential';
 
   const header = canonical(name);
   if (isSetBySluice(header, 'responseHeaders') || STANDARD_HEADER.test(header)) {
@@ -35,7 +36,7 @@ function otherPurposeOf(name: string, { file }: ValidationContext): string | und
   ]);
   const sources = [...ofLimits, ...(file.customers ?? [])];
   const isRead = sources.some((each) => each.kind === 'header' && canonical(each.name) === header);
-  return isRead ? 'a key, a plan or customers is read from it' : undefined;
+  return isRead ? 'Sluice already reads a key, a plan or a customer from this header' : undefined;
 }
 
 /** Returns one spelling for all names that an application reads as the same header. */

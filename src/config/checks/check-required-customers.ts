@@ -26,7 +26,7 @@ export function checkRequiredCustomers(context: ValidationContext): void {
     const reason = whyNobodyIsKnown(customers);
     if (reason === undefined) continue;
 
-    const message = `no customer can be known: ${reason}`;
+    const message = `requireCustomer cannot recognize any customer: ${reason}`;
     const hint = 'set customers: header:authorization|header:x-api-key, or customers: jwt:sub';
     reporter(context, 'no-customers').atValue(`routes/${i}/requireCustomer`, message, hint);
   }
@@ -42,10 +42,11 @@ export function checkRequiredCustomers(context: ValidationContext): void {
 }
 
 function whyNobodyIsKnown(customers: Part | undefined): string | undefined {
-  if (customers === undefined) return 'it is unclear what identifies a customer';
+  if (customers === undefined)
+    return 'Sluice cannot tell which part of a request identifies a customer';
   if (customers.some((source) => source.kind === 'ip' || identifiesClient(source)))
     return undefined;
-  return `records cannot name a customer by ${formatPart(customers)}`;
+  return `customers cannot be registered by ${formatPart(customers)}`;
 }
 
 /**
@@ -59,7 +60,8 @@ function checkKey(
 ): void {
   if (followsCustomers(key, customers, whenMissing === 'deny')) return;
 
-  const message = 'customers can evade this limit: it counts by another credential than theirs';
+  const message =
+    'customers can evade this limit: its key differs from the credential that identifies them';
   reporter(context, 'other-credential').atValue(`limits/${name}/key`, message, hintFor(customers));
 }
 
@@ -73,10 +75,14 @@ function checkFairKey(limit: LimitShape, customers: Part, context: ValidationCon
 
   const path = `limits/${limit.name}/fair`;
   if (followsCustomers(fair, customers, true)) {
-    const message = 'customers can get a second share: fair lacks one of their credentials';
+    const message =
+      'a customer can get a second share of this limit: "fair" omits one of the credentials ' +
+      'that identify customers';
     warner(context, 'second-share').atValue(path, message, hintFor(customers));
   } else {
-    const message = 'customers can get more shares: fair names another credential than theirs';
+    const message =
+      'a customer can get extra shares of this limit: "fair" differs from the credential that ' +
+      'identifies customers';
     reporter(context, 'other-credential').atValue(path, message, hintFor(customers));
   }
 }
@@ -103,7 +109,7 @@ function followsCustomers(key: readonly Part[], customers: Part, mayEndEarly: bo
 }
 
 function hintFor(customers: Part): string {
-  return `use ${formatPart(customers)}, as in customers`;
+  return `use ${formatPart(customers)}, to match the customers setting`;
 }
 
 function isSentByClient(source: KeySource): source is KeySource & { readonly name: string } {

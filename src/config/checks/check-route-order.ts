@@ -126,8 +126,8 @@ function checkReachable(
     const verb = shadowing.length === 1 ? 'matches' : 'match';
     const message = `${nameOf(route)} is unreachable: ${names} always ${verb} first`;
     const hint =
-      'put the more specific route first; GET includes HEAD, ' +
-      'and case, trailing slashes and ;parameters of a path only matter with paths: exact';
+      'put the more specific route first; note that GET also matches HEAD, and that paths ' +
+      'ignore case, trailing slashes and ;parameters unless the upstream has paths: exact';
     reporter(context, 'shadowed-route').atValue(path, message, hint);
     return;
   }
@@ -139,8 +139,8 @@ function checkReachable(
     `the paths of ${nameOf(respelling)} and ${nameOf(route)} ` +
     'differ only in case, trailing slashes or ;parameters';
   const hint =
-    'requests use the route with their exact spelling, or the first one; ' +
-    'remove one of them, or set paths: exact for the upstreams';
+    'a request uses the route that matches its path exactly, or else the first route; remove ' +
+    'one route, or set paths: exact for the upstreams';
   warner(context, 'respelled-route').atValue(path, message, hint);
 }
 

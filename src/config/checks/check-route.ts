@@ -71,7 +71,11 @@ function checkRewrites(route: RouteShape, path: string, context: ValidationConte
   } else if (redirect?.to.path !== undefined) {
     report('replacePrefix', 'redirect.to has a path', 'the path');
   } else if (match.path !== undefined && /[^/]\*$/.test(match.path)) {
-    report('replacePrefix', 'match.path ends within a segment', 'end match.path with /*');
+    report(
+      'replacePrefix',
+      'match.path ends in the middle of a path segment',
+      'end match.path with /*',
+    );
   }
 }
 
@@ -125,7 +129,7 @@ function checkConfigurable(
       route.respond === undefined ? 'set it in the application' : 'set respond.contentType';
     atKey(path, `${name} depends on the response and cannot be configured`, hint);
   } else if (lowerName === 'host' && action === 'remove') {
-    atKey(path, 'requests need a Host', 'set it to another value instead');
+    atKey(path, 'the Host header cannot be removed', 'set it to another value instead');
   }
 }
 

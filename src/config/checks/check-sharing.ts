@@ -45,7 +45,7 @@ function checkClusterNodes({ cluster = [] }: RedisShape, context: ValidationCont
     const isSameLogin = url.username === login?.username && url.password === login?.password;
     if (url.password !== undefined && !isSameLogin) {
       const hint = 'use the same credentials for all nodes';
-      atValue(path, 'the credentials differ from those of another node', hint);
+      atValue(path, 'this node has different credentials than another node', hint);
     }
   }
 }
@@ -85,7 +85,7 @@ function checkRedisTls({ tls, url, cluster }: RedisShape, context: ValidationCon
     const message =
       'redis.tls.verify is false, so anyone on the network path can pose as Redis and read ' +
       'the password';
-    const hint = 'if the provider offers the certificate of its authority, set ca instead';
+    const hint = 'if the provider offers a CA certificate, set redis.tls.ca instead';
     warner(context, 'redis-unverified').atValue('redis/tls/verify', message, hint);
   }
 }
@@ -132,7 +132,8 @@ function checkPeerListener({ listen, secrets }: PeersShape, context: ValidationC
   if (secrets === undefined && !isLoopback(listen.host)) {
     const message = 'peers.listen is reachable from other machines, but peers.secret is not set';
     const hint =
-      `add secret: \${SLUICE_PEER_SECRET}, the same on all instances, ` + 'or listen on 127.0.0.1';
+      `add secret: \${SLUICE_PEER_SECRET} with the same value on all instances, or listen on ` +
+      '127.0.0.1';
     reporter(context, 'open-peers').atValue('peers/listen', message, hint);
   }
   if (listen.port === 0) {
@@ -157,7 +158,7 @@ function checkAdvertisedAddress(
   } else if (isWildcard(advertise.host)) {
     report('peers cannot reach this instance at a wildcard address');
   } else if (isLoopback(advertise.host) && !listensOnLoopback) {
-    report('this loopback address is not the one in peers.listen');
+    report('this is a loopback address, but peers.listen does not listen on loopback');
   }
 }
 
@@ -279,7 +280,7 @@ function checkShares(
   const fleet = instances === 1 ? '1 instance' : `${instances} instances`;
   const message = `${rate} is too small for sharing: ${sharing} on ${fleet}`;
   const hint =
-    'clients within the limit would be denied; ' +
-    `use random-leaders, or at least ${MIN_SHARE * instances}`;
+    'clients within the limit would be denied; use sharing: random-leaders, or raise the limit ' +
+    `to at least ${MIN_SHARE * instances}`;
   warner(context, 'small-share').atValue(`${path}/sharing`, message, hint);
 }

@@ -48,7 +48,7 @@ export function checkListenerTls(
   if (tls === undefined) return;
 
   if (socketPath(listen.host) !== undefined) {
-    const hint = 'remove tls; the proxy in front of the socket has certificates';
+    const hint = 'remove tls; terminate TLS at the proxy in front of the socket';
     reporter(context, 'listener-tls').atKey(block, 'a Unix socket does not support TLS', hint);
   }
   checkFile(`${block}/clientCa`, tls.clientCa, 'certificate', context);
@@ -86,16 +86,19 @@ function warnIfNotServed(
     const hosts = hostsOf(certificate);
 
     if (hosts.every((host) => servedHosts.has(host))) {
-      const message = 'this certificate is never used, because it adds no host to the earlier ones';
+      const message =
+        'this certificate is never used, because earlier certificates already cover all of its ' +
+        'hosts';
       const hint =
-        'remove it; RSA beside ECDSA works only if all listed certificates have the same hosts';
+        'remove it; you can combine RSA and ECDSA only if all listed certificates have the ' +
+        'same hosts';
       warner(context, 'unused-certificate').atValue(path, message, hint);
     } else if (keyTypeOf(certificate) !== defaultKeyType) {
       // Node.js replaces the default certificate of a connection only with one of the same type.
       // Otherwise, OpenSSL has both, and chooses by the client's preference instead of the host.
       const message =
-        'this certificate has another type of key than the first one, ' +
-        'so its clients can get the first certificate instead';
+        'this certificate has a different key type than the first certificate, so clients may ' +
+        'be served the first certificate instead';
       const hint = 'use the same type of key, RSA or ECDSA, for all hosts';
       warner(context, 'mixed-key-types').atValue(path, message, hint);
     }
@@ -123,7 +126,7 @@ function warnIfExpired(cert: string, path: string, context: ValidationContext): 
   if (validTo === undefined) return;
 
   const message = `the certificate expired on ${validTo}`;
-  const hint = 'renew it; changes of the file apply without a restart';
+  const hint = 'renew it; changes to the file apply without a restart';
   warner(context, 'expired-certificate').atValue(path, message, hint);
 }
 
@@ -138,7 +141,7 @@ export function checkPresence(
 ): void {
   if (context.file.jwt === undefined && key.some(({ kind }) => kind === 'jwt')) {
     const hint = 'add jwt: { jwks: https://…, issuer: https://…, audience: … }';
-    reporter(context, 'no-jwt').atValue(path, 'claims of tokens require the jwt block', hint);
+    reporter(context, 'no-jwt').atValue(path, 'JWT claims require the jwt block', hint);
   }
   checkIssuerNames(key, path, context);
 

@@ -44,7 +44,7 @@ function checkFair(limit: LimitShape, context: ValidationContext): void {
 
   const path = `limits/${limit.name}/fair`;
   if (limit.waitMs === 0) {
-    const hint = 'it orders the requests that wait; add wait: 10s, or remove fair';
+    const hint = '"fair" only sets the order of waiting requests; add wait: 10s, or remove fair';
     reporter(context, 'fair-without-wait').atValue(path, 'fair requires wait', hint);
   }
 
@@ -54,11 +54,12 @@ function checkFair(limit: LimitShape, context: ValidationContext): void {
   checkPresence(fair.flat(), path, context);
   const partsOfKey = new Set(['global', ...limit.key.map(formatPart)]);
   if (fair.some((part) => part.length === 0)) {
-    const message = 'none cannot be combined with parts of a key';
+    const message = '"none" cannot be combined with other key parts';
     reporter(context, 'none-joined').atValue(path, message, 'remove none, or the other parts');
   } else if (fair.every((part) => partsOfKey.has(formatPart(part)))) {
-    const message = 'fair cannot tell clients apart: all requests of a key count as one client';
-    const hint = 'name what differs between the clients of a key, or remove fair';
+    const message =
+      '"fair" cannot tell clients apart: its value is the same for all requests that share a key';
+    const hint = 'use a value that differs between those clients, or remove "fair"';
     warner(context, 'idle-fair').atValue(path, message, hint);
   }
 }
@@ -71,8 +72,10 @@ function warnIfUnfair(
   const isGlobal = key.flat().every(({ kind }) => kind === 'global');
   if (!isGlobal || algorithm !== 'concurrency' || fair !== undefined) return;
 
-  const message = 'without fair, one heavy client can fill this queue and delay all others';
-  const hint = 'say who a client is, such as fair: ip, or write fair: none if this is intended';
+  const message =
+    'without the "fair" setting, one heavy client can fill this queue and delay all others';
+  const hint =
+    'set what identifies a client, such as fair: ip, or write fair: none if this is intended';
   warner(context, 'unfair-queue').atValue(`limits/${name}/wait`, message, hint);
 }
 
@@ -80,7 +83,9 @@ function warnIfUnfair(
 function warnIfOnePausesAll(limit: LimitShape, context: ValidationContext): void {
   if (!waits(limit) || fairKeyOf(limit) === undefined) return;
 
-  const message = 'one client that provokes a 429 of the upstream pauses all clients, despite fair';
+  const message =
+    'if one client causes a 429 from the upstream, "follow" pauses all clients, even though ' +
+    '"fair" is set';
   const hint = 'remove follow, unless you trust all clients that share a key';
   warner(context, 'unfair-follow').atValue(`limits/${limit.name}/follow`, message, hint);
 }
@@ -91,13 +96,18 @@ function warnWhereNobodyWaits({ name, mode }: LimitShape, context: ValidationCon
     warner(context, 'idle-wait').atValue(`limits/${name}/wait`, message, hint);
 
   if (mode === 'shadow') {
-    warn('shadow limits never wait', 'wait applies with mode: enforce');
+    warn(
+      'a limit in shadow mode never makes requests wait',
+      'wait applies only with mode: enforce',
+    );
     return;
   }
 
   const hint = 'wait applies only to requests that are sent through Sluice';
-  if (forwardAuth !== undefined) warn('forward auth never waits: it denies at once', hint);
-  if (rateLimitService !== undefined) warn('Envoy’s rate limit service never waits', hint);
+  if (forwardAuth !== undefined)
+    warn('forward auth never makes requests wait: it denies them immediately', hint);
+  if (rateLimitService !== undefined)
+    warn('Envoy’s rate limit service never makes requests wait', hint);
 }
 
 /** @param isForwarded whether a route with an upstream has the limit */
@@ -111,15 +121,15 @@ function warnWhereNobodyFollows(
     warner(context, 'idle-follow').atValue(`limits/${limit.name}/follow`, message, hint);
 
   if (limit.mode === 'shadow') {
-    warn('shadow limits never pause a key', 'follow applies with mode: enforce');
+    warn('shadow limits never pause a key', 'follow applies only with mode: enforce');
     return;
   }
 
   const hint = 'follow applies only to requests that Sluice forwards to an upstream';
   if (!isForwarded) warn('follow has no effect: no route with this limit has an upstream', hint);
-  if (forwardAuth !== undefined) warn('forward auth never sees the 429 of an upstream', hint);
+  if (forwardAuth !== undefined) warn('forward auth never sees a 429 from the upstream', hint);
   if (rateLimitService !== undefined) {
-    warn('Envoy’s rate limit service never sees the 429 of an upstream', hint);
+    warn('Envoy’s rate limit service never sees a 429 from the upstream', hint);
   }
 }
 
@@ -156,8 +166,9 @@ function checkPlanPriorities(context: ValidationContext): void {
       const message = 'priority has no effect on any route with this limit';
       const hint =
         mode === 'shadow'
-          ? 'it applies with mode: enforce'
-          : 'a route needs an enforced limit with wait, and no priority of its own';
+          ? 'it applies only with mode: enforce'
+          : 'the priority of a plan applies only if the route has an enforced limit with ' +
+            '"wait" and does not set its own priority';
       warner(context, 'idle-priority').atValue(path, message, hint);
     }
   }

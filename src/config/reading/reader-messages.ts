@@ -33,7 +33,7 @@ export function unknownKey(
   return {
     code: 'unknown-key',
     message: `unknown key "${shorten(key)}"`,
-    hint: intended ? `did you mean "${intended}"?` : `known here: ${known.join(', ')}`,
+    hint: intended ? `did you mean "${intended}"?` : `valid keys here: ${known.join(', ')}`,
   };
 }
 

@@ -13,7 +13,7 @@ const MAX_QUOTED_KEY = 60;
 /** An alias without an anchor is usually an unquoted pattern, such as `*.example.com`. */
 export const BAD_ALIAS: ErrorDescription = {
   code: 'bad-alias',
-  message: 'a plain value that starts with * is a YAML alias, but its anchor is not defined',
+  message: 'an unquoted value that starts with * is a YAML alias, but its anchor is not defined',
   hint: 'quote patterns: "*…"',
 };
 
@@ -83,7 +83,7 @@ export class YamlMaps {
 
       const keyAt = offsetOf(isNode(key) ? key : map);
       if (!isScalar(key) || key.value === null) {
-        this.#report(keyAt, path, { code: 'bad-key', message: 'a key must be plain text' });
+        this.#report(keyAt, path, { code: 'bad-key', message: 'a key must be a plain string' });
         continue;
       }
 

@@ -25,18 +25,18 @@ const SYNTAX_ERRORS: Readonly<Record<string, Omit<ErrorDescription, 'code'>>> = 
   BAD_INDENT: { message: 'the indentation is wrong here', hint: 'align the keys of a map' },
   BAD_PROP_ORDER: { message: 'an anchor or tag is in the wrong place' },
   BAD_SCALAR_START: {
-    message: 'a plain value cannot start with this character',
+    message: 'an unquoted value cannot start with this character',
     hint: 'put the value in quotes',
   },
   BLOCK_AS_IMPLICIT_KEY: {
     message: 'a map or list cannot start here',
-    hint: 'check the indentation, and quote a value that holds ": "',
+    hint: 'check the indentation, and quote any value that contains ": "',
   },
   BLOCK_IN_FLOW: { message: 'indented maps and lists cannot be inside { } or [ ]' },
   KEY_OVER_1024_CHARS: { message: 'a key is longer than 1024 characters' },
   MISSING_CHAR: {
     message: 'a character is missing here',
-    hint: 'a key is followed by ": ", an entry of [ ] or { } by ","',
+    hint: 'write ": " after each key, and "," between the entries in [ ] or { }',
   },
   MULTILINE_IMPLICIT_KEY: { message: 'a key must be on one line', hint: 'is a ":" missing?' },
   UNEXPECTED_TOKEN: {

@@ -162,7 +162,7 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   algorithm: word(
     ALGORITHM_NAMES,
     { default: 'sliding-window' },
-    ALGORITHM_NAMES.map((name) => `\`${name}\`: ${ALGORITHMS[name].summary}.`).join(' '),
+    ALGORITHM_NAMES.map((name) => `\`${name}\` ${ALGORITHMS[name].summary}.`).join(' '),
   ),
   burst: integer(
     { min: 1, unset: 'default' },

@@ -159,8 +159,9 @@ export const routeSettings = section(
     usage: list(
       value('reference', {}, 'Name of a limit.'),
       { unset: 'none', examples: [['monthly']] },
-      'Names of limits. Use it instead of forwarding, the route responds with the quota that ' +
-        'the caller has left under these limits, as JSON.',
+      'Makes the route report quota instead of forwarding requests. Set it to a list of limit ' +
+        'names. The JSON response shows how much quota the caller has left under each of these ' +
+        'limits.',
     ),
     ...rewriteSettings,
     requireCustomer: flag(

@@ -1,4 +1,4 @@
-# expect: 4:14: this loopback address is not the one in peers.listen (use the address at which peers reach this instance)
+# expect: 4:14: this is a loopback address, but peers.listen does not listen on loopback (use the address at which peers reach this instance)
 peers:
   listen: 10.1.2.3:7946
   advertise: 127.0.0.1:7946

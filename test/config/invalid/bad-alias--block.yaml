@@ -1,4 +1,4 @@
-# expect: 7:13: a plain value that starts with * is a YAML alias, but its anchor is not defined (quote patterns: "*…")
+# expect: 7:13: an unquoted value that starts with * is a YAML alias, but its anchor is not defined (quote patterns: "*…")
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

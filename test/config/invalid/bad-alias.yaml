@@ -1,4 +1,4 @@
-# expect: 6:20: a plain value that starts with * is a YAML alias, but its anchor is not defined (quote patterns: "*…")
+# expect: 6:20: an unquoted value that starts with * is a YAML alias, but its anchor is not defined (quote patterns: "*…")
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

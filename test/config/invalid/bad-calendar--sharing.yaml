@@ -1,4 +1,4 @@
-# expect: 12:11: sharing: mesh does not support the calendar (use sharing: redis or random-leaders)
+# expect: 12:11: sharing: mesh does not support calendar windows (use sharing: redis or random-leaders)
 peers: { listen: 127.0.0.1:7946, discovery: { hosts: [127.0.0.1:7947] } }
 upstreams:
   api:

@@ -1,5 +1,5 @@
-# expect: 3:9: block takes patterns only for header:user-agent (use a limit with match and deny: true, or write %2A for a literal *)
-# expect: 4:10: exempt takes no patterns (use except on a limit, or write %2A for a literal *)
+# expect: 3:9: the block list supports patterns only for header:user-agent (use a limit with match and deny: true, or write %2A for a literal *)
+# expect: 4:10: the exempt list does not support patterns (use the "except" condition of a limit, or write %2A for a literal *)
 block: ["header:x-tenant=trial-*"]
 exempt: ["header:x-api-key=partner-*"]
 upstreams:

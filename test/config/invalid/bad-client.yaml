@@ -1,5 +1,5 @@
-# expect: 3:22: this is not a client (use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>)
-# expect: 3:41: this is not a client (use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>)
+# expect: 3:22: this value does not identify a client (use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>)
+# expect: 3:41: this value does not identify a client (use an address, an address block, header:<name>=<value>, or jwt:<claim>=<value>)
 block: [203.0.113.7, "body:user=alice", "header:x-api-key="]
 upstreams:
   api:

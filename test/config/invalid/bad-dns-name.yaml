@@ -1,4 +1,4 @@
-# expect: 2:52: "10.0.0.1" is not a DNS name (use a name with the addresses of all instances, or name:port)
+# expect: 2:52: "10.0.0.1" is not a DNS name (use a DNS name that resolves to all instances, optionally followed by :port)
 peers: { listen: 127.0.0.1:7946, discovery: { dns: 10.0.0.1 } }
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 10:10: "body:user..name" is not a part of a key (use body:<field>, or body:<object>.<field>)
+# expect: 10:10: "body:user..name" is not a valid key part (use body:<field>, or body:<object>.<field>)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

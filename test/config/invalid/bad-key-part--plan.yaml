@@ -1,4 +1,4 @@
-# expect: 12:11: clients could choose their plan (use jwt:<claim>, or header:<name> of a trusted proxy)
+# expect: 12:11: clients control this value, so they could choose their own plan (use jwt:<claim>, or header:<name> for a header that a trusted proxy sets)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:7: a key must be plain text
+# expect: 12:7: a key must be a plain string
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 8:18: requests of the route for /* never have param:tenant (name the segment in its match.path, or remove the limit from it)
+# expect: 8:18: requests on the route for /* never have param:tenant (name the segment in match.path of that route, or remove the limit from the route)
 # expect: 9:17: the path /a/{tenant}/{id}/{id} has {id} more than once (give each segment its own name)
 # expect: 10:50: no route with this limit has {tennant} in its path (name a segment in match.path, such as /items/{tennant}/*)
 routes:

@@ -1,4 +1,4 @@
-# expect: 9:25: the value of a header must be visible ASCII characters, with spaces only between them
+# expect: 9:25: a header value must consist of visible ASCII characters and spaces, and must not start or end with a space
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

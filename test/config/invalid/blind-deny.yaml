@@ -1,4 +1,4 @@
-# expect: 6:5: forward auth sees no body, so deny would refuse all requests or none (remove the condition on the body, or use an instance without forwardAuth)
+# expect: 6:5: forward auth cannot see request bodies, so this limit would deny either all requests or none (remove the condition on the body, or use an instance without forwardAuth)
 forwardAuth: { listen: 127.0.0.1:9000 }
 routes: [{ respond: {}, limits: [models] }]
 limits:

@@ -1,4 +1,4 @@
-# expect: 13:11: a concurrency limit cannot have a cost (every request holds one permit; remove cost)
+# expect: 13:11: a concurrency limit cannot have a cost (every request counts as one; remove cost)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

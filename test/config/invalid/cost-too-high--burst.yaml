@@ -1,4 +1,4 @@
-# expect: 14:11: every request would be denied: its cost exceeds a burst of 5 (the cost is 10; lower it, or raise the limit)
+# expect: 14:11: every request would be denied: its cost exceeds a burst of 5 (the cost is 10; lower the cost, or raise the limit)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:11: every request would be denied: its cost exceeds 100/1m (the cost is 200; lower it, or raise the limit)
+# expect: 12:11: every request would be denied: its cost exceeds 100/1m (the cost is 200; lower the cost, or raise the limit)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 9:46: limit "calm" has already denied the requests that take otherwise (remove it here, or name another limit)
+# expect: 9:46: limit "calm" has already denied every request that reaches this alternative route (remove it here, or name another limit)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

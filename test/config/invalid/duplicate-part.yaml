@@ -1,4 +1,4 @@
-# expect: 10:17: header:x-a is in this part twice (remove one)
+# expect: 10:17: header:x-a appears twice in this part of the key (remove one)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 5:5: the setting admin.token already has this name (choose another name)
+# expect: 5:5: this name is reserved for the token in admin.token (choose another name)
 admin:
   token: a-token-long-enough
   tokens:

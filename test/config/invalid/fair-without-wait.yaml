@@ -1,4 +1,4 @@
-# expect: 8:42: fair requires wait (it orders the requests that wait; add wait: 10s, or remove fair)
+# expect: 8:42: fair requires wait ("fair" only sets the order of waiting requests; add wait: 10s, or remove fair)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:5: ban cannot be used on a limit whose denials take otherwise on a route (move ban to a limit without otherwise)
+# expect: 12:5: ban cannot be used on a limit that sends denied requests to an alternative route with "otherwise" (move ban to a limit that has no alternative route)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:16: no key matches this override: it has 1 part, and keys have 2 (separate the parts with commas, and use * for any value)
+# expect: 13:16: no key matches this override: it has 1 part, but the key of this limit has 2 (separate the parts with commas, and use * for any value)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,6 +1,6 @@
 # expect: 15:16: no key matches this override: it is not an address (write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*)
 # expect: 16:16: no key matches this override: it is not an address (write an address, a block such as 10.0.0.0/8, or a pattern such as 10.*)
-# expect: 17:16: no key matches this override: keys of the first alternative have no prefix ip= (remove ip=)
+# expect: 17:16: no key matches this override: the prefix ip= is not used when ip is the first alternative of the key (remove ip=)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

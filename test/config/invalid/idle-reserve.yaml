@@ -1,4 +1,4 @@
-# expect: 12:11: the maximum of this cost is unknown (remove reserve: max; only llm-tokens have a maximum)
+# expect: 12:11: the maximum of this cost is unknown (remove reserve: max; Sluice knows a maximum only for LLM tokens)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

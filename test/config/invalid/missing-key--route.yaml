@@ -1,4 +1,4 @@
-# expect: 6:5: route 1 has no upstream, redirect, respond or usage (add upstream: name of the upstream)
+# expect: 6:5: route 1 has no upstream, redirect, respond or usage (add upstream: name of the upstream to which Sluice forwards the requests)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 2:1: the configuration has no routes (add routes: list of routes)
+# expect: 2:1: the configuration has no routes (add a routes list with at least one route)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:5: this limit has no effect: except holds for every request that it matches (narrow or remove except)
+# expect: 13:5: this limit has no effect: its "except" condition excludes every request that the limit would apply to (narrow or remove the "except" condition)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:16: this limit has no effect: the override * exempts every key (set the numbers in the limit, or narrow the pattern)
+# expect: 13:16: this limit has no effect: the override * exempts every key (set these values on the limit itself, or narrow the pattern)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

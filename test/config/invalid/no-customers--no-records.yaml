@@ -1,4 +1,4 @@
-# expect: 4:22: no customer can be known: records cannot name a customer by body:user (set customers: header:authorization|header:x-api-key, or customers: jwt:sub)
+# expect: 4:22: requireCustomer cannot recognize any customer: customers cannot be registered by body:user (set customers: header:authorization|header:x-api-key, or customers: jwt:sub)
 routes:
   - respond: {}
     requireCustomer: true

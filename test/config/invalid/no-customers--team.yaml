@@ -1,4 +1,4 @@
-# expect: 9:3: it is unclear what identifies a customer (set it, for example customers: jwt:sub)
+# expect: 9:3: Sluice cannot tell which part of a request identifies a customer (add a top-level setting such as customers: jwt:sub)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 8:52: claims of tokens require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
+# expect: 8:52: JWT claims require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

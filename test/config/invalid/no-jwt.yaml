@@ -1,5 +1,5 @@
-# expect: 3:9: claims of tokens require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
-# expect: 12:10: claims of tokens require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
+# expect: 3:9: JWT claims require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
+# expect: 12:10: JWT claims require the jwt block (add jwt: { jwks: https://…, issuer: https://…, audience: … })
 block: ["jwt:sub=42"]
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 8:52: none cannot be combined with parts of a key (remove none, or the other parts)
+# expect: 8:52: "none" cannot be combined with other key parts (remove none, or the other parts)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 2:8: peers.listen is reachable from other machines, but peers.secret is not set (add secret: ${SLUICE_PEER_SECRET}, the same on all instances, or listen on 127.0.0.1)
+# expect: 2:8: peers.listen is reachable from other machines, but peers.secret is not set (add secret: ${SLUICE_PEER_SECRET} with the same value on all instances, or listen on 127.0.0.1)
 peers: { discovery: { dns: peers.internal } }
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 13:12: lease: auto is not supported by token-bucket (lease: auto belongs to sliding-window and fixed-window; remove it)
+# expect: 13:12: lease: auto is not supported by token-bucket (lease: auto works only with sliding-window and fixed-window; remove it)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

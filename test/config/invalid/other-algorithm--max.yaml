@@ -1,4 +1,4 @@
-# expect: 11:10: max is not supported by sliding-window (max belongs to concurrency; remove it, or write algorithm: concurrency)
+# expect: 11:10: max is not supported by sliding-window (max applies only to concurrency; remove it, or write algorithm: concurrency)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:12: burst is not supported by fixed-window (burst belongs to token-bucket; remove it, or write algorithm: token-bucket)
+# expect: 13:12: burst is not supported by fixed-window (burst applies only to token-bucket; remove it, or write algorithm: token-bucket)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 8:11: customers can get more shares: fair names another credential than theirs (use header:x-api-key, as in customers)
+# expect: 8:11: a customer can get extra shares of this limit: "fair" differs from the credential that identifies customers (use header:x-api-key, to match the customers setting)
 customers: header:x-api-key
 limits:
   capacity:

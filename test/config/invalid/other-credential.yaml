@@ -1,4 +1,4 @@
-# expect: 5:10: customers can evade this limit: it counts by another credential than theirs (use header:x-api-key, as in customers)
+# expect: 5:10: customers can evade this limit: its key differs from the credential that identifies them (use header:x-api-key, to match the customers setting)
 customers: header:x-api-key
 limits:
   budget:

@@ -1,5 +1,5 @@
 # expect: 6:7: some nodes use TLS and others do not (use rediss:// for all nodes, or for none)
-# expect: 7:7: the credentials differ from those of another node (use the same credentials for all nodes)
+# expect: 7:7: this node has different credentials than another node (use the same credentials for all nodes)
 redis:
   cluster:
     - redis://u:secret@10.0.0.1:6379

@@ -1,4 +1,4 @@
-# expect: 2:18: x-visitor cannot contain the request ID: it is the clientIpHeader (use a header of its own, such as x-request-id)
+# expect: 2:18: x-visitor cannot contain the request ID: it is the clientIpHeader (use a dedicated header, such as x-request-id)
 requestIdHeader: x-visitor
 upstreams:
   api:

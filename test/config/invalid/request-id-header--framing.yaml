@@ -1,4 +1,4 @@
-# expect: 2:18: content-length cannot contain the request ID: it has another meaning in HTTP (use a header of its own, such as x-request-id)
+# expect: 2:18: content-length cannot contain the request ID: it has another meaning in HTTP (use a dedicated header, such as x-request-id)
 requestIdHeader: content-length
 upstreams:
   api:

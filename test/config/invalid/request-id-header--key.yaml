@@ -1,4 +1,4 @@
-# expect: 2:18: X-Tenant cannot contain the request ID: a key, a plan or customers is read from it (use a header of its own, such as x-request-id)
+# expect: 2:18: X-Tenant cannot contain the request ID: Sluice already reads a key, a plan or a customer from this header (use a dedicated header, such as x-request-id)
 requestIdHeader: X-Tenant
 upstreams:
   api:

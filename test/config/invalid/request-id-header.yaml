@@ -1,4 +1,4 @@
-# expect: 2:18: X-Auth-Token cannot contain the request ID: its name is that of a credential (use a header of its own, such as x-request-id)
+# expect: 2:18: X-Auth-Token cannot contain the request ID: its name suggests that it is a credential (use a dedicated header, such as x-request-id)
 requestIdHeader: X-Auth-Token
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 8:16: requests need a Host (set it to another value instead)
+# expect: 8:16: the Host header cannot be removed (set it to another value instead)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

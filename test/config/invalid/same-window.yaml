@@ -1,4 +1,4 @@
-# expect: 11:20: there is already a rate with the window of 200/1m (keep the lower one)
+# expect: 11:20: another rate already has the same window as 200/1m (keep the lower one)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

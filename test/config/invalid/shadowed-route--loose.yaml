@@ -1,5 +1,5 @@
-# expect: 9:5: route 2 is unreachable: route 1 always matches first (put the more specific route first; GET includes HEAD, and case, trailing slashes and ;parameters of a path only matter with paths: exact)
-# expect: 12:5: route 3 is unreachable: route 1 always matches first (put the more specific route first; GET includes HEAD, and case, trailing slashes and ;parameters of a path only matter with paths: exact)
+# expect: 9:5: route 2 is unreachable: route 1 always matches first (put the more specific route first; note that GET also matches HEAD, and that paths ignore case, trailing slashes and ;parameters unless the upstream has paths: exact)
+# expect: 12:5: route 3 is unreachable: route 1 always matches first (put the more specific route first; note that GET also matches HEAD, and that paths ignore case, trailing slashes and ;parameters unless the upstream has paths: exact)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 11:5: route 3 is unreachable: route 1 and route 2 always match first (put the more specific route first; GET includes HEAD, and case, trailing slashes and ;parameters of a path only matter with paths: exact)
+# expect: 11:5: route 3 is unreachable: route 1 and route 2 always match first (put the more specific route first; note that GET also matches HEAD, and that paths ignore case, trailing slashes and ;parameters unless the upstream has paths: exact)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:32: header:x-api-key cannot be shown: its name is that of a credential (remove it; to see names, give the records of customers a label)
+# expect: 12:32: header:x-api-key cannot be shown: its name suggests that it is a credential (remove it; to see customer names instead, add a label to each customer record)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:5: a reservation can deny clients within their limit, so ban cannot be used with it (set reserve: 0)
+# expect: 13:5: a reservation cannot be combined with ban, because it can deny clients that are within their limit (set reserve: 0)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

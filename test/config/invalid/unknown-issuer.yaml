@@ -1,5 +1,5 @@
-# expect: 9:72: sameAs must be the issuer setting of an entry without sameAs (use https://a/ or https://c/)
-# expect: 11:9: jwt.otherIssuers has no entry "b" without sameAs (add the entry, or use jwt:<claim>)
+# expect: 9:72: sameAs must name another configured issuer, which must not have sameAs itself (use https://a/ or https://c/)
+# expect: 11:9: jwt.otherIssuers has no entry "b", or that entry has sameAs (add the entry, or use jwt:<claim>)
 routes: [{ respond: {} }]
 jwt:
   jwks: https://a/k

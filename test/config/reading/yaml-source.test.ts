@@ -144,12 +144,10 @@ test('an error does not show a default, which may be secret', () => {
 test('names of sections and comments are not changed', () => {
   assert.ok(!Array.isArray(load('# ${UNSET}\n', {})));
   assert.deepEqual(load('${K}: 1\n', { K: 'headers' }), [
-    'f:1:1: unknown key "${K}" ' +
-      '(known here: listen, workers, tls, admin, forwardAuth, rateLimitService, trustedProxies, ' +
-      'clientIpHeader, requestIdHeader, geoip, ipv6Prefix, headers, server, shutdownDelay, ' +
-      'shutdownTimeout, log, memory, ' +
-      'data, redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, ' +
-      'limits)',
+    'f:1:1: unknown key "${K}" (valid keys here: listen, workers, tls, admin, forwardAuth, ' +
+      'rateLimitService, trustedProxies, clientIpHeader, requestIdHeader, geoip, ipv6Prefix, ' +
+      'headers, server, shutdownDelay, shutdownTimeout, log, memory, data, redis, peers, etcd, ' +
+      'tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
   ]);
 });
 

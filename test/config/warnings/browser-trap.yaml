@@ -1,4 +1,4 @@
-# expect: 12:5: warning: a web page can get its readers banned, with an <img> that this limit denies (spare browsers with except: { header:sec-fetch-site: "*" })
+# expect: 12:5: warning: any web page can get its visitors banned by embedding an <img> whose URL this limit denies (exclude browsers with except: { header:sec-fetch-site: "*" })
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 14:5: warning: fewer than 600 denials can ban a browser, or a client that obeys Retry-After (set a higher after, such as ban: { for: 10m, after: 600 })
+# expect: 14:5: warning: a ban after fewer than 600 denials can lock out a browser, or a client that obeys Retry-After (raise ban.after, for example ban: { for: 10m, after: 600 })
 peers: { listen: 127.0.0.1:7946, discovery: { dns: peers.internal } }
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 13:9: warning: these clients are only blocked without header:x-api-key (to block them on all routes, whatever they send, use the setting block)
+# expect: 13:9: warning: these clients are blocked only if they do not send header:x-api-key (to block them on all routes, whatever they send, add them to the top-level block list)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

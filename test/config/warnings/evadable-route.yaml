@@ -1,4 +1,4 @@
-# expect: 12:5: warning: a client can leave all limits of a route with this limit by what it sends (add a limit with key: ip and without conditions to the same route)
+# expect: 12:5: warning: a client can change its request so that neither this limit nor any other limit of the route applies (add a limit with key: ip and without conditions to the same route)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,6 +1,6 @@
-# expect: 14:11: warning: forward auth ignores this limit, because it sees neither bodies nor responses (send these requests through Sluice, or add a limit that it can apply)
-# expect: 15:23: warning: forward auth ignores this limit, because it sees neither bodies nor responses (send these requests through Sluice, or add a limit that it can apply)
-# expect: 16:45: warning: forward auth ignores this limit, because it sees neither bodies nor responses (send these requests through Sluice, or add a limit that it can apply)
+# expect: 14:11: warning: forward auth ignores this limit, because forward auth cannot see request bodies or responses (send these requests through Sluice, or add a limit that needs neither the body nor the response)
+# expect: 15:23: warning: forward auth ignores this limit, because forward auth cannot see request bodies or responses (send these requests through Sluice, or add a limit that needs neither the body nor the response)
+# expect: 16:45: warning: forward auth ignores this limit, because forward auth cannot see request bodies or responses (send these requests through Sluice, or add a limit that needs neither the body nor the response)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 8:48: warning: fair cannot tell clients apart: all requests of a key count as one client (name what differs between the clients of a key, or remove fair)
+# expect: 8:48: warning: "fair" cannot tell clients apart: its value is the same for all requests that share a key (use a value that differs between those clients, or remove "fair")
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

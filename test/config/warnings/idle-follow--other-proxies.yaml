@@ -1,5 +1,5 @@
-# expect: 9:44: warning: forward auth never sees the 429 of an upstream (follow applies only to requests that Sluice forwards to an upstream)
-# expect: 9:44: warning: Envoy’s rate limit service never sees the 429 of an upstream (follow applies only to requests that Sluice forwards to an upstream)
+# expect: 9:44: warning: forward auth never sees a 429 from the upstream (follow applies only to requests that Sluice forwards to an upstream)
+# expect: 9:44: warning: Envoy’s rate limit service never sees a 429 from the upstream (follow applies only to requests that Sluice forwards to an upstream)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

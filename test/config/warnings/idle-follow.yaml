@@ -1,4 +1,4 @@
-# expect: 10:44: warning: shadow limits never pause a key (follow applies with mode: enforce)
+# expect: 10:44: warning: shadow limits never pause a key (follow applies only with mode: enforce)
 # expect: 11:44: warning: follow has no effect: no route with this limit has an upstream (follow applies only to requests that Sluice forwards to an upstream)
 upstreams:
   api:

@@ -1,4 +1,4 @@
-# expect: 9:9: warning: no request takes otherwise while limit "calm" is in shadow mode (set mode: enforce to use it)
+# expect: 9:9: warning: this alternative route is never used while limit "calm" is in shadow mode (set mode: enforce to use it)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,5 +1,5 @@
 # expect: 7:53: warning: priority has no effect: no request waits on this route (add an enforced limit with wait, or remove priority)
-# expect: 12:72: warning: priority has no effect on any route with this limit (a route needs an enforced limit with wait, and no priority of its own)
+# expect: 12:72: warning: priority has no effect on any route with this limit (the priority of a plan applies only if the route has an enforced limit with "wait" and does not set its own priority)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

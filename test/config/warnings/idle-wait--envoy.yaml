@@ -1,4 +1,4 @@
-# expect: 8:42: warning: Envoy’s rate limit service never waits (wait applies only to requests that are sent through Sluice)
+# expect: 8:42: warning: Envoy’s rate limit service never makes requests wait (wait applies only to requests that are sent through Sluice)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 8:42: warning: forward auth never waits: it denies at once (wait applies only to requests that are sent through Sluice)
+# expect: 8:42: warning: forward auth never makes requests wait: it denies them immediately (wait applies only to requests that are sent through Sluice)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

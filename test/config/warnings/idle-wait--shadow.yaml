@@ -1,4 +1,4 @@
-# expect: 8:61: warning: shadow limits never wait (wait applies with mode: enforce)
+# expect: 8:61: warning: a limit in shadow mode never makes requests wait (wait applies only with mode: enforce)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 13:9: warning: limit "per-address" allows these clients only 300/1m (raise it, or add plans to it)
+# expect: 13:9: warning: limit "per-address" allows these clients only 300/1m (raise that limit, or add plans to it)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

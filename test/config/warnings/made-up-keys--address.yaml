@@ -1,4 +1,4 @@
-# expect: 9:22: warning: clients can evade this limit: each invented key gets a new quota (use key: ip, with clientIpHeader: cf-connecting-ip)
+# expect: 9:22: warning: clients can evade this limit: every key that they make up gets a fresh quota (use key: ip, with clientIpHeader: cf-connecting-ip)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,5 +1,5 @@
-# expect: 17:19: warning: clients can evade this limit: each invented key gets a new quota (add a limit with key: ip to the same route)
-# expect: 19:22: warning: clients can evade this limit: each invented key gets a new quota (add a limit with key: ip to the same route)
+# expect: 17:19: warning: clients can evade this limit: every key that they make up gets a fresh quota (add a limit with key: ip to the same route)
+# expect: 19:22: warning: clients can evade this limit: every key that they make up gets a fresh quota (add a limit with key: ip to the same route)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 16:5: warning: plan "enterprise" is missing, but another limit of the same route has it (add it; enterprise: {} keeps the numbers of the limit)
+# expect: 16:5: warning: plan "enterprise" is missing, but another limit of the same route has it (add the plan; write enterprise: {} if it should use the defaults of this limit)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:5: warning: any client can leave this limit by its choice of path (*.css also frees /login.css; give the paths below a prefix a route of their own)
+# expect: 12:5: warning: any client can bypass this limit, because the client controls path (for example, *.css also exempts /login.css; to exempt a path prefix, give it its own route)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 3:5: warning: any client can send query:internal, so this exempt entry has no effect without trustedProxies (exempt an address, an API key or a claim of a token)
+# expect: 3:5: warning: any client can send query:internal, so this exempt entry has no effect without trustedProxies (exempt an IP address, an API key or a JWT claim)
 exempt:
   - query:internal=1
 upstreams:

@@ -1,6 +1,6 @@
-# expect: 6:5: warning: any client can send header:x-internal through a trusted proxy, and is then exempt (exempt an address, an API key or a claim of a token, or let the proxy remove it from the requests of clients)
+# expect: 6:5: warning: any client can send header:x-internal through a trusted proxy, and is then exempt (exempt an IP address, an API key or a JWT claim, or make the proxy remove this value from client requests)
 # expect: 7:5: warning: 0.0.0.0/0 exempts all clients (remove it)
-# expect: 8:5: warning: any client can send header:user-agent, so it exempts only the requests of trusted proxies themselves (exempt an address, an API key or a claim of a token)
+# expect: 8:5: warning: any client can send header:user-agent, so this entry exempts only requests that a trusted proxy makes itself (exempt an IP address, an API key or a JWT claim)
 trustedProxies: [10.0.0.0/8]
 exempt:
   - header:x-internal=1

@@ -1,4 +1,4 @@
-# expect: 5:13: warning: redis.tls.verify is false, so anyone on the network path can pose as Redis and read the password (if the provider offers the certificate of its authority, set ca instead)
+# expect: 5:13: warning: redis.tls.verify is false, so anyone on the network path can pose as Redis and read the password (if the provider offers a CA certificate, set redis.tls.ca instead)
 redis:
   url: rediss://redis.internal:6379
   tls:

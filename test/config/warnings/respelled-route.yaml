@@ -1,4 +1,4 @@
-# expect: 12:5: warning: the paths of route 1 and route 2 differ only in case, trailing slashes or ;parameters (requests use the route with their exact spelling, or the first one; remove one of them, or set paths: exact for the upstreams)
+# expect: 12:5: warning: the paths of route 1 and route 2 differ only in case, trailing slashes or ;parameters (a request uses the route that matches its path exactly, or else the first route; remove one route, or set paths: exact for the upstreams)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

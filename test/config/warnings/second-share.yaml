@@ -1,4 +1,4 @@
-# expect: 8:11: warning: customers can get a second share: fair lacks one of their credentials (use header:x-api-key|header:authorization, as in customers)
+# expect: 8:11: warning: a customer can get a second share of this limit: "fair" omits one of the credentials that identify customers (use header:x-api-key|header:authorization, to match the customers setting)
 customers: header:x-api-key|header:authorization
 limits:
   capacity:

@@ -1,4 +1,4 @@
-# expect: 8:65: warning: one client that provokes a 429 of the upstream pauses all clients, despite fair (remove follow, unless you trust all clients that share a key)
+# expect: 8:65: warning: if one client causes a 429 from the upstream, "follow" pauses all clients, even though "fair" is set (remove follow, unless you trust all clients that share a key)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

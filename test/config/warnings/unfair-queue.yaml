@@ -1,4 +1,4 @@
-# expect: 8:61: warning: without fair, one heavy client can fill this queue and delay all others (say who a client is, such as fair: ip, or write fair: none if this is intended)
+# expect: 8:61: warning: without the "fair" setting, one heavy client can fill this queue and delay all others (set what identifies a client, such as fair: ip, or write fair: none if this is intended)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 9:9: warning: otherwise forwards the denied requests without a limit of its own (add limits to otherwise, with a rate that the upstream can serve)
+# expect: 9:9: warning: this alternative route forwards denied requests, but has no limit of its own (add a limit to otherwise.limits, with a rate that the upstream can serve)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

@@ -1,4 +1,4 @@
-# expect: 12:23: warning: charge sees a 429 of the upstream, but not the denials of Sluice (to lock out clients that exceed a limit, set ban on that limit)
+# expect: 12:23: warning: charge.status matches a 429 from the upstream, but not a 429 that Sluice itself sends (to lock out clients that exceed a limit, set ban on that limit)
 upstreams:
   api:
     servers: [http://127.0.0.1:3000]

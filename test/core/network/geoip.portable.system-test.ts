@@ -86,7 +86,7 @@ describe('the check of geoip', () => {
     assert('config' in result);
     assert.deepEqual(
       result.warnings.map(({ message }) => message),
-      ['no file of geoip seems to contain asn, so its value is unknown'],
+      ['none of the geoip files seems to contain asn data, so the value will be "unknown"'],
     );
   });
 });

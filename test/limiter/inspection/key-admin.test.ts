@@ -83,7 +83,7 @@ describe('explain', () => {
     ]);
     assert.deepEqual(words({ algorithm: 'token-bucket' }), ['3/1m token-bucket, burst 3']);
     assert.deepEqual(bench([concurrency()]).set.explain(facts())[0]?.policies, [
-      '2 at once, lease 30s',
+      '2 at a time, lease 30s',
     ]);
   });
 });
