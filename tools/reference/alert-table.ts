@@ -28,7 +28,7 @@ export function alertTable(yaml: string): string {
   const rows = alerts.map(({ alert, for: duration, labels, annotations }) => [
     `[${alert}](${RUNBOOK}#${alert.toLowerCase()})`,
     labels.severity,
-    duration === undefined ? 'at once' : `after ${duration}`,
+    duration === undefined ? 'immediately' : `after ${duration}`,
     withPlaceholders(annotations.summary),
   ]);
   return table(['alert', 'severity', 'fires', 'message'], rows);

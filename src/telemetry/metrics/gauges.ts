@@ -102,8 +102,8 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     {
       name: 'sluice_live_instances',
       help:
-        'Number of live instances that share limits, this one included. ' +
-        'With onFailure: local, each instance enforces its share of a limit.',
+        'Number of live instances that share limits, including this instance. During an outage ' +
+        'with onFailure: local, each instance enforces its share of a limit.',
       read: () => state.liveInstances?.() ?? 1,
     },
     {
@@ -121,15 +121,16 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     {
       name: 'sluice_untrusted_proxies',
       help:
-        'Number of addresses that look like load balancers and are not in trustedProxies, at ' +
-        'most 10.',
+        'Number of IP addresses that look like load balancers but are not ' +
+        'in trustedProxies. The value is capped at 10.',
       read: () => state.untrustedProxies?.() ?? 0,
     },
     {
       name: 'sluice_upstream_server_healthy',
       help:
-        '1 if the server gets requests; 0 if it was ejected, or if its health check fails. A ' +
-        'name with several addresses is 1 while any address gets requests.',
+        '1 if the server receives requests; 0 if it was ejected or fails its ' +
+        'health check. If its DNS name resolves to several addresses, the value ' +
+        'is 1 as long as any address receives requests.',
       read: () =>
         (state.upstreams?.() ?? []).flatMap(({ name, servers }) =>
           servers.map(({ origin, isUnhealthy, ejectedUntil }) => ({
@@ -162,14 +163,14 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_peer_clock_difference_seconds',
-      help: 'Largest difference between the clocks of this instance and of a peer that is alive.',
+      help: 'Largest clock difference between this instance and any live peer.',
       read: () => (state.peers?.()?.clockDifference ?? 0) / 1_000,
     },
     {
       name: 'sluice_leader_partitions',
       help:
-        'Number of partitions that this instance leads, for each strategy with leaders that a ' +
-        'limit uses. The sum over a fleet should be 64.',
+        'How many of the 64 key partitions this instance leads, for each leader-based ' +
+        'strategy in use. The sum over all instances should be 64.',
       read: () =>
         Array.from(state.leaders?.() ?? [], ([sharing, { partitions }]) => ({
           labels: { sharing },
@@ -179,8 +180,8 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     {
       name: 'sluice_store_circuit_state',
       help:
-        '1 for the current state of the circuit breaker of the store (closed, open or ' +
-        'half_open), 0 for the other states.',
+        'State of the circuit breaker for Redis: 1 for the current state ' +
+        '(closed, open or half_open), and 0 for the other states.',
       read: () =>
         ['closed', 'open', 'half_open'].map((name) => ({
           labels: { state: name },
@@ -189,7 +190,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_config_last_reload_success_timestamp_seconds',
-      help: 'Time of the last successful configuration reload since the Unix epoch, in seconds.',
+      help: 'Unix time of the last successful configuration reload, in seconds.',
       read: () => state.reloadedAt / 1_000,
     },
     {
@@ -199,7 +200,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_certificate_expiry_timestamp_seconds',
-      help: 'Unix time at which a certificate of a listener expires.',
+      help: 'Unix time at which a TLS certificate that Sluice serves expires.',
       read: () =>
         (state.certificates?.() ?? []).map(({ setting, notAfter }) => ({
           labels: { certificate: setting },
@@ -208,7 +209,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_certificate_lifetime_seconds',
-      help: 'Total lifetime of a certificate of a listener.',
+      help: 'Total validity period of a TLS certificate that Sluice serves.',
       read: () =>
         (state.certificates?.() ?? []).map(({ setting, notBefore, notAfter }) => ({
           labels: { certificate: setting },
@@ -217,7 +218,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_build_info',
-      help: 'Always 1; the label has the running version.',
+      help: 'Always 1. The version label contains the running version.',
       read: () => [{ labels: { version: state.version }, value: 1 }],
     },
   ];

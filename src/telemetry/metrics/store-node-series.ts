@@ -66,17 +66,19 @@ export class StoreNodeSeries {
     return [
       readFamily('gauge', {
         name: 'sluice_store_node_up',
-        help: '0 if a node of Redis is unreachable, else 1, also while it waits for another shard.',
+        help:
+          '0 if a Redis node is unreachable, otherwise 1. The value stays 1 if the node ' +
+          'refuses calls only because another shard is unreachable.',
         read: byNode(({ state }) => (state === 'unreachable' ? 0 : 1)),
       }),
       readFamily('counter', {
         name: 'sluice_store_node_calls_total',
-        help: 'Total number of calls that a node of Redis has answered in time.',
+        help: 'Total number of calls that a Redis node answered in time.',
         read: byNode(({ node }) => this.#family.series(node).count),
       }),
       readFamily('counter', {
         name: 'sluice_store_node_call_seconds_total',
-        help: 'Total round-trip time of the calls that a node of Redis has answered in time.',
+        help: 'Total round-trip time of the calls that a Redis node answered in time.',
         read: byNode(({ node }) => this.#family.series(node).sum),
       }),
     ];
