@@ -17,7 +17,7 @@ const oldest = isCheckout ? [22, 18] : [22, 13];
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < oldest[0] || (major === oldest[0] && minor < oldest[1])) {
   const fix = isCheckout
-    ? 'run npm ci --ignore-scripts=false, which installs one for npm start'
+    ? 'run npm ci --ignore-scripts=false, which installs a newer version for npm start'
     : 'install a newer one';
   fail(
     `Node.js ${process.versions.node} is too old, ` +

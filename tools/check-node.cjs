@@ -12,7 +12,7 @@ const oldest = Number.parseInt(devDependencies.node, 10);
 if (Number.parseInt(process.versions.node, 10) < oldest) {
   process.stderr.write(
     `Node.js ${process.versions.node} is too old, ${oldest} or later is required ` +
-      '(run npm ci --ignore-scripts=false, which installs one)\n',
+      '(run npm ci --ignore-scripts=false, which installs a newer version)\n',
   );
   process.exitCode = 1;
 }

@@ -80,8 +80,8 @@ function clientOf(typed: string): ClientPattern {
   const hash = FROM_HASH.exec(text)?.[0];
   if (hash !== undefined && !HASHED.test(hash)) {
     throw usageError(
-      'a hash is sha256= and 22 characters, with nothing after it (leave out labels and other ' +
-        'parts of the key, and write the source first, such as header:x-api-key=sha256=…)',
+      'a hash is sha256= followed by exactly 22 characters (leave out labels and other parts ' +
+        'of the key, and write the source first, such as header:x-api-key=sha256=…)',
     );
   }
 
@@ -98,8 +98,8 @@ function clientOf(typed: string): ClientPattern {
 
   const example = text === hash ? `header:x-api-key=${hash}` : 'header:x-tenant=acme or jwt:sub=42';
   throw usageError(
-    'a client is an address, an address block, or one value with its source (write the source ' +
-      `that sluice top shows after "by" first, such as ${example})`,
+    'a client is an address, an address block, or one value with its source (sluice top ' +
+      `shows the source after "by"; write source=value, such as ${example})`,
   );
 }
 

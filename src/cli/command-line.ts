@@ -54,7 +54,7 @@ function addRun(program: Command, version: string, exit: Exit): void {
     .description(
       'run Sluice with a configuration file (default: sluice.yaml, or a demo if it does not exist)',
     )
-    .option('-c, --config <file>', 'configuration file, same as the argument')
+    .option('-c, --config <file>', 'configuration file (an alternative to the file argument)')
     .option(
       '-u, --upstream <url>',
       'service to protect, such as http://localhost:3000; separate several servers by commas',
@@ -66,35 +66,42 @@ function addRun(program: Command, version: string, exit: Exit): void {
     )
     .option(
       '--show-key <source>',
-      'sources in --key to show unhashed, such as header:x-tenant, separated by commas',
+      'comma-separated parts of --key whose values are shown as plain ' +
+        'text instead of hashes, such as header:x-tenant',
     )
     .option(
       '-r, --redis <url>',
-      'Redis, to share the limit with other instances (also: SLUICE_REDIS_URL)',
+      'URL of the Redis server through which instances share the limit (or set SLUICE_REDIS_URL)',
     )
     .option(
       '--redis-cluster <urls>',
-      'some nodes of a Redis Cluster, separated by commas, instead of --redis',
+      'comma-separated seed nodes of a Redis Cluster; use instead of --redis',
     )
     .option(
       '--key-prefix <name>',
-      'prefix of all keys in Redis, one for each application (default: sluice)',
+      'prefix for all Redis keys; give each application its own prefix (default: sluice)',
     )
     .option(
       '--peers <list>',
-      'instances that share the limit without Redis, this instance first (host:port,…), or a ' +
-        'DNS name that resolves to all instances',
+      'share the limit without Redis: list all instances (host:port,…), starting with ' +
+        'this instance, or give a DNS name that resolves to all instances',
     )
-    .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
+    .option(
+      '--trusted-proxies <list>',
+      'IP addresses or networks of your load balancers, such as 10.0.0.5,10.1.0.0/16',
+    )
     .option(
       '--envoy-config <directory>',
-      'limits of envoyproxy/ratelimit, to serve as its replacement',
+      'run as a replacement for envoyproxy/ratelimit, with the limit files in this directory',
     )
     .option(
       '--rls-listen <address>',
       'address for Envoy’s rate limit requests (default: 127.0.0.1:8081)',
     )
-    .option('--listen <address>', 'address for clients; overrides listen (default: 127.0.0.1:8080)')
+    .option(
+      '--listen <address>',
+      'address that clients connect to; overrides the listen setting (default: 127.0.0.1:8080)',
+    )
     .option(
       '--tls-cert <file>',
       'accept HTTPS with this certificate (PEM, with its intermediate certificates)',
@@ -106,16 +113,14 @@ function addRun(program: Command, version: string, exit: Exit): void {
     )
     .option(
       '--access-log <fraction>',
-      'fraction of allowed requests in the access log, or off (default: 1)',
+      'fraction of allowed requests to write to the access log; ' +
+        '"off" disables the access log (default: 1)',
     )
     .addOption(
-      new Option('--log-level <level>', 'minimum severity; overrides log.level').choices([
-        'debug',
-        'info',
-        'warn',
-        'error',
-        'silent',
-      ]),
+      new Option(
+        '--log-level <level>',
+        'minimum severity of log messages; overrides log.level',
+      ).choices(['debug', 'info', 'warn', 'error', 'silent']),
     )
     .action(async (file: string | undefined, flags: RunFlags) => {
       const { runCommand } = await import('./run.ts');
@@ -127,7 +132,7 @@ function addCheck(program: Command, exit: Exit): void {
   program
     .command('check [file]')
     .description('validate a configuration file (default: sluice.yaml)')
-    .option('-c, --config <file>', 'configuration file, same as the argument')
+    .option('-c, --config <file>', 'configuration file (an alternative to the file argument)')
     .option('--strict', 'exit with code 1 if there are warnings')
     .action(async (file: string | undefined, flags: CheckFlags) => {
       const { checkCommand } = await import('./check.ts');
@@ -138,7 +143,7 @@ function addCheck(program: Command, exit: Exit): void {
 function addExplain(program: Command, exit: Exit): void {
   program
     .command('explain <url>')
-    .description('show the route, limits and keys of a request')
+    .description('show which route, limits and keys apply to a request')
     .option('-c, --config <file>', 'configuration file (default: sluice.yaml)')
     .option('-X, --request <method>', 'method of the request', 'GET')
     .option('-H, --header <line>', "header, such as 'name: value'; repeatable", collect, [])
@@ -163,11 +168,13 @@ function addSchema(program: Command, exit: Exit): void {
 function addHealthcheck(program: Command, exit: Exit): void {
   program
     .command('healthcheck')
-    .description('check whether a running instance accepts requests; exit code 1 if not')
+    .description(
+      'check whether a running instance accepts requests, and exit with code 1 if it does not',
+    )
     .addOption(
       new Option(
         '--admin <address>',
-        'address of its admin listener (default: 127.0.0.1:9088)',
+        'address of the admin listener (default: 127.0.0.1:9088)',
       ).conflicts('config'),
     )
     .option('-c, --config <file>', 'configuration file from which to read admin.listen')
@@ -181,9 +188,10 @@ function addTop(program: Command, exit: Exit): void {
   program
     .command('top')
     .description(
-      'show the busiest and most throttled keys of a running instance (token: SLUICE_ADMIN_TOKEN)',
+      'show the busiest and most throttled keys of a running ' +
+        'instance (authenticates with SLUICE_ADMIN_TOKEN)',
     )
-    .option('--admin <address>', 'address of its admin listener (default: 127.0.0.1:9088)')
+    .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9088)')
     .option('--limit <name>', 'show only the keys of this limit')
     .option('--crowd', 'show distinct IP addresses, networks and user agents instead of keys')
     .option('--fleet', 'add up the counts of all instances')
@@ -199,14 +207,17 @@ function addTop(program: Command, exit: Exit): void {
 function addBlock(program: Command, exit: Exit): void {
   program
     .command('block <client>')
-    .description('block a client on all routes (token: SLUICE_ADMIN_TOKEN)')
+    .description('block a client on all routes (authenticates with SLUICE_ADMIN_TOKEN)')
     .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9088)')
     .option(
       '--for <duration>',
       'how long the block lasts, such as 1h (default: until you unblock the client)',
     )
     .option('--reason <text>', 'note that tells other operators why the client is blocked')
-    .option('--yes', 'confirm the block of a network that may contain all clients')
+    .option(
+      '--yes',
+      'confirm that you want to block a network so large that it may contain all clients',
+    )
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');
       exit(await blockCommand('PUT', client, flags));
@@ -214,7 +225,10 @@ function addBlock(program: Command, exit: Exit): void {
 
   program
     .command('unblock <client>')
-    .description('unblock a client, and end the bans of an IP address (token: SLUICE_ADMIN_TOKEN)')
+    .description(
+      'unblock a client; for an IP address, also lift its bans ' +
+        '(authenticates with SLUICE_ADMIN_TOKEN)',
+    )
     .option('--admin <address>', 'address of the admin listener (default: 127.0.0.1:9088)')
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');
@@ -223,30 +237,42 @@ function addBlock(program: Command, exit: Exit): void {
 }
 
 const PATTERN_HELP =
-  'for other logs than those of nginx, Apache, Caddy, Traefik, HAProxy, Envoy and AWS: ' +
-  'a regular expression with named groups, such as time, client, method and path';
+  'regular expression that parses a custom log format, with named groups ' +
+  'such as time, client, method and path (not needed for nginx, Apache, ' +
+  'Caddy, Traefik, HAProxy, Envoy or AWS logs)';
 
 function addReplay(program: Command, exit: Exit): void {
   program
     .command('replay')
-    .description('show which requests of an access log a limit or a configuration would throttle')
-    .argument('[logs...]', 'access logs, oldest first (optionally gzip; -: standard input)')
+    .description(
+      'replay an access log to show which requests a limit or a configuration would throttle',
+    )
+    .argument(
+      '[logs...]',
+      'access log files, oldest first; they may be gzipped, and "-" reads standard input',
+    )
     .option('-l, --limit <rate>', 'rate for each IP address, such as 100/1m')
     .option('-c, --config <file>', 'configuration file, instead of --limit')
     .option('--against <file>', 'second configuration, for comparison')
-    .option('--log <file>', 'access log, same as an argument; repeatable', collect, [])
+    .option(
+      '--log <file>',
+      'access log file (an alternative to the logs argument); repeatable',
+      collect,
+      [],
+    )
     .option('--pattern <regex>', PATTERN_HELP)
     .option(
       '--hosts <number>',
-      'also show the result for this number of instances that do not share counters',
+      'also show what would happen if this many instances each counted separately',
     )
     .option(
       '--spread <how>',
-      'with --hosts, what is distributed over the instances: requests or clients',
+      'with --hosts, whether to distribute individual "requests" ' +
+        'or whole "clients" across the instances',
       'requests',
     )
-    .option('--host <name>', 'host of the requests, if the log does not contain it')
-    .option('--seed <number>', 'seed for the distribution over instances', '1')
+    .option('--host <name>', 'host name to assume for requests if the log does not record it')
+    .option('--seed <number>', 'random seed for distributing traffic across the instances', '1')
     .option('--json', 'print JSON')
     .action(async (logs: readonly string[], flags: ReplayFlags) => {
       const { replayCommand } = await import('./replay.ts');
@@ -262,8 +288,13 @@ function addReplay(program: Command, exit: Exit): void {
 function addSuggest(program: Command, exit: Exit): void {
   program
     .command('suggest <logs...>')
-    .description('propose a limit for each IP address, from access logs (formats: as for replay)')
-    .option('--trusted-proxies <list>', 'addresses of load balancers, such as 10.0.0.5,10.1.0.0/16')
+    .description(
+      'propose a limit per IP address from access logs (reads the same formats as sluice replay)',
+    )
+    .option(
+      '--trusted-proxies <list>',
+      'IP addresses or networks of your load balancers, such as 10.0.0.5,10.1.0.0/16',
+    )
     .option('--pattern <regex>', PATTERN_HELP)
     .action(
       async (logs: readonly string[], flags: { trustedProxies?: string; pattern?: string }) => {

@@ -128,7 +128,8 @@ function describe(explanation: Explanation): string {
   if (response !== undefined) lines.push(`response  ${response}`);
   if (response?.startsWith('401 ')) {
     lines.push(
-      '          unless it has a record, which only POST /v1/explain of an instance reads',
+      '          unless the customer was added through the admin ' +
+        'API (to check, use POST /v1/explain)',
     );
   }
   if (route !== undefined && limits.length === 0) lines.push('limits    none');
@@ -152,14 +153,14 @@ function limitLines(limit: Explanation['limits'][number]): string[] {
   if (limit.waitMs !== undefined) lines.push(`  wait     at most ${formatDuration(limit.waitMs)}`);
   if (limit.fairClient !== undefined) lines.push(`  fair     client ${limit.fairClient}`);
   if (limit.priority !== undefined)
-    lines.push(`  priority ${limit.priority}, unless the route has one`);
+    lines.push(`  priority ${limit.priority}, unless the route sets a priority`);
   if (limit.otherwise !== undefined) lines.push(`  denied   ${limit.otherwise}`);
   if (limit.ban !== undefined) {
     const { forMs, after } = limit.ban;
     const denials = after === 1 ? '1 denial' : `${after} denials`;
     lines.push(`  ban      for ${formatDuration(forMs)} after ${denials}`);
   }
-  if (limit.follow) lines.push('  follow   a 429 of the upstream pauses this key');
+  if (limit.follow) lines.push('  follow   a 429 from the upstream pauses this key');
   for (const counter of limit.counters) lines.push(`  counter  ${counter}`);
   return lines;
 }

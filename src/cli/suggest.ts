@@ -139,14 +139,14 @@ function withCandidates(config: Config): Config {
 /** @throws SluiceError SLUICE_USAGE if the logs show too little traffic for a proposal */
 function checkSample(result: ReplayResult, clients: number): void {
   if (result.withoutClient === result.lines.requests) {
-    const hint = 'in Envoy, set use_remote_address: true; in --pattern, add the group client';
+    const hint = 'in Envoy, set use_remote_address: true; with --pattern, add a group named client';
     throw usageError(`a proposal needs client addresses, but the log has none (${hint})`);
   }
 
   const seconds = Math.floor((result.untilMs - result.fromMs) / 1_000);
   if (seconds < MIN_SECONDS) {
-    const need = 'a proposal needs a log of at least a minute, better of a busy day';
-    throw usageError(`${need}; this one has ${seconds} s`);
+    const need = 'a proposal needs a log of at least a minute, ideally from a busy day';
+    throw usageError(`${need}; this log covers ${seconds} s`);
   }
   if (clients < MIN_CLIENTS) {
     const hint =

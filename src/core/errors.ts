@@ -12,13 +12,18 @@ export const ERROR_CATALOG = {
   SLUICE_LISTEN: { exit: 2, text: 'cannot listen on an address' },
   SLUICE_SCRIPT_INVALID: { exit: 2, text: 'a Lua script file is missing or malformed' },
   SLUICE_DATA_INVALID: { exit: 2, text: 'a file in the data directory is damaged' },
-  SLUICE_DATA_UNREADABLE: { exit: 2, text: 'a file in the data directory is unreadable or newer' },
+  SLUICE_DATA_UNREADABLE: {
+    exit: 2,
+    text: 'a file in the data directory is unreadable, or a newer version of Sluice wrote it',
+  },
   SLUICE_STORE_TIMEOUT: { exit: 2, text: 'the store did not respond in time' },
   SLUICE_STORE_CONNECTION: { exit: 2, text: 'the store is unreachable' },
   SLUICE_STORE_REPLY: { exit: 2, text: 'the store replied with an error or an unexpected value' },
   SLUICE_STORE_REFUSED: {
     exit: 2,
-    text: 'the store rejects this instance: password, permissions, database or address',
+    text:
+      'the store rejects this instance because its password, ' +
+      'permissions, database or address is wrong',
   },
   SLUICE_STORE_CIRCUIT_OPEN: { exit: 2, text: 'the circuit breaker of the store is open' },
   SLUICE_STORE_OVERLOADED: { exit: 2, text: 'too many checks are waiting for the store' },

@@ -44,7 +44,7 @@ export function parseJson(sent: string | Uint8Array): Json {
 /** Reads a string. */
 export function text(value: unknown): string {
   if (typeof value === 'string') return value;
-  throw new WireError('has a value that is not a text');
+  throw new WireError('has a value that is not a string');
 }
 
 /** Reads `true` or `false`. */

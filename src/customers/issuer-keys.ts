@@ -165,8 +165,8 @@ async function fetchKeys(url: string, options: RequestInit): Promise<Response> {
   // The query stays out of the log, because it can contain a secret, such as a signature.
   const [target] = location.split('?', 1);
   throw new Error(
-    `status ${status}, a redirect to ${target}; ` +
-      'Sluice follows no redirects, so set jwks to the final URL',
+    `status ${status}, a redirect to ${target}; Sluice does not ` +
+      'follow redirects, so set jwks to the final URL',
   );
 }
 

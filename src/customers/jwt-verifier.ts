@@ -71,7 +71,7 @@ interface Issuer extends IssuerConfig {
   readonly keys: IssuerKeys;
 }
 
-const NO_VALID_SIGNATURE = 'The token has no valid signature of its issuer.';
+const NO_VALID_SIGNATURE = 'The token does not have a valid signature from its issuer.';
 const NEEDS_KEY_ID =
   'The token needs a unique kid in its header, because its issuer has many keys.';
 

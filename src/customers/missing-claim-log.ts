@@ -75,9 +75,9 @@ export class MissingClaimLog {
   #warn(id: string, awaited: AwaitedClaim): void {
     const { issuer, sources, acceptsList, requests } = awaited;
     const types = acceptsList ? 'a string, a number or an array' : 'a string or a number';
-    const hint = `check its name, and that it is ${types}`;
+    const hint = `check the name of the claim, and that its value is ${types}`;
     const fields = { claim: formatPart(sources), issuer, requests, hint };
-    this.#logger.warn(fields, 'no valid token has had this claim so far');
+    this.#logger.warn(fields, 'no valid token has contained this claim so far');
     this.#forget(id, awaited);
   }
 

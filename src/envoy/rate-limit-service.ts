@@ -185,7 +185,11 @@ export class RateLimitService {
     if (this.#warnings.tryAcquire(reason)) {
       const hint = 'see docs/reference/envoy.md#memory-and-size-limits';
       const fields = { reason, hint };
-      this.#logger.warn(fields, 'rateLimitService: uncounted call is over the limit');
+      this.#logger.warn(
+        fields,
+        'rateLimitService: call exceeds a memory or size limit, and is ' +
+          'treated as over the limit without being counted',
+      );
     }
     return { overallCode: this.#settings.mode === 'shadow' ? OK : OVER_LIMIT };
   }

@@ -128,6 +128,8 @@ function ambiguous(detail: string): ProblemError {
   return new ProblemError({
     status: 400,
     detail,
-    hint: 'let the proxy set every field that it uses, and remove the others',
+    hint:
+      'configure the proxy to set every X-Forwarded-* or X-Original-* ' +
+      'header that it uses, and to remove the others',
   });
 }

@@ -49,7 +49,7 @@ export function waitingOf({ wait, signal, priority, client }: CallOptions): Call
     throw new TypeError('signal: must be an AbortSignal, such as controller.signal');
   }
   if (client !== undefined && typeof client !== 'string') {
-    throw new TypeError('client: must be a text, such as the ID of a tenant');
+    throw new TypeError('client: must be a string, such as the ID of a tenant');
   }
 
   const waitMs = wait === undefined ? undefined : checkedWait(wait);

@@ -47,7 +47,10 @@ function keysByLimit(key: unknown, limits: readonly string[]): readonly [string,
   } else if (limits.length === 1) {
     return limits.map((name) => [name, key]);
   }
-  throw new TypeError(`key: must be a text, or name limits, such as { '${limits[0]}': key }`);
+  throw new TypeError(
+    'key: must be a string, or an object that maps limit names ' +
+      `to keys, such as { '${limits[0]}': key }`,
+  );
 }
 
 /**

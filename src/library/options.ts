@@ -101,7 +101,7 @@ function readObject(options: LimiterOptions): LibraryConfig {
   const shouldShare = 'redis' in options || cluster.isWorker;
   if (shouldShare && !isShared(options)) {
     const fields = { limits: Object.keys(ownSettings) };
-    logger.warn(fields, 'redis is not set: this process counts alone');
+    logger.warn(fields, 'redis is not set: this process does not share its counters');
   }
 
   const access = accessOfClient(redis);
@@ -139,16 +139,19 @@ function isShared({ redis, peers }: LimiterOptions): boolean {
 function checkCombinations(options: LimiterOptions): void {
   const { name, limits, peers } = options;
   if (isShared(options) && (limits ?? name) === undefined) {
-    const hint = 'everything with this name counts together, for example name: "api"';
+    const hint =
+      'set a name, such as name: "api"; limiters with the same name share their counters';
     throw new TypeError(`name: missing (${hint})`);
   }
   if (limits !== undefined && name !== undefined) {
     throw new TypeError(
-      'name: has no effect beside limits, which have names of their own (remove it)',
+      'name: has no effect together with limits, where each limit has its own name (remove it)',
     );
   }
   if (peers !== undefined && cluster.isWorker) {
-    throw new TypeError('peers: the workers of a cluster share their ports (use redis)');
+    throw new TypeError(
+      'peers: cannot be used in node:cluster workers, because they share their ports (use redis)',
+    );
   }
 }
 

@@ -132,7 +132,9 @@ export function withClient(block: ServerConfig, client: ClientAccess, logger: Lo
     const names = client.ignoredOptions.join(', ');
     const fields = {
       address: client.settings.url.address,
-      hint: 'The limiter connects directly to this address. For another one, pass redis: { url }.',
+      hint:
+        'The limiter connects directly to this address. To use a ' +
+        'different address, pass redis: { url }.',
     };
     logger.warn(fields, `the limiter ignores options of the Redis client: ${names}`);
   }

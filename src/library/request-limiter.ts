@@ -110,22 +110,26 @@ export class RequestLimiter<R extends object> {
     const keySources = options.key ? [] : limits.flatMap(({ key }) => key.flat());
     const fairSources = limits.flatMap(({ fair = [] }) => fair.flat());
     if (fairSources.some(isUnreadable)) {
-      throw new TypeError('fair: adapters read neither bodies nor routes (use ip or a header)');
+      throw new TypeError(
+        'fair: middleware cannot read request bodies or routes (use ip or a header)',
+      );
     }
     const conditionSources = limits
       .flatMap(({ match, except }) => [...match, ...except].flat())
       .flatMap(({ part }) => part);
     if (conditionSources.some(isUnreadable)) {
       const hint = 'add the middleware only where the limit applies';
-      throw new TypeError(`match, except: adapters read neither bodies nor routes (${hint})`);
+      throw new TypeError(
+        `match, except: middleware cannot read request bodies or routes (${hint})`,
+      );
     }
     if (keySources.some(isUnreadable)) {
       const hint = 'set the option key: (request) => …';
-      throw new TypeError(`key: adapters read neither bodies nor routes (${hint})`);
+      throw new TypeError(`key: middleware cannot read request bodies or routes (${hint})`);
     }
     if (limits.some(countsMoney)) {
       const hint = 'use take or reserve, with a cost in millionths of a dollar';
-      throw new TypeError(`rate: adapters cannot read the price of an LLM call (${hint})`);
+      throw new TypeError(`rate: middleware cannot read the price of an LLM call (${hint})`);
     }
     checkedPriority(options.priority);
 
@@ -174,7 +178,7 @@ export class RequestLimiter<R extends object> {
     // would get another quota by resetting its connections.
     const address = this.#addressFromApplication(request) ?? exchange.peer;
     if (address === undefined && this.#isEnforced) {
-      return invalidKey('The connection has ended before the address of the client was known.');
+      return invalidKey('The connection closed before the address of the client was known.');
     }
 
     const keys = this.#options.key && this.#readKeys(await this.#options.key(request));

@@ -184,7 +184,7 @@ export class LoadShedder {
     this.acceptAsBaseline();
     this.#deps.logger.warn(
       { hint: 'raise the memory limit, or load smaller files and fewer customers' },
-      'memory is nearly full even without clients: serving them with what is left',
+      'memory is nearly full even without clients: serving requests with the remaining memory',
     );
   }
 

@@ -31,8 +31,12 @@ export class ResetLog {
     const isBehind = overflowed === 1;
     if (isBehind && !this.#isBehind) {
       this.#logger.warn(
-        { hint: 'the resets hold, but this instance may apply the old counts while Redis is down' },
-        'redis: more keys were reset than this instance could follow',
+        {
+          hint:
+            'the keys are reset in Redis, but this instance may apply ' +
+            'their old counts during a Redis outage',
+        },
+        'redis: more keys were reset than this instance could keep track of',
       );
     }
     this.#isBehind = isBehind;

@@ -50,7 +50,9 @@ export function logLines(result: ReplayResult): string[] {
     ...lines.firstBad.map(
       ({ file, line, reason, text }) => `    ${file}:${line}: ${reason}: ${text}`,
     ),
-    ...lines.broken.map(({ file, reason }) => `  ${file}: ${reason}; the part before is included`),
+    ...lines.broken.map(
+      ({ file, reason }) => `  ${file}: ${reason}; the lines before the error are included`,
+    ),
     order.outOfOrder > 0 && `  ${disorderText(order)}`,
     wholeSeconds > 0 &&
       `  times in whole seconds (${counted(wholeSeconds, 'request')}): ` +
@@ -238,8 +240,8 @@ function fleetLines(
 ): string[] {
   const how =
     spread === 'clients'
-      ? 'all requests of a client to the same one'
-      : 'each request to a random one';
+      ? 'all requests from a client to the same instance'
+      : 'each request to a random instance';
   const row = (
     name: string,
     { denied, wronglyAllowed, wronglyDenied }: WithoutSharing,
@@ -269,8 +271,8 @@ function noteLines(result: ReplayResult): string[] {
     return withoutFalse([
       ...gaps.map(gapText),
       missingForLists.length > 0 &&
-        'entries of block or exempt were skipped: ' +
-          `the log does not contain ${missingForLists.join(', ')}`,
+        'some block or exempt entries were skipped: the log does ' +
+          `not contain ${missingForLists.join(', ')}`,
       withoutHost > 0 &&
         routesByHost.length > 0 &&
         `the log does not contain the host of ${counted(withoutHost, 'request')}, ` +
@@ -292,7 +294,7 @@ function gapText({ limit, unjudged, byAlternative, costUnknown, missing }: GapRe
   const parts = withoutFalse([
     unjudged > 0 && `was skipped for ${counted(unjudged, 'request')}`,
     byAlternative > 0 &&
-      `counted ${counted(byAlternative, 'request')} by a later alternative of its key`,
+      `counted ${counted(byAlternative, 'request')} by a fallback source of its key`,
     costUnknown > 0 && `counted ${counted(costUnknown, 'request')} with cost 1`,
   ]);
   const cause = `the log does not contain ${missing.join(', ')}`;

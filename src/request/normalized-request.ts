@@ -343,8 +343,8 @@ function onlyValueOf(parameters: readonly QueryParameter[], name: string): strin
     return detached(first.value);
   }
   throw new AmbiguousField(
-    `The query must have the parameter ${name} only once, in this spelling, ` +
-      'and separated by "&": a rate limit depends on it.',
+    `The query must have the parameter ${name} only once, spelled exactly like this, and ` +
+      'separated from other parameters by "&": a rate limit depends on it.',
   );
 }
 

@@ -43,8 +43,9 @@ export function paramValuesOf(
     const isSame = mode === 'loose' ? isLooseSpelling(counted, received) : counted === received;
     if (!isSame) {
       return new AmbiguousField(
-        `The path must have no escaped slash and no segment without a name up to the end of ` +
-          `{${name}}: a rate limit depends on it.`,
+        `A rate limit depends on the path parameter {${name}}. That ` +
+          'parameter and the segments before it must not contain an escaped ' +
+          'slash or a segment without a name, such as ";a".',
       );
     }
     segments.add(counted);

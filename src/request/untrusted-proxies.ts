@@ -92,8 +92,8 @@ export class UntrustedProxies {
           'HAProxy: option forwardfor)'
         : '';
     const hint =
-      `Let it send the client address in ${header}${lines}. ` +
-      'If it is a client, exclude it from trustedProxies.';
+      `Configure the proxy to send the client address in ${header}${lines}. If this ` +
+      'address is a client and not a proxy, exclude it from trustedProxies.';
     this.#logger.warn(
       { source, hint },
       'all clients behind a trusted proxy share their rate limits',
@@ -105,10 +105,9 @@ export class UntrustedProxies {
     if (this.#found.has(UNIX_PEER)) return;
     this.#found.add(UNIX_PEER);
     const hint =
-      'Set trustedProxies: [unix] (or --trusted-proxies unix). ' +
-      'Let the proxy in front send X-Forwarded-For. ' +
-      'Otherwise, its clients also share server.maxConnectionsPerClient ' +
-      'and one part of the upstream connections.';
+      'Set trustedProxies: [unix] (or --trusted-proxies unix), and configure the proxy in ' +
+      'front of Sluice to send X-Forwarded-For. Until then, its clients also count as one ' +
+      'client for server.maxConnectionsPerClient and for upstream connections.';
     this.#logger.warn({ hint }, 'all clients behind the Unix socket share their rate limits');
   }
 
@@ -141,8 +140,8 @@ export class UntrustedProxies {
     this.#found.add(source);
     const hint =
       `If ${source} is your load balancer or CDN, add it to the configuration: ` +
-      `trustedProxies: [${quoted(source)}] (or --trusted-proxies ${source}). ` +
-      'Otherwise, a client sends forged X-Forwarded-For headers. Sluice ignores them.';
+      `trustedProxies: [${quoted(source)}] (or --trusted-proxies ${source}). If it is not, a ` +
+      'client is sending forged X-Forwarded-For headers, which Sluice ignores.';
     this.#logger.warn(
       { source, hint },
       'many clients behind one untrusted address share its rate limits',

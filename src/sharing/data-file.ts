@@ -33,8 +33,8 @@ const LOAD_WAIT_MS = 10_000;
 /** The maximum wait for a requested save. The dashboard and commands wait 10 s for a response. */
 const SAVE_WAIT_MS = 8_000;
 const UNREADABLE_HINT =
-  'let this user read the file, run the version that wrote it, ' +
-  'or move it away to start without its content';
+  'give this user read access to the file, run the Sluice version that wrote ' +
+  'it, or move the file away to start without its content';
 
 /**
  * Saves its content every 5 seconds and on request, by replacing the file as a whole. It never
@@ -95,7 +95,7 @@ export class DataFile<Item> {
    * disk, and otherwise with the reason why they are not, after 8 seconds at the latest.
    */
   save(): Promise<string | undefined> {
-    const late = (): Error => new Error(`the save has not ended within ${SAVE_WAIT_MS} ms`);
+    const late = (): Error => new Error(`saving did not finish within ${SAVE_WAIT_MS} ms`);
     return withDeadline(this.#options.clock, SAVE_WAIT_MS, this.#queueSave(), late).catch(reasonOf);
   }
 
@@ -148,11 +148,11 @@ export class DataFile<Item> {
     new ErrorLog(clock, logger).reportIfBug('data file', error);
 
     const reason = reasonOf(error);
-    this.#protection = `the file could not be read at the start, and is left alone: ${reason}`;
+    this.#protection = `the file was unreadable at startup and will not be overwritten: ${reason}`;
     status.failed(this.#path, this.#protection);
     logger.warn(
       { file: this.#path, reason, hint: isBug(error) ? undefined : UNREADABLE_HINT },
-      `data: ${this.#content.name} cannot be loaded, and the file is left alone`,
+      `data: ${this.#content.name} cannot be loaded, and the file will not be overwritten`,
     );
   }
 

@@ -63,10 +63,13 @@ export class DataStatus {
 
       const lost = name.startsWith('records') ? 'customers, blocks and overrides' : 'counters';
       const hint =
-        'if the admin port or the port for peers has changed, stop the instance and rename the ' +
-        'file to the new port; ' +
-        'if sharing has changed, its quotas begin again; delete the file if it is obsolete';
-      logger.warn({ file, hint }, `data: the ${lost} in a file of other settings are not used`);
+        'if you changed the admin port or the peer port, stop the instance and put the ' +
+        'new port in the file name; if you changed the sharing strategy, the quotas ' +
+        'start from zero; delete the file if it is obsolete';
+      logger.warn(
+        { file, hint },
+        `data: ignoring the ${lost} in a file that was saved with different settings`,
+      );
     }
   }
 }

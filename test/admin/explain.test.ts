@@ -54,7 +54,7 @@ describe('explaining a request', () => {
       ['http://a b/', {}, /^The request needs exactly one valid Host/],
       ['http://a/', { headers: { host: ['a', 'b'] } }, /^The request needs exactly one valid Host/],
       ['http://a/', { clientIp: 'nonsense' }, /^The client address is not an IP address/],
-      ['http://a/v1%2Fa', {}, /^The path has a backslash, an encoded slash/],
+      ['http://a/v1%2Fa', {}, /^The path is ambiguous.*a backslash, an encoded slash/],
     ] as const) {
       assert.throws(() => explain(url, change, router), { code: 'SLUICE_USAGE', message }, url);
     }

@@ -69,7 +69,10 @@ describe('sluice block', () => {
 
     // Hashing these again would block nobody.
     for (const text of [`${suggested} (Acme)`, `${suggested},orders`, suggested.slice(0, -1)])
-      await assert.rejects(blockCommand('PUT', text, {}), /a hash is sha256= and 22 characters/);
+      await assert.rejects(
+        blockCommand('PUT', text, {}),
+        /a hash is sha256= followed by exactly 22 characters/,
+      );
     for (const text of ['secret', 'a.secret.token', '192.0.2.7,secret'])
       await assert.rejects(blockCommand('DELETE', text, {}), /^(?!.*secret).*sluice top shows/);
 

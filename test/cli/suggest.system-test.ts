@@ -114,7 +114,11 @@ it('proposes nothing for a short log, or one with only a load balancer’s addre
   writeFileSync(short, lines.slice(0, 1_000).join('\n'));
   const failures = [
     [log, undefined, /^a proposal needs 20 clients, but found 1 \(behind a load balancer, /],
-    [short, '10.0.0.0/8', /^a proposal needs a log of at least a minute, .* this one has \d+ s$/],
+    [
+      short,
+      '10.0.0.0/8',
+      /^a proposal needs a log of at least a minute, .* this log covers \d+ s$/,
+    ],
   ] as const;
   for (const [file, proxies, message] of failures) {
     await assert.rejects(suggestCommand([file], proxies), { code: 'SLUICE_USAGE', message });

@@ -101,7 +101,7 @@ describe('bin/sluice.cjs, which npm start runs', { concurrency: 2 }, () => {
         stdout: '',
         stderr:
           'sluice: Node.js 20.19.0 is too old, 22.18 or later is required ' +
-          '(run npm ci --ignore-scripts=false, which installs one for npm start)\n',
+          '(run npm ci --ignore-scripts=false, which installs a newer version for npm start)\n',
       },
     );
   });

@@ -28,5 +28,5 @@ it('explain shows the settings that apply to a request', async () => {
   assert.match(stdout, /^priority {2}high$/m);
   assert.match(stdout, /^ {2}wait {5}at most 10s$/m);
   assert.match(stdout, /^ {2}fair {5}client 127\.0\.0\.1$/m);
-  assert.match(stdout, /^ {2}follow {3}a 429 of the upstream pauses this key$/m);
+  assert.match(stdout, /^ {2}follow {3}a 429 from the upstream pauses this key$/m);
 });

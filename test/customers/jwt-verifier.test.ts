@@ -12,7 +12,7 @@ import { eventually } from '../support/time/eventually.ts';
 
 const other = await generateKeyPair('ES256');
 const CLIENT = '192.0.2.1';
-const UNSIGNED = { problem: 'The token has no valid signature of its issuer.' };
+const UNSIGNED = { problem: 'The token does not have a valid signature from its issuer.' };
 const EXPIRED = { problem: 'The token has expired.' };
 
 async function start(t: TestContext, works = true) {

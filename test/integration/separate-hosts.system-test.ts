@@ -120,7 +120,7 @@ async function leadTogether(fleet: readonly Gateway[]): Promise<void> {
 
 /** Returns the warning that an instance reaches none of its peers, if it has logged one. */
 function isolationWarningOf(gateway: Gateway): string | undefined {
-  return /^.*"warn".*peers: this instance reaches none.*$/m.exec(gateway.stdout())?.[0];
+  return /^.*"warn".*peers: this instance cannot reach any.*$/m.exec(gateway.stdout())?.[0];
 }
 
 describe('instances on separate hosts', { skip: noNetwork, concurrency: false }, () => {

@@ -253,7 +253,7 @@ describe('several limiters', () => {
     const first = limiterOn(redis, { rate: '5/1m' });
     assert.throws(
       () => limiterOn(redis, { rate: '6/1m' }),
-      /^TypeError: api: another limiter has this name and other rates/,
+      /^TypeError: api: another limiter has this name but different rates/,
     );
     const same = limiterOn(redis, { rate: '5/1m' });
     await Promise.all([first.close(), same.close()]);

@@ -100,7 +100,7 @@ describe('options of a limiter', () => {
 
   it('cause a warning if the URL of Redis is undefined', () => {
     assert.deepEqual(warningsOf({ name: 'api', rate: '1/1s', redis: undefined }), [
-      'redis is not set: this process counts alone',
+      'redis is not set: this process does not share its counters',
     ]);
     assert.deepEqual(warningsOf({ name: 'api', rate: '1/1s' }), []);
     assert.deepEqual(warningsOf({ name: 'api', rate: '1/1s', redis: REDIS }), []);

@@ -136,7 +136,7 @@ describe('with the default time limits', () => {
     const { status, upstreamError } = await event(0);
     assert.deepEqual(
       [status, upstreamError?.cause],
-      [504, 'the server read nothing of the request body for 2m'],
+      [504, 'the server did not read any of the request body for 2m'],
     );
   });
 

@@ -150,7 +150,7 @@ describe('a replay of blocked and exempt clients', () => {
     assert.equal(report.result.blocked, 1);
     assert.match(
       replayText(report),
-      /^note: entries of block or exempt were skipped: the log does not contain header x-api-key$/m,
+      /^note: some block or exempt entries were skipped: the log does not contain header x-api-key$/m,
     );
   });
 });

@@ -90,7 +90,7 @@ describe('a key with a param', () => {
     const limiter = createLimiter({ key: 'param:tenant', rate: '1/1h' });
     assert.equal((await limiter.take('a')).allowed, true);
     assert.equal((await limiter.take('a')).allowed, false);
-    assert.throws(() => limiter.express(), /neither bodies nor routes/);
+    assert.throws(() => limiter.express(), /cannot read request bodies or routes/);
     await limiter.close();
   });
 });

@@ -43,7 +43,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
     assert.deepEqual(gateway.untrustedProxies, ['127.0.0.1']);
     assert.equal(hints.length, 1);
     assert.match(hints[0] ?? '', /^If 127\.0\.0\.1 is your load balancer or CDN, /);
-    assert.match(hints[0] ?? '', /trustedProxies: \[127\.0\.0\.1\].*Otherwise, /);
+    assert.match(hints[0] ?? '', /trustedProxies: \[127\.0\.0\.1\].*If it is not, /);
     gateway.apply(snapshot({ ...options, trustedProxies: ['127.0.0.0/8'] }));
     assert.deepEqual(gateway.untrustedProxies, []);
   });
@@ -126,7 +126,8 @@ describe('a trusted proxy that does not name its clients', () => {
     assert.deepEqual(hints, []);
     for (let i = 0; i < 200; i++) proxies.observeUnnamed('10.0.0.1', 'cf-connecting-ip');
     assert.deepEqual(hints, [
-      'Let it send the client address in cf-connecting-ip. If it is a client, exclude it ' +
+      'Configure the proxy to send the client address in cf-connecting-ip. ' +
+        'If this address is a client and not a proxy, exclude it ' +
         'from trustedProxies.',
     ]);
   });

@@ -161,7 +161,7 @@ test('a bug while a file is loaded is logged as one', async (t) => {
   await file.close();
   assert.deepEqual(warnings, [
     'unexpected error',
-    'data: counters cannot be loaded, and the file is left alone',
+    'data: counters cannot be loaded, and the file will not be overwritten',
   ]);
 });
 
@@ -278,7 +278,7 @@ test('a newer file is never replaced, and ends the start if it is required', asy
   const { file, status } = numbersFile(directory, [1], false);
   await file.start();
   assert.equal(status.unsavedFiles.length, 1);
-  assert.match(String(await file.save()), /left alone/);
+  assert.match(String(await file.save()), /will not be overwritten/);
   await file.close();
   assert.deepEqual([readdirSync(directory), readFileSync(path, 'utf8')], [['numbers'], newer]);
 });

@@ -170,7 +170,10 @@ describe('the access log', () => {
     }
     assert.match(hintOf('body_too_large'), /maxBodyBytes.*requestBufferBytes/);
     assert.match(hintOf('loop_detected'), /preserveHost: false/);
-    assert.match(hintOf('ambiguous_path'), /paths: exact.*Angular.*only for a store.*evade/);
+    assert.match(
+      hintOf('ambiguous_path'),
+      /Angular.*paths: exact.*evade.*only for an object store/,
+    );
   });
 
   it('has every request at 1, no allowed one at 0, and nothing when off', () => {

@@ -118,7 +118,9 @@ export async function readBusiestPeriod(options: LogOptions) {
   const { requests, bad, broken } = report.lines;
   const notes = [
     `Read ${showWhole(requests)} requests. Invalid lines: ${showWhole(bad)}.`,
-    ...broken.map(({ file, reason }) => `${file}: ${reason}; the part before is included.`),
+    ...broken.map(
+      ({ file, reason }) => `${file}: ${reason}; the lines before the error are included.`,
+    ),
     `Simulating the busiest ${showSeconds(durationMs / 1_000)}, from ` +
       `${new Date(period.startsAt).toISOString()}, with counters filled by the earlier lines.`,
     `Assumed: a round trip of ${formatDuration(roundTripMs)} (--round-trip), and requests spread ` +

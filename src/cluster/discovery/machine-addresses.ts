@@ -68,7 +68,7 @@ export function warnOfOwnAddress(
   if (discovery.registry !== undefined && hasIpv6 && isInternal(host, machine)) {
     logger.warn(
       { address: host, hint: "set peers.listen to an IPv6 address, such as '[::]:7946'" },
-      'peers: other machines can reach this one only over IPv6, but it listens on IPv4',
+      'peers: other machines can reach this instance only over IPv6, but it listens on IPv4',
     );
   }
 }

@@ -293,7 +293,8 @@ const MEANINGS: readonly (readonly [pattern: RegExp, meaning: string, kind?: Fai
   ],
   [
     /^CommonName/,
-    'client certificate with a common name: etcd with users only accepts one without',
+    'client certificate has a common name, which etcd rejects when ' +
+      'authentication is enabled: use a certificate without a common name',
   ],
   [
     /^connection (?:error|closed)/,

@@ -6,9 +6,9 @@ import type { MemberList } from './member-list.ts';
 const PATIENCE_TICKS = 75;
 
 const FIREWALL_HINT =
-  'check that the other instances run, that peers.discovery lists the addresses at which they ' +
-  'listen, that no firewall blocks their port, and, with peers.discovery.registry, that no other ' +
-  'application uses the same keyPrefix';
+  'check that the other instances are running, that peers.discovery lists the addresses they ' +
+  'listen on, and that no firewall blocks their port; if you use peers.discovery.registry, ' +
+  'also check that no other application uses the same keyPrefix';
 const IPV6_HINT =
   'the peers have only IPv6 addresses: set peers.listen to an IPv6 address, such as ' +
   "'[::]:7946', on all instances, and check that no firewall blocks the port";
@@ -67,8 +67,8 @@ export class IsolationWarning {
     const hasOnlyIpv6 = [...this.#failures.keys()].every((address) => address.startsWith('['));
     logger.warn(
       { peer, cause, hint: hasOnlyIpv6 ? IPV6_HINT : FIREWALL_HINT },
-      'peers: this instance reaches none of the peers that discovery lists, ' +
-        'so limits are not shared with them',
+      'peers: this instance cannot reach any of the discovered ' +
+        'peers, so limits are not shared with them',
     );
   }
 }

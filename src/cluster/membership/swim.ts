@@ -332,8 +332,8 @@ export class Swim implements Membership {
     this.#hasWarned = true;
     const { address } = this.self;
     const hint =
-      'set peers.advertise to a different address on each instance, ' +
-      'or check whether the clock was set back before the start';
+      'set peers.advertise to a different address on each instance, or check ' +
+      'whether the clock was set back before this instance started';
     this.#options.logger.error(
       { peer: address, hint },
       'peers: a newer process uses the address of this instance',

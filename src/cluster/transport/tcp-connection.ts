@@ -48,7 +48,7 @@ const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
   [REFUSED, 1],
 ]);
 const REFUSALS: Readonly<Record<Mismatch, string>> = {
-  version: 'the peer uses another message format',
+  version: 'the peer uses a different message format',
   unauthenticated: 'the peer does not accept the peers.secret of this instance',
 };
 
@@ -254,7 +254,7 @@ export class TcpConnection {
     }
 
     if (type === RESPONSE) this.#requests.resolve(reply.id, reply.body);
-    else this.#requests.fail(reply.id, 'the peer has declined it');
+    else this.#requests.fail(reply.id, 'the peer declined the request');
     this.#acknowledged();
     return true;
   }

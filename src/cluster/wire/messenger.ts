@@ -25,11 +25,11 @@ const REUSE_MS = 1_000;
 const WARN_EVERY_MS = 60_000;
 const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: string }>> = {
   version: {
-    message: 'peers: a peer uses another message format, so messages are rejected',
+    message: 'peers: a peer uses a different message format, so messages are rejected',
     hint: 'run the same version of Sluice on all instances',
   },
   unauthenticated: {
-    message: 'peers: a peer has another secret, so limits and records are not shared with it',
+    message: 'peers: a peer has a different secret, so limits and records are not shared with it',
     hint:
       'stop the rollout if peers.secret has changed, ' +
       'and follow docs/guides/rotate-secrets.md#peer-secret; if the peer belongs to another ' +
@@ -240,10 +240,10 @@ export class Messenger {
     if (!this.#warnings.tryAcquire('rejection')) return;
 
     const message = isDuplicate
-      ? 'peers: another instance uses the address of this one, ' +
-        'set a different peers.advertise on each'
-      : 'peers: rejecting messages that seem to arrive more than 10 s late or early, ' +
-        'check both instances for a pause, a lack of CPU, or clocks that differ';
+      ? 'peers: another instance uses the same address; set a ' +
+        'different peers.advertise on each instance'
+      : 'peers: rejecting messages that seem to arrive more than 10 s late or early; check ' +
+        'both instances for a pause, a lack of CPU, or clocks that differ';
     logger.warn({ peer: from.address }, message);
   }
 }

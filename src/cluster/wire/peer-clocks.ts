@@ -12,15 +12,15 @@ const WARN_EVERY_MS = 60_000;
 const MAX_PEERS = 16_384;
 
 const AHEAD_WARNING =
-  'peers: the clocks of a peer and this instance differ by more than 1 s, ' +
-  'synchronize them with NTP';
+  'peers: the clocks of a peer and this instance differ by ' +
+  'more than 1 s; synchronize them with NTP';
 /**
  * An instance that is short of CPU time reads every message late, which looks exactly like a peer
  * whose clock is behind. Only a message from the future proves that the clocks differ.
  */
 const LATE_WARNING =
-  'peers: the messages of a peer seem to arrive more than 1 s late, ' +
-  'check both instances for a lack of CPU, a slow network, or clocks that differ';
+  'peers: messages from a peer seem to arrive more than 1 s late; check both ' +
+  'instances for a lack of CPU, a slow network, or clocks that differ';
 
 interface Measurement {
   startedAt: number;

@@ -144,8 +144,10 @@ export class AddressFiles {
 
         this.#requireEntries(path, loaded.list);
         if (loaded.list.isEmpty && !file.list.isEmpty) {
-          const hint = 'the file blocks nobody now; if that is not intended, check its download';
-          logger.warn({ file: path, hint }, 'address file in block became empty');
+          const hint =
+            'the file no longer blocks any client; if that is not ' +
+            'intended, check that it was downloaded correctly';
+          logger.warn({ file: path, hint }, 'an address file in the block setting became empty');
         }
         Object.assign(file, loaded);
         logger.info({ file: path }, 'address file reloaded');
@@ -188,14 +190,15 @@ export class AddressFiles {
 
       file.hasWarned = true;
       const message =
-        'private and reserved addresses and trusted proxies in a file are not blocked';
+        'the file lists private addresses, reserved addresses or ' +
+        'trusted proxies, which are not blocked';
       logger.warn({ file: path }, message);
     }
   }
 }
 
 /** The reason why a file without entries is invalid. */
-export const EMPTY_FILE = 'it has no addresses, which only block allows';
+export const EMPTY_FILE = 'it has no addresses, and only the block setting accepts an empty file';
 
 /**
  * Reads a file synchronously.

@@ -17,7 +17,7 @@ interface FleetSize {
 export const FLEET_SIZES: Readonly<Partial<Record<SharingName, FleetSize>>> = {
   redis: {
     maxInstances: 10_000,
-    nextStep: 'let the hosts ask a few instances through forward auth',
+    nextStep: 'run only a few instances, and have your other hosts query them through forward auth',
   },
   mesh: { maxInstances: 32, nextStep: 'use sharing: gossip, random-leaders or redis' },
   gossip: { maxInstances: 256, nextStep: 'use sharing: redis' },

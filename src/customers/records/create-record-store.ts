@@ -47,9 +47,10 @@ export function createRecordStore(
 function warnOfPeerWithoutRedis(clock: Clock, logger: Logger): (peer: Peer) => void {
   const throttle = new LogThrottle(clock, { intervalMs: WARN_EVERY_MS });
   const message =
-    'records: a peer has no Redis; its customers, blocks and overrides are carried over, ' +
-    'but quotas begin again in limits that move to Redis';
-  const hint = 'to keep the counts of a limit, set its sharing to the strategy of that peer';
+    'records: a peer does not use Redis; its customers, blocks and overrides are ' +
+    'carried over, but limits that move to Redis start counting from zero';
+  const hint =
+    'to keep a limit’s counts, set its sharing setting to the strategy that the peer uses';
 
   return ({ address }) => {
     if (throttle.tryAcquire('peer')) logger.warn({ peer: address, hint }, message);

@@ -30,8 +30,8 @@ const START_WAIT_MS = 2_000;
 
 const NOT_RECEIVED = 'records: not received yet, so customers, blocks and overrides may be missing';
 const NOT_RECEIVED_HINT =
-  'until they arrive, a missing customer gets a 503 on routes with requireCustomer ' +
-  'and the default rate on other routes, and a missing block has no effect';
+  'until the records arrive, a missing block has no effect, and a missing customer ' +
+  'gets the default rate (or a 503 on routes with requireCustomer)';
 
 /** A record about a client, as {@link Records.list} returns it. */
 export interface ClientRecord extends ClientRecordId {

@@ -40,7 +40,8 @@ interface LossFields {
 
 const REASONS = {
   lost: 'Redis has lost writes that it had confirmed',
-  unknown: 'this process has not reached Redis for too long to tell whether it has lost writes',
+  unknown:
+    'Redis was unreachable for so long that this process cannot tell whether Redis has lost writes',
   unacknowledged: 'Redis has restarted or failed over, and no instance can confirm all usage',
 };
 /** Units of a period reach Redis shortly after its end, too, and clocks differ. */
@@ -248,7 +249,7 @@ export class UsageLosses {
   }
 
   #reportFirstUse(): void {
-    const hint = 'if usage was counted in this Redis before, it is lost';
+    const hint = 'if this Redis held usage data before, that data has been lost';
     this.#options.logger.info({ hint }, 'usage: counting starts');
   }
 
@@ -256,7 +257,8 @@ export class UsageLosses {
     if (this.#hasWarnedOfAof) return;
     this.#hasWarnedOfAof = true;
 
-    const hint = 'set appendonly yes in Redis, or a restart of Redis loses usage for invoices';
+    const hint =
+      'set appendonly yes in Redis; otherwise a Redis restart loses the usage data for invoices';
     this.#options.logger.warn({ hint }, 'usage: counted in a Redis without AOF');
   }
 }

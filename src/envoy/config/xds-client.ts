@@ -147,7 +147,7 @@ class Subscription {
       if (!(error instanceof MalformedMessageError)) throw error;
 
       const fields = { version: response.versionInfo, reason: error.message };
-      this.#logger.warn(fields, 'limits of the xDS server rejected');
+      this.#logger.warn(fields, 'rejected the limits from the xDS server');
       return [error.message];
     }
   }

@@ -26,7 +26,7 @@ export class FloodLog {
   refused(client: string): void {
     if (!this.#throttle.tryAcquire(client)) return;
     this.#logger.warn(
-      { client, hint: 'look for a method that misses its deadlines' },
+      { client, hint: 'look for a gRPC method whose calls exceed their deadlines' },
       'too many canceled gRPC calls, refusing new streams',
     );
   }

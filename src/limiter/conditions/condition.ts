@@ -117,7 +117,10 @@ export class Condition {
     if (this.holds(subject)) return undefined;
     const exception = this.#exceptionFor(subject, isAnyEntry);
     if (exception !== undefined) {
-      return `except holds for ${exception.map(({ written }) => written).join(' and ')}`;
+      return (
+        'the except condition is met by ' +
+        `${exception.map(({ written }) => written).join(' and ')}`
+      );
     }
 
     const reasons = this.#match.map((entries) => {
@@ -126,7 +129,7 @@ export class Condition {
       const lacksBody = failed.readsBody && subject.request.body === undefined;
       return `${failed.written}${lacksBody ? ' without a body' : ''}`;
     });
-    return `match does not hold for ${[...new Set(reasons)].join(' or ')}`;
+    return `the match condition is not met by ${[...new Set(reasons)].join(' or ')}`;
   }
 
   /** Tests the entries whose values are known, and assumes that the others let the limit apply. */

@@ -211,8 +211,8 @@ class ModelPricing implements Pricing {
     const setting = `limits.${this.#limit}.cost.llm-price`;
     const detail =
       model === undefined
-        ? `The request names no model, so its price is unknown. Send JSON with a model, or ask ` +
-          `the operator to set ${setting}.defaultPrice.`
+        ? 'The request does not name a model, so its price is unknown. Send JSON with a ' +
+          `model, or ask the operator to set ${setting}.defaultPrice.`
         : `The model ${JSON.stringify(model.slice(0, MAX_MODEL_LENGTH))} has no price. Use ` +
           `another model, or ask the operator to add it to ${setting}.prices, or to set ` +
           `${setting}.defaultPrice.`;

@@ -363,7 +363,10 @@ export class PlanSelector {
     const fitting = parsed.filter(({ isMoney = false }) => isMoney === countsMoney(config));
     if (fitting.length < parsed.length) {
       const fields = { limit: config.name, rate: record.rate };
-      logger.warn(fields, 'an override has another unit than its limit, whose rates apply instead');
+      logger.warn(
+        fields,
+        'ignoring the rate of an override, because its unit differs from the unit of the limit',
+      );
     }
 
     const rates = fitting.length === 0 ? undefined : fitting.map((rate) => datedRate(rate, config));

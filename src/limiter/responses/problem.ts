@@ -192,7 +192,7 @@ export function invalidToken(reason: string): Stopped {
 /** Creates the 401 for a client without a record, on a route that requires a customer. */
 export function unknownCustomer(): Stopped {
   const type = { type: 'about:blank', title: 'Unauthorized' };
-  const detail = 'The request has no credential of a known customer.';
+  const detail = 'The request does not contain the credentials of a known customer.';
   const response = problem(401, type, detail, { code: 'unknown_customer' });
   return stopped(response, ['WWW-Authenticate', 'Bearer']);
 }

@@ -24,6 +24,6 @@ export class PauseReporter {
     this.#telemetry.paused(limit);
     if (!this.#throttle.tryAcquire(limit)) return;
 
-    this.#logger.warn({ limit, keyId, pauseMs }, 'key paused after a 429 of the upstream');
+    this.#logger.warn({ limit, keyId, pauseMs }, 'key paused after a 429 from the upstream');
   }
 }

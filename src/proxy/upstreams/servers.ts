@@ -266,7 +266,8 @@ export class UpstreamServer {
   #warnOfLimit({ name, maxConnections }: UpstreamConfig, logger: Logger): void {
     const hint =
       `raise upstreams.${name}.maxConnections if the server can handle more; ` +
-      'it includes WebSockets and event streams, and one client gets half of it by default';
+      'WebSockets and event streams count toward this limit, and by default ' +
+      'one client can use half of the connections';
     logger.warn(
       { upstream: name, server: this.label, limit: maxConnections, hint },
       'upstream server has reached maxConnections: requests wait for a connection',

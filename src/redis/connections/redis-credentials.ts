@@ -88,7 +88,10 @@ export class RedisCredentials {
       if (this.#file === undefined) return;
 
       const reason = 'the address of Redis has changed: restart Sluice before the password expires';
-      logger.warn({ reason }, 'redis: changes of redis.passwordFile wait for a restart');
+      logger.warn(
+        { reason },
+        'redis: changes to redis.passwordFile will not take effect until Sluice restarts',
+      );
       return;
     }
 

@@ -161,7 +161,11 @@ export class RedisEndpoint implements ScriptRunner {
   #report(layout: ShardLayout): void {
     const { logger } = this.#options;
     if (layout === 'shards') {
-      logger.info({}, 'redis: redis.url has several shards, so each client gets its own calls');
+      logger.info(
+        {},
+        'redis: redis.url has several shards, so checks for ' +
+          'different clients are sent in separate calls',
+      );
     }
     // An open circuit breaker does not log that the reason has changed. At the start, the check of
     // the permissions reports the error.

@@ -328,7 +328,7 @@ export class SlotMapFinder {
     if (this.#otherClusterLog.tryAcquire(node)) {
       this.#options.logger.warn(
         { node, hint: OTHER_CLUSTER_HINT },
-        'redis: ignoring another cluster at the address of a former node',
+        'redis: ignoring a former node, because its address now belongs to another cluster',
       );
     }
     return undefined;

@@ -95,8 +95,8 @@ const SHARD_WATERMARKS = 16;
  * undone if an instance has not heard of it yet, and restores the old count.
  */
 const RESETS_WITHOUT_WATERMARK =
-  'since the snapshot that Redis has loaded, ' +
-  'or in the last seconds before the loss if it was empty';
+  'since Redis saved the snapshot that it loaded (or, if Redis came ' +
+  'back empty, in the last seconds before the loss)';
 
 /**
  * Renews the watermarks of this process, and reports the {@link LossStatus} of each node.
@@ -231,8 +231,8 @@ export class Watermarks {
     if (now < warnAt) return;
 
     logger.warn(
-      { node, hint: 'give the node more slots, or none' },
-      'redis: node has so few slots that lost data cannot be detected there',
+      { node, hint: 'assign more hash slots to the node, or remove all of its slots' },
+      'redis: node has so few slots that Sluice cannot detect whether it loses data',
     );
   }
 
@@ -331,7 +331,7 @@ export class Watermarks {
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
     const resets = since > 0 ? 'since then' : RESETS_WITHOUT_WATERMARK;
-    const hint = `repeat the resets of keys that you have made ${resets}`;
+    const hint = `repeat any key resets that you made ${resets}`;
     telemetry.storeRollback();
     logger.warn(
       { node, ...(since > 0 && { since: new Date(since).toISOString() }), hint },

@@ -151,7 +151,7 @@ function singleValue(
   const isSingle = names < 2 && values < 2;
   if (isSingle && (values === 0 || value !== undefined)) return value ?? undefined;
 
-  const expected = 'only once, as a number or a text of up to 1,000 characters';
+  const expected = 'only once, as a number or a string of up to 1,000 characters';
   const rule = `The body must have the field ${path} ${expected}`;
   throw new AmbiguousField(`${rule}: a rate limit depends on it.`);
 }

@@ -97,7 +97,8 @@ export class CounterOffers {
       await sleep(this.#options.clock, RETRY_MS);
     }
 
-    const hint = 'their keys may get a new quota; check the connections to peers and to etcd';
+    const hint =
+      'the affected keys may get a new quota; check the connections to peers and to etcd';
     this.#options.logger.warn(
       { partition: offer.partition, counters: offer.counters.length, hint },
       'data: saved counters are dropped, because their partition has no reachable leader',

@@ -152,7 +152,7 @@ export function readCounter(saved: SavedCounter): CounterSnapshot {
 }
 
 function readReset(input: ListReader): LastReset {
-  if (input.text() !== 'reset') throw new WireError('has a text instead of an integer');
+  if (input.text() !== 'reset') throw new WireError('has a string instead of an integer');
   return { at: input.count(), keptUntil: input.count() };
 }
 

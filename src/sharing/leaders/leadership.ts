@@ -345,7 +345,10 @@ export class Leadership {
       const hint =
         'check the network and the firewall between the instances, in both directions, and that ' +
         'no other application uses the same keyPrefix in etcd or Redis';
-      this.#logger.warn({ unheard, hint }, 'peers: this instance is cut off, and stops leading');
+      this.#logger.warn(
+        { unheard, hint },
+        'peers: this instance is cut off, and stops leading its keys',
+      );
     } else {
       this.#logger.info({}, 'peers: this instance is reachable, and may lead again');
     }
@@ -482,8 +485,9 @@ export class Leadership {
     this.#warnsFrom = now + WARNING_MS;
 
     const hint =
-      'onFailure decides on their keys until one of them returns, is known to have stopped, ' +
-      'or has left etcd and peers.forgetAfter has passed';
+      'the onFailure policy applies to the keys of this partition until either ' +
+      'instance returns, until either is known to have stopped, or until either ' +
+      'has left etcd and peers.forgetAfter has passed';
     this.#logger.warn(
       { leader: term?.leader, backup: term?.backup, hint },
       'peers: the leader of a partition and its backup are unreachable',

@@ -65,7 +65,7 @@ const CLAIM_WAIT_SHARE = 0.5;
 const RELAPSE_MS = 15_000;
 assert(RELAPSE_MS > LAST_WITHDRAWAL_MS, 'each withdrawal can take the leader of a partition');
 
-const NO_LEADER = { result: 'failed', reason: 'no instance decides on this key yet' } as const;
+const NO_LEADER = { result: 'failed', reason: 'this key has no leader yet' } as const;
 
 /**
  * A `CounterStore` whose slots are partitions, and whose nodes are their leaders. An operation runs
@@ -180,7 +180,7 @@ export class PeerStore implements CounterStore {
         throw error instanceof WireError ? unexpectedReply(operation.name) : error;
       }
     }
-    throw callError({ reason: 'the instances disagree on who decides on this key' });
+    throw callError({ reason: 'the instances disagree about the leader of this key' });
   }
 
   /** Validates the whole request of a peer first, so that a malformed request charges nothing. */

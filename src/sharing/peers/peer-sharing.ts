@@ -163,7 +163,7 @@ export class PeerSharing {
     const { address } = membership.self;
     const problem = membership.isTaken ? 'another instance uses' : 'no peer can connect to';
     const message = `peers: ${problem} ${address}, the address of this instance`;
-    const hint = 'set peers.advertise to the address at which peers reach it';
+    const hint = 'set peers.advertise to the address at which peers reach this instance';
     if (this.config.advertise === undefined) {
       throw new SluiceError('SLUICE_LISTEN', `${message} (${hint})`);
     }

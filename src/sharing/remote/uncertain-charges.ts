@@ -23,9 +23,8 @@ const CAUSES: Readonly<Record<UncertainChargeReason, string>> = {
 };
 
 const HINT =
-  'requests may be missing from a counter, ' +
-  'or unused units may stay charged until the window ends; ' +
-  'to give a client its quota back, reset it with the admin API';
+  'requests may be missing from a counter, or unused units may stay charged until the window ' +
+  'ends; to give a client its quota back, reset its key with the admin API';
 
 /** Counts the charges that may be wrong in a metric, and logs each reason once a minute. */
 export class UncertainCharges {

@@ -45,7 +45,7 @@ describe('an unreachable etcd', { concurrency: 5 }, () => {
     assert.deepEqual(b.log, [
       {
         level: 'warn',
-        message: 'etcd unavailable: this instance soon decides on no key any more',
+        message: 'etcd is unavailable; this instance will soon stop leading its keys',
         reason: `etcd: connect ECONNREFUSED 127.0.0.1:${etcd.port}`,
       },
       { level: 'info', message: 'etcd available', reason: undefined },
@@ -251,7 +251,7 @@ describe('etcd with TLS', { concurrency: 4 }, () => {
     await strict.ctl('auth', 'enable');
     assert.match(
       await errorOf({ ...access, username: 'root', password: 'pw' }),
-      /client certificate with a common name/,
+      /client certificate has a common name/,
     );
   });
 

@@ -8,7 +8,7 @@ import { VirtualFleet } from './virtual-cluster.ts';
 function threeMachines() {
   const warnings: string[] = [];
   const warn: Logger['warn'] = (fields, message) => {
-    if (message.includes('reaches none')) warnings.push(JSON.stringify(fields));
+    if (message.includes('cannot reach any')) warnings.push(JSON.stringify(fields));
   };
   const fleet = new VirtualFleet({ seed: 11, logger: () => ({ ...silentLogger, warn }) });
   const [a, b, c] = fleet.machines(3);

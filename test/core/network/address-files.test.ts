@@ -74,7 +74,7 @@ test('a list in block that becomes empty is applied with one warning', async (t)
 
   await replaceWith('# No entries\n');
   assert.equal(files.blockingFile('9.9.9.9'), undefined);
-  assert.deepEqual(warnings, ['address file in block became empty']);
+  assert.deepEqual(warnings, ['an address file in the block setting became empty']);
 
   await replaceWith('');
   assert.equal(warnings.length, 1);

@@ -213,7 +213,7 @@ describe('redis.passwordFile', { concurrency: true }, () => {
     await reload(app, redis.url, 'redis://127.0.0.1:1');
     write(file, 'of the new server');
     await eventually('the change has been noticed', () => {
-      const warnings = app.stdout().match(/passwordFile wait for a restart/g) ?? [];
+      const warnings = app.stdout().match(/passwordFile will not take effect until/g) ?? [];
       return warnings.length >= 2;
     });
     await survivesReconnect(app, redis);

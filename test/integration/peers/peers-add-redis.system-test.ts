@@ -11,7 +11,7 @@ import { callAdmin, startPeerFleet } from './peers-fleet.ts';
 const BEFORE = '/v1/blocked/ip=192.0.2.1';
 const DURING = '/v1/blocked/ip=192.0.2.2';
 const DELETED = '/v1/blocked/ip=192.0.2.3';
-const WARNING = /records: a peer has no Redis/;
+const WARNING = /records: a peer does not use Redis/;
 
 const has = async (instance: PeerInstance, path: string): Promise<boolean> =>
   (await callAdmin(instance, 'GET', path)).ok;

@@ -112,7 +112,7 @@ describe('instances without Redis', { concurrency: false, timeout: 200_000 }, ()
     const warning = await eventually('an instance warns of the other secret', () =>
       cluster.instances
         .flatMap(({ gateway }) => gateway.stdout().split('\n'))
-        .find((line) => line.includes('a peer has another secret')),
+        .find((line) => line.includes('a peer has a different secret')),
     );
     assert.match(warning, /another application.*keyPrefix/);
   });

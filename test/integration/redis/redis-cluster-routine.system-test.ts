@@ -18,7 +18,7 @@ const KEYS = redisKeys(PREFIX);
 const PROBE_SLOTS = new Set(
   Array.from({ length: PROBE_NUMBERS }, (_, n) => hashSlot(KEYS.probe(n))),
 );
-const NO_DETECTION = 'lost data cannot be detected';
+const NO_DETECTION = 'cannot detect whether it loses data';
 
 function connectTo(cluster: RedisCluster): Promise<TestGateway> {
   return gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });

@@ -227,8 +227,11 @@ describe('a limit with a condition', () => {
   it('explains why it does not apply, without the patterns', () => {
     const { set } = bench([conditional({ method: ['GET'] }, { 'header:x-pass': ['secret'] })]);
     const reasonFor = (sent: Sent) => set.explain(requestOf(sent))[0]?.reason;
-    assert.equal(reasonFor({ method: 'PUT' }), 'match does not hold for method');
-    assert.equal(reasonFor({ fields: ['x-pass', 'secret'] }), 'except holds for header:x-pass');
+    assert.equal(reasonFor({ method: 'PUT' }), 'the match condition is not met by method');
+    assert.equal(
+      reasonFor({ fields: ['x-pass', 'secret'] }),
+      'the except condition is met by header:x-pass',
+    );
     assert.equal(reasonFor({}), undefined);
   });
 

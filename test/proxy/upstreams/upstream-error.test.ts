@@ -122,7 +122,7 @@ describe('a failed request is logged with cause, server and hint', () => {
       assert.deepEqual(await errorOf(t, { servers: [origin] }), {
         server: origin,
         cause: `malformed response header: ${cause}`,
-        hint: 'correct this field in the application; a response header may have 64 KiB',
+        hint: 'correct this field in the application; the response header must not exceed 64 KiB',
       });
     });
   }

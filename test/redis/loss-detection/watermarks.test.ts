@@ -17,8 +17,8 @@ import { KEYS, WatermarkedRedis, watermarksOn } from '../watermarked-redis.ts';
 const COUNTER = [KEYS.counter('any')];
 const EMPTY: LossStatus = { kind: 'lost', since: 0 };
 const HINT_WITHOUT_WATERMARK =
-  'repeat the resets of keys that you have made since the snapshot that Redis has loaded, ' +
-  'or in the last seconds before the loss if it was empty';
+  'repeat any key resets that you made since Redis saved the snapshot that it loaded ' +
+  '(or, if Redis came back empty, in the last seconds before the loss)';
 
 /**
  * Returns the watermarks of a process that has just started, and its loss statuses except
@@ -134,7 +134,7 @@ describe('a loss', () => {
       {
         node: redis.node,
         since: new Date(since).toISOString(),
-        hint: 'repeat the resets of keys that you have made since then',
+        hint: 'repeat any key resets that you made since then',
       },
       { node: redis.node, hint: HINT_WITHOUT_WATERMARK },
     ]);

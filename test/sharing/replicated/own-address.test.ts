@@ -148,7 +148,7 @@ test('an instance does not start if peers cannot reach the address that it found
   const message = `peers: no peer can connect to ${host}:${closed}, the address of this instance`;
   await assert.rejects(start(t, second, { host, port: closed }, { discovery }), {
     code: 'SLUICE_LISTEN',
-    message: `${message} (set peers.advertise to the address at which peers reach it)`,
+    message: `${message} (set peers.advertise to the address at which peers reach this instance)`,
   });
   // A configured address may become reachable later, for example when a firewall opens its port.
   const advertise = `${host}:${closed}`;

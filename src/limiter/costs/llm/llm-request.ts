@@ -165,7 +165,8 @@ export class LlmRequest {
     const isExact = body?.json === undefined || body.json.exactValue('model') === model;
     if (isExact && typeof model === 'string') return model;
     throw new AmbiguousField(
-      'The body must have the field model as a text, in this spelling: a rate limit depends on it.',
+      'The body must have the field model as a string, spelled ' +
+        'exactly like this: a rate limit depends on it.',
     );
   }
 

@@ -20,7 +20,9 @@ const SUBJECTS: Readonly<Record<Unmetered, string>> = {
 };
 
 const OBSTACLES: Readonly<Record<NonNullable<LlmRequest['obstacle']>, string>> = {
-  signed: 'Set max_tokens, or the maximum of this endpoint: a signed body cannot be changed.',
+  signed:
+    'Set max_tokens, or its equivalent for this endpoint. The ' +
+    'gateway cannot add it to a signed body.',
   'not-json': 'Send the body with Content-Type: application/json.',
 };
 
@@ -55,14 +57,16 @@ function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest 
 
   const isEmpty = request.header('content-length') === '0';
   if (isEmpty || (body === undefined && bodyBytes >= COSTLY_BODY_BYTES)) return undefined;
-  const advice = 'This body could ask for one. Send valid JSON as application/json, uncompressed. ';
+  const advice =
+    'The gateway cannot tell whether this body asks for a background ' +
+    'response. Send valid JSON as application/json, uncompressed. ';
   return unmetered(limit, 'background', advice);
 }
 
 function unmetered({ name }: Limit, kind: Unmetered, advice = ''): InvalidRequest {
   const detail =
-    `The limit ${name} cannot count the tokens of ${SUBJECTS[kind]}. ${advice}` +
-    `The operator can allow them with limits.${name}.allowUnmetered: [${kind}].`;
+    `The limit ${name} cannot count the tokens of ${SUBJECTS[kind]}. ${advice}The operator ` +
+    `can allow such requests with limits.${name}.allowUnmetered: [${kind}].`;
   return { kind: 'invalid', code: 'unmetered_request', detail };
 }
 
@@ -73,6 +77,7 @@ function refuseUnbounded(limit: Limit, request: LimitedRequest): InvalidRequest 
   const { obstacle } = new LlmRequest(request, limit.cost.llmTokens?.maxOutput);
   if (obstacle === undefined) return undefined;
 
-  const detail = `The limit ${limit.name} needs a maximum for the output. ${OBSTACLES[obstacle]}`;
+  const fix = OBSTACLES[obstacle];
+  const detail = `The limit ${limit.name} needs a maximum number of output tokens. ${fix}`;
   return { kind: 'invalid', code: 'maximum_required', detail };
 }

@@ -54,7 +54,7 @@ export class RegisteredCandidates implements Candidates {
     this.#log = new OutageLog({
       clock,
       logger,
-      failing: 'etcd unavailable: this instance soon decides on no key any more',
+      failing: 'etcd is unavailable; this instance will soon stop leading its keys',
       working: 'etcd available',
     });
   }
