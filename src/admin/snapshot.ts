@@ -51,7 +51,9 @@ export function snapshot(
   const { history } = deps;
   const traffic = new FleetTraffic(deps, fleet);
   const { totals, rates } = history.read();
-  const slowest = history.slowestSharing(rates);
+  const trafficReport = traffic.report();
+  // The dashboard ranks the strategies of the whole fleet, and its chart must agree with that.
+  const slowest = history.slowestSharing(trafficReport.bySharing);
   const { ready, reasons } = deps.readiness();
   const peers = peersReport(deps);
   const shown = peers.peers.toSorted(worstFirst).slice(0, MAX_PEERS);
@@ -72,7 +74,7 @@ export function snapshot(
       addedLatency: history.addedLatency[slowest ?? 'local'],
       hasFallbacks: history.hasFallbacks,
     },
-    traffic: traffic.report(),
+    traffic: trafficReport,
     crowd: crowdOf(deps, history, fleet),
     decisions: decisionsOf(deps, rates, slowest),
     ...definedFields({ store: storeOf(deps, totals, rates), reload: reloadOf(deps) }),

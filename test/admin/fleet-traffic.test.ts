@@ -68,6 +68,21 @@ describe('the traffic of a fleet', () => {
     assert.equal(redis?.latency?.p99, 0.002);
   });
 
+  it('chooses the slowest strategy by the latency on all instances', async () => {
+    const deciding = (redisCounts: number[], leaderCounts: number[]) =>
+      summary({
+        bySharing: [
+          { sharing: 'redis', perSecond: 1, bounds: BOUNDS, counts: redisCounts },
+          { sharing: 'leader', perSecond: 1, bounds: BOUNDS, counts: leaderCounts },
+        ],
+      });
+    const withFastLeader = deciding([0, 10, 0, 0], [10, 0, 0, 0]);
+    const withSlowLeader = deciding([0, 10, 0, 0], [0, 0, 90, 0]);
+    const { decisions } = await snapshotOf([withFastLeader, withSlowLeader]);
+
+    assert.equal(decisions.slowest, 'leader');
+  });
+
   it('lists eight instances of a limit, and adds up the others', async () => {
     const { limits } = await snapshotOf(Array.from({ length: 20 }, () => summary()));
 

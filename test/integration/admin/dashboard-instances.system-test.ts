@@ -137,7 +137,7 @@ describe('the table of instances', () => {
       const { page } = watched;
       await page.waitForSelector('#problems li');
 
-      assert.match(await textOf(page, '#problems'), /^✓/);
+      assert.match(await textOf(page, '#problems'), /^● Throttling 84% of requests/);
       assert.equal(await page.textContent('#fleet-warning'), '');
     });
   }

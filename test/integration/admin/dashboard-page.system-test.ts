@@ -100,7 +100,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await live(page);
     assert.equal(await textOf(page, '#link'), 'live');
     await eventually('the status', async () =>
-      /^Status ✓ Throttling \d+% of requests Healthy: 1 upstream, Redis, 2 instances$/.test(
+      /^Status ● Throttling \d+% of requests Healthy: 1 upstream, Redis, 2 instances$/.test(
         await textOf(page, '#status'),
       ),
     );

@@ -1,6 +1,7 @@
 /** The latency that the slowest strategy has added on this instance in the last 15 minutes. */
 import { TimeChart } from './chart.js';
 import { byId, setText } from './dom.js';
+import { trafficScope } from './fleet.js';
 import { secondsText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
@@ -23,7 +24,9 @@ export class LatencyChart {
   }
 
   /** @param {Snapshot} snapshot */
-  show({ at, history, traffic, decisions: { slowest, latency, bySharing } }) {
+  show(snapshot) {
+    const { at, history, traffic } = snapshot;
+    const { slowest, latency, bySharing } = snapshot.decisions;
     const { stepSeconds, addedLatency, hasFallbacks } = history;
     this.#chart.show({
       at,
@@ -35,7 +38,8 @@ export class LatencyChart {
       ...(latency && { lastMinute: [latency.p50, latency.p99] }),
     });
     const hasChoice = slowest !== undefined && bySharing.length > 1;
-    setText(byId('latency-strategy'), hasChoice ? `Slowest strategy: ${slowest}.` : '');
+    const scope = traffic.instances > 1 ? ` on ${trafficScope(snapshot)}` : '';
+    setText(byId('latency-strategy'), hasChoice ? `Slowest strategy${scope}: ${slowest}.` : '');
     byId('fallback-marks').hidden = !hasFallbacks.includes(true);
   }
 }

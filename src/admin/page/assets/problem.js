@@ -2,7 +2,7 @@
 
 /**
  * @typedef {object} Problem an entry in the status line
- * @property {'good' | 'warn' | 'bad'} level
+ * @property {'good' | 'info' | 'warn' | 'bad'} level
  * @property {string} title
  * @property {readonly (string | undefined)[]} more the lines below the title; empty ones are hidden
  * @property {{ readonly href: string, readonly text: string }} [link] leads to a remedy
