@@ -173,10 +173,15 @@ async function describeWithOpenApi(app: AdminApp, version: string): Promise<void
             type: 'http',
             scheme: 'bearer',
             description:
-              'admin.token or one of admin.tokens, if configured. Each operation lists the ' +
-              'scopes of which the token needs one. The scope all includes the others.',
+              'The value of `admin.token`, or a token from `admin.tokens`, if any is configured. ' +
+              'The token needs one of the scopes that the operation lists. ' +
+              'The scope `all` includes all other scopes.',
           },
-          page: { type: 'http', scheme: 'basic', description: 'Any user, the token as password.' },
+          page: {
+            type: 'http',
+            scheme: 'basic',
+            description: 'Use any user name, and the token as the password.',
+          },
         },
       },
     },

@@ -33,13 +33,13 @@ export function whyBlockIsWide(
   if (client.startsWith('ip=')) {
     return whyNetworkIsWide(client.slice('ip='.length), files);
   }
-  if (isPatternId(client)) return 'a pattern can fit many clients';
+  if (isPatternId(client)) return 'a pattern can match many clients';
 
   // All requests can have the same value in a field, as in `header:x-forwarded-proto=https`.
   const source = kindOfClient(client);
   if (ALWAYS_ONE_CLIENT.test(source) || sourcesOfClients(config).includes(source)) return undefined;
   if (source === 'header:user-agent') return 'many clients can have the same user agent';
-  return `neither customers nor a limit identifies clients by ${source}`;
+  return `neither the customers setting nor a limit identifies clients by ${source}`;
 }
 
 /**

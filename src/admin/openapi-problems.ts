@@ -5,10 +5,13 @@ const PROBLEMS = {
   400: 'The request is invalid.',
   401: 'The bearer token is missing or wrong.',
   403:
-    'The token lacks a scope, or a browser sends a cross-site request. ' +
-    'Without a token also: a proxy, or a Host other than an address or localhost.',
+    'The token lacks a required scope, or a browser sent a cross-site request. If no token is ' +
+    'configured, Sluice also rejects requests that came through a proxy, and requests whose Host ' +
+    'is not an IP address or localhost.',
   404: 'The limit does not exist.',
-  409: 'The configuration of this instance does not support it, or it needs a confirmation.',
+  409:
+    'This instance is not configured for the operation, or the operation needs a ' +
+    'confirmation.',
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
   422: 'The new configuration is invalid. The previous one stays active.',

@@ -61,7 +61,7 @@ export function idOfClient(
   const [, address] = /^ip=([^/]+)/.exec(id) ?? [];
   if (kind === 'block' && address && deps.addressFiles().proxies.contains(address)) {
     throw invalid(
-      'this is a trusted proxy, whose health checks would fail',
+      'this is a trusted proxy, and blocking it would make its health checks fail',
       'block the address of the client instead',
     );
   }
@@ -91,14 +91,14 @@ function checkPlan(plan: string, client: string, { customers = [], limits }: Con
   if (![...limits.values()].some(({ plans }) => plans.has(plan))) {
     throw invalid(
       `no limit has the plan ${JSON.stringify(plan)}`,
-      'add it to plans in the configuration first',
+      'first add the plan to the plans setting of a limit',
     );
   }
 
   if (!customers.some((source) => isReadFrom(client, source))) {
     throw invalid(
-      `${client} would never get the plan: a customer is one value of ${formatPart(customers)}`,
-      'use such a value, or change customers in the configuration first',
+      `${client} would never get the plan: customers are identified by ${formatPart(customers)}`,
+      'use a single value from that source, or change the customers setting first',
     );
   }
 }
@@ -117,7 +117,10 @@ export function checkOverride(
   if (key.includes('*'))
     throw invalid('patterns are not supported here', 'use overrides in the configuration file');
   if (limits.get(name)?.deny)
-    throw invalid('a limit with deny has no overrides', 'use except in the configuration file');
+    throw invalid(
+      'a limit that sets deny cannot have overrides',
+      'use the except setting of the limit in the configuration file',
+    );
 
   const {
     algorithm,

@@ -47,26 +47,36 @@ const Algorithm = Type.Unsafe<AlgorithmName>(
 /** The median and the 99th percentile of a duration, in seconds. */
 export const Quantiles = Type.Object(
   { p50: Type.Number(), p99: Type.Number() },
-  { description: 'In seconds, from a histogram. Left out: no observations.' },
+  { description: 'In seconds, estimated from a histogram. Omitted if nothing was measured.' },
 );
 
 /** The setting `ban` of a limit. */
 export const BanSchema = Type.Object({
   forMs: Type.Number({ description: 'Duration of a ban.' }),
-  after: Type.Integer({ description: 'Denials within the window that start a ban.' }),
+  after: Type.Integer({ description: 'How many denials within the window start a ban.' }),
 });
 
 /** The schema of a limit in `GET /v1/limits` and in a snapshot. */
 export const LimitSummarySchema = Type.Object({
   name: LimitName,
-  key: Type.Array(Type.String(), { description: 'Parts of the key; a|b: the first one present.' }),
-  ipv4Prefix: Type.Optional(Type.Integer({ description: 'Only if the limit sets it.' })),
-  ipv6Prefix: Type.Optional(Type.Integer({ description: 'Only if the limit sets it.' })),
+  key: Type.Array(Type.String(), {
+    description:
+      'The parts of the key. A part such as `a|b` uses the first source that is present.',
+  }),
+  ipv4Prefix: Type.Optional(
+    Type.Integer({ description: 'Present only if the limit sets this prefix length.' }),
+  ),
+  ipv6Prefix: Type.Optional(
+    Type.Integer({ description: 'Present only if the limit sets this prefix length.' }),
+  ),
   rates: Type.Array(Type.String(), {
-    description: 'count/window. All of them apply. Empty for concurrency.',
+    description: 'The rates, such as `100/1m`. All rates apply. Empty for a concurrency limit.',
   }),
   max: Type.Optional(
-    Type.Integer({ description: 'concurrency only: maximum number of requests in flight.' }),
+    Type.Integer({
+      description:
+        'The maximum number of requests in flight. Present only for a concurrency limit.',
+    }),
   ),
   algorithm: Algorithm,
   sharing: SharingSchema,
@@ -74,11 +84,19 @@ export const LimitSummarySchema = Type.Object({
   onFailure: OnFailure,
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that a request waits.' })),
   ban: Type.Optional(BanSchema),
-  follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
-  fair: Type.Optional(Type.Array(Type.String(), { description: 'Who a client is, as in key.' })),
-  planCount: Type.Optional(Type.Integer({ description: 'Number of plans, if it has any.' })),
+  follow: Type.Optional(
+    Type.Boolean({ description: 'Whether a 429 from the upstream pauses the key.' }),
+  ),
+  fair: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'What identifies a client for fair queuing, in the same notation as `key`.',
+    }),
+  ),
+  planCount: Type.Optional(
+    Type.Integer({ description: 'The number of plans, if the limit has any.' }),
+  ),
   overrideCount: Type.Integer({ description: 'Number of overrides in the configuration file.' }),
-  routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
+  routes: Type.Array(Type.String(), { description: 'The routes that use this limit.' }),
 });
 
 /** The settings of a limit, as the admin API shows them. */

@@ -22,13 +22,17 @@ import {
 
 const Queue = Type.Object(
   {
-    length: Type.Integer({ description: 'Requests that wait now.' }),
+    length: Type.Integer({ description: 'How many requests are waiting now.' }),
     waited: Type.Optional(Quantiles),
   },
-  { description: 'On this instance. Left out if no request has waited in the last minute.' },
+  {
+    description:
+      'The waiting requests on this instance. ' +
+      'Omitted if no request has waited in the last minute.',
+  },
 );
 
-const RoutesLeftOut = Type.Integer({ description: 'Routes beyond those listed.' });
+const RoutesLeftOut = Type.Integer({ description: 'How many routes are not listed.' });
 
 const Limit = Type.Object({
   ...LimitSummarySchema.properties,
@@ -41,14 +45,16 @@ const Limit = Type.Object({
   totals: Type.Optional(
     Type.Object(
       { requested: Type.Integer(), denied: Type.Integer() },
-      { description: 'Requests of all keys, in the time and on the instances that `top` covers.' },
+      {
+        description: 'The total requests of all keys, for the same period and instances as `top`.',
+      },
     ),
   ),
   top: Type.Optional(
     Type.Object(TopWithBansSchema.properties, {
       description:
-        'Busiest keys on the instances in `fleet`, or else on this instance. ' +
-        'Left out if other limits are busier: use GET /v1/top.',
+        'The busiest keys on the instances in `fleet`, or on this instance if `fleet` is absent. ' +
+        'Present only for the busiest limits. For other limits, use `GET /v1/top`.',
     }),
   ),
 });
@@ -56,44 +62,54 @@ const Limit = Type.Object({
 const Slowness = Type.Object(
   {
     since: Type.String({ format: 'date-time' }),
-    routes: Type.Array(Type.String(), { description: 'The routes on which it is slow.' }),
+    routes: Type.Array(Type.String(), { description: 'The routes on which the upstream is slow.' }),
     routesLeftOut: RoutesLeftOut,
     seconds: Type.Number({
       description: 'Median wait of the late requests, on the route that has slowed down most.',
     }),
-    usualSeconds: Type.Number({ description: 'The usual median wait on that route.' }),
-    unanswered: Type.Integer({ description: 'Requests that wait for a response header now.' }),
+    usualSeconds: Type.Number({
+      description: 'The usual median wait on the route that has slowed down most.',
+    }),
+    unanswered: Type.Integer({
+      description: 'How many requests are waiting for response headers now.',
+    }),
     client: Type.Optional(NoisyNeighborSchema),
   },
-  { description: 'Only while the upstream is much slower than usual.' },
+  { description: 'Present only while the upstream is much slower than usual.' },
 );
 
 const SecondsOfSteps = Type.Array(Type.Union([Type.Number(), Type.Null()]));
 
 const Upstream = Type.Object({
   name: Type.String(),
-  routes: Type.Array(Type.String(), { description: 'Routes that use it.' }),
+  routes: Type.Array(Type.String(), { description: 'The routes that use this upstream.' }),
   routesLeftOut: RoutesLeftOut,
   requestsPerSecond: PerSecond,
   failedShare: Type.Optional(
     Type.Number({
       description:
-        'Fraction of its requests that failed, were abandoned or got a 5xx. ' +
-        'Left out below 10 requests per minute.',
+        'The fraction of requests to this upstream that failed, were abandoned or got a 5xx. ' +
+        'Omitted if there are fewer than 10 requests per minute.',
     }),
   ),
   latency: Type.Optional(Quantiles),
   slow: Type.Optional(Slowness),
   servers: Type.Array(ServerReport),
-  serversLeftOut: Type.Integer({ description: 'Servers beyond those listed.' }),
+  serversLeftOut: Type.Integer({ description: 'How many servers are not listed.' }),
 });
 
 const Surge = Type.Object(
   {
     since: Type.String({ format: 'date-time' }),
-    usualAddresses: Type.Integer({ description: 'Addresses in a minute before it began.' }),
+    usualAddresses: Type.Integer({
+      description: 'The usual number of IP addresses per minute before the surge began.',
+    }),
   },
-  { description: 'Only while this instance has a sudden multiple of its usual addresses.' },
+  {
+    description:
+      'Present only while this instance sees a sudden surge to several times its usual number ' +
+      'of IP addresses.',
+  },
 );
 
 const Group = Type.Object({
@@ -109,19 +125,26 @@ const Crowd = Type.Object(
     networks: Type.Array(Group, { description: 'As in `/v1/crowd`.' }),
     userAgents: Type.Array(Group, { description: 'As in `/v1/crowd`.' }),
     history: Type.Array(Type.Integer(), {
-      description: 'For each step of `history`: addresses of this instance in the minute before.',
+      description:
+        'For each step of `history`, how many distinct IP addresses this instance saw in the ' +
+        'preceding minute.',
     }),
     surge: Type.Optional(Surge),
   },
-  { description: 'Clients of the instances in `fleet`, or else of this instance.' },
+  {
+    description:
+      'The clients of the instances in `fleet`, or of this instance if `fleet` is absent.',
+  },
 );
 
 const SlowCalls = Type.Boolean({ description: 'Whether the median call takes more than 20 ms.' });
 
 const StoreNode = Type.Object({
-  node: Type.String({ description: 'Its address. With Sentinel, the name of the primary.' }),
+  node: Type.String({
+    description: 'The address of the Redis node. With Sentinel, this is the name of the primary.',
+  }),
   state: Type.Enum(['up', 'recovering', 'waiting', 'unreachable']),
-  cause: Type.Optional(Type.String({ description: 'Why it is unreachable or waiting.' })),
+  cause: Type.Optional(Type.String({ description: 'Why the node is unreachable or waiting.' })),
   callsPerSecond: PerSecond,
   latency: Type.Optional(Quantiles),
   slow: SlowCalls,
@@ -129,34 +152,52 @@ const StoreNode = Type.Object({
 
 const Fleet = Type.Object(
   {
-    instances: Type.Integer({ description: 'Instances whose keys are included, with this one.' }),
+    instances: Type.Integer({
+      description: 'How many instances have their keys included, counting this instance.',
+    }),
     missing: Type.Integer({
-      description: 'Known instances whose keys are not included. Of a sample, if there is one.',
+      description:
+        'How many known instances do not have their keys included. ' +
+        'If Sluice asked only a sample of the instances, this number covers only the sample.',
     }),
     unresponsive: Type.Integer({
-      description: 'The part of `missing` that neither a rollout nor a sample explains.',
+      description:
+        'How many of the `missing` instances are missing for a reason other than a rollout or ' +
+        'sampling.',
     }),
     sampledFrom: Type.Optional(
-      Type.Integer({ description: 'Only if a sample was asked: the number of all instances.' }),
+      Type.Integer({
+        description:
+          'The total number of instances. Present only if Sluice asked just a sample of them.',
+      }),
     ),
     error: Type.Optional(Type.String({ description: 'Why other instances could not be asked.' })),
     otherThrottlingLimits: Type.Array(Type.String(), {
-      description: 'Limits that throttle on some instance, and whose keys are not included.',
+      description:
+        'The limits that throttle requests on at least one instance, but whose keys are not ' +
+        'included.',
     }),
   },
-  { description: 'What `top` of each limit covers. Left out: no other instance was asked.' },
+  {
+    description:
+      'Which instances the `top` field of each limit covers. ' +
+      'Omitted if Sluice did not ask any other instance.',
+  },
 );
 
 /** The schema of the response to `GET /v1/snapshot`. */
 export const Snapshot = Type.Object(
   {
     version: Type.String({ description: 'The version of Sluice.' }),
-    instance: Type.String({ description: 'This instance, unique among those that share a store.' }),
+    instance: Type.String({
+      description: 'The ID of this instance. It is unique among the instances that share a store.',
+    }),
     at: Type.String({ format: 'date-time' }),
     ready: Type.Boolean(),
     notReadyReasons: Type.Array(Type.String(), { description: 'Why this instance is not ready.' }),
     untrustedProxies: Type.Array(Type.String(), {
-      description: 'Addresses that send requests of many clients and are not in trustedProxies.',
+      description:
+        'IP addresses that forward requests for many clients, but are not in `trustedProxies`.',
     }),
     unsavedFiles: Type.Array(Type.Object({ file: Type.String(), reason: Type.String() }), {
       description: 'Files in the data directory whose latest save has failed.',
@@ -166,26 +207,34 @@ export const Snapshot = Type.Object(
       {
         stepSeconds: Type.Integer(),
         successful: Type.Array(PerSecond, {
-          description: 'Requests that were neither throttled nor failed, even with a status 4xx.',
+          description:
+            'Requests that were not throttled and did not fail. ' +
+            'This includes other 4xx responses.',
         }),
         throttled: Type.Array(PerSecond, {
-          description: 'Denied by a limit, or because the client is blocked.',
+          description: 'Requests that a limit denied, or that came from a blocked client.',
         }),
         failed: Type.Array(PerSecond, {
-          description: 'Responses with a status 5xx, and abandoned requests.',
+          description: '5xx responses and abandoned requests.',
         }),
         latency: Type.Object(
           { p50: SecondsOfSteps, p99: SecondsOfSteps },
-          { description: 'Seconds until the response headers of upstreams. null: no responses.' },
+          {
+            description:
+              'The seconds until upstreams sent their response headers, or null for a step ' +
+              'without responses.',
+          },
         ),
         addedLatency: Type.Object(
           { p50: SecondsOfSteps, p99: SecondsOfSteps },
           {
-            description: 'Seconds that the strategy `decisions.slowest` took. null: no decisions.',
+            description:
+              'The seconds that the strategy in `decisions.slowest` took to decide, or null for ' +
+              'a step without decisions.',
           },
         ),
         hasFallbacks: Type.Array(Type.Boolean(), {
-          description: 'Whether the onFailure policy of any limit has decided.',
+          description: 'For each step, whether any limit fell back to its `onFailure` setting.',
         }),
       },
       { description: 'The last 15 minutes of this instance, the oldest step first.' },
@@ -198,11 +247,16 @@ export const Snapshot = Type.Object(
         description: 'Decisions that limits with the strategy redis have made without Redis.',
       }),
       slowest: Type.Optional(
-        Type.String({ description: 'The strategy with the highest median. `latency` is its own.' }),
+        Type.String({
+          description:
+            'The strategy with the highest median latency on the instances that `traffic` ' +
+            'covers. `latency` shows the latency of that strategy on this instance.',
+        }),
       ),
       latency: Type.Optional(Quantiles),
       bySharing: Type.Array(SharingDecisions, {
-        description: 'The latency that each sharing strategy in use adds, without cached denials.',
+        description:
+          'The latency that each active sharing strategy adds. Cached denials are not included.',
       }),
     }),
     store: Type.Optional(
@@ -215,7 +269,7 @@ export const Snapshot = Type.Object(
         keyPrefix: Type.String({ description: 'The `redis.keyPrefix` that is in use.' }),
         recordsNode: Type.Optional(
           Type.String({
-            description: 'The one of `nodes` that stores customers, blocks and usage, if known.',
+            description: 'Which entry of `nodes` stores customers, blocks and usage, if known.',
           }),
         ),
         circuit: Type.Union([
@@ -223,20 +277,22 @@ export const Snapshot = Type.Object(
           Type.Literal('open'),
           Type.Literal('half_open'),
         ]),
-        instances: Type.Integer({ description: 'Live instances that share it.' }),
+        instances: Type.Integer({ description: 'How many live instances share this Redis.' }),
         hasWorkers: Type.Optional(
           Type.Boolean({
-            description: 'This instance has workers, and each is one of `instances`.',
+            description:
+              'Whether this instance has workers. Each worker counts separately in `instances`.',
           }),
         ),
         callsPerSecond: PerSecond,
         errorsPerSecond: PerSecond,
         errors: Type.Record(Type.String(), Type.Integer(), {
-          description: 'By kind, since the process started.',
+          description: 'The number of errors of each kind since the process started.',
         }),
         evictionsPerSecond: PerSecond,
         evictions: Type.Integer({
-          description: 'Counters that this instance has found evicted, since the process started.',
+          description:
+            'How many evicted counters this instance has detected since the process started.',
         }),
         latency: Type.Optional(Quantiles),
         slow: SlowCalls,
@@ -246,22 +302,25 @@ export const Snapshot = Type.Object(
       }),
     ),
     scopes: Type.Array(Type.Enum(ADMIN_SCOPES), {
-      description: 'The scopes of the token of this request.',
+      description: 'The scopes of the token that was sent with this request.',
     }),
     recordsDigest: Type.Integer({
       description:
-        'A hash of all customers, overrides, and blocked and exempt clients. It changes with them.',
+        'A hash of all customers, overrides, blocks and exemptions. ' +
+        'The hash changes when any of them changes.',
     }),
     upstreams: Type.Array(Upstream, {
-      description: 'The upstreams. If some are left out, these have the most failures.',
+      description:
+        'The upstreams. ' +
+        'If there are too many to list, the upstreams with the most failures are listed.',
     }),
-    upstreamsLeftOut: Type.Integer({ description: 'Upstreams beyond those listed.' }),
+    upstreamsLeftOut: Type.Integer({ description: 'How many upstreams are not listed.' }),
     limits: Type.Array(Limit),
     fleet: Type.Optional(Fleet),
     hasFleetTop: Type.Boolean({ description: 'Whether GET /v1/top?fleet=true is available.' }),
-    limitsLeftOut: Type.Integer({ description: 'Limits beyond those listed.' }),
+    limitsLeftOut: Type.Integer({ description: 'How many limits are not listed.' }),
     peers: PeersReport,
-    peersLeftOut: Type.Integer({ description: 'Peers beyond those listed.' }),
+    peersLeftOut: Type.Integer({ description: 'How many peers are not listed.' }),
     reload: Type.Optional(
       Type.Object(
         {
@@ -274,14 +333,14 @@ export const Snapshot = Type.Object(
           changes: Type.Array(Type.String()),
           errors: Type.Array(Type.String()),
         },
-        { description: 'The last reload of the configuration. Left out if there was none.' },
+        { description: 'The last reload of the configuration. Omitted if there was none.' },
       ),
     ),
   },
   {
     description:
-      'State of one instance, with the traffic and the busiest keys of all instances. ' +
-      'Rates and latency are those of the last minute.',
+      'The state of one instance, with the traffic and the busiest keys of all instances. ' +
+      'Rates and latencies cover the last minute.',
   },
 );
 

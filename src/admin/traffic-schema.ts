@@ -9,7 +9,9 @@ const Decisions = { allowedPerSecond: PerSecond, deniedPerSecond: PerSecond };
 const Identity = {
   id: Type.String(),
   name: Type.String({
-    description: 'Its address in `peers`, or else its host, with a number if others share that.',
+    description:
+      'The peer address of the instance, or its host name if it has no peer address. ' +
+      'Instances with the same host name are numbered.',
   }),
 };
 const InstanceDecisions = Type.Object({ ...Identity, ...Decisions });
@@ -18,17 +20,25 @@ const EventLoop = Type.Object(
   {
     lag: Type.Object(Quantiles.properties, { description: 'Seconds by which timers were late.' }),
     overloaded: Type.Boolean({
-      description: 'Whether lags above 20 ms add up to 15 seconds. One pause is not enough.',
+      description:
+        'Whether event loop lags above 20 ms add up to 15 seconds in a minute. ' +
+        'A single pause is not enough.',
     }),
   },
-  { description: 'Of the worst process, if the entry covers several. Left out if unknown.' },
+  {
+    description:
+      'The state of the event loop, if known. ' +
+      'If the entry covers several processes, it shows the worst process.',
+  },
 );
 const InstanceRequests = Type.Object({
   ...Identity,
   perSecond: Requests,
   redisLatency: Type.Optional(
     Type.Object(Quantiles.properties, {
-      description: 'Seconds that decisions of the strategy redis took, which may be several calls.',
+      description:
+        'The seconds that a decision took with the `redis` strategy. ' +
+        'One decision may need several Redis calls.',
     }),
   ),
   eventLoop: Type.Optional(EventLoop),
@@ -47,11 +57,20 @@ export const FleetTrafficSchema = Type.Object(
     scope: Type.Enum(['instance', 'all', 'some', 'sample'], {
       description: 'The instances that are included: only this one, all, some, or a sample.',
     }),
-    instances: Type.Integer({ description: 'Included. With Redis, each worker counts as one.' }),
-    knownInstances: Type.Integer({ description: 'Including those without data.' }),
+    instances: Type.Integer({
+      description:
+        'How many instances are included. With Redis, each worker counts as one instance.',
+    }),
+    knownInstances: Type.Integer({
+      description: 'How many instances are known, including instances that sent no data.',
+    }),
     history: Type.Object(
       { stepSeconds: Type.Integer(), successful: Steps, throttled: Steps, failed: Steps },
-      { description: 'The last 15 minutes, the oldest first, without instances that have ended.' },
+      {
+        description:
+          'The last 15 minutes, with the oldest step first. ' +
+          'Instances that have stopped are not included.',
+      },
     ),
     perSecond: Requests,
     byInstance: Type.Array(InstanceRequests, {
@@ -68,19 +87,20 @@ export const LimitTrafficSchema = Type.Object(
     ...Decisions,
     byInstance: Type.Optional(
       Type.Array(InstanceDecisions, {
-        description: 'The busiest instances, sorted by name. Only for the busiest limits.',
+        description: 'The busiest instances, sorted by name. Present only for the busiest limits.',
       }),
     ),
     others: Type.Optional(
       Type.Object(
         { instances: Type.Integer(), ...Decisions },
-        { description: 'The sum of the instances beyond those in `byInstance`.' },
+        { description: 'The total for the instances that `byInstance` does not list.' },
       ),
     ),
   },
   {
     description:
-      'The last minute on the instances in `traffic`, with denials in shadow mode. ' +
-      'Left out if an instance has reported only busier limits.',
+      'The decisions of the last minute on the instances in `traffic`, including denials in ' +
+      'shadow mode. Omitted if an instance left this limit out of its report because other ' +
+      'limits were busier.',
   },
 );

@@ -130,7 +130,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     const { status, hint } = problemOf(await admin.call({ path: '/v1/limits/per-minute/usage' }));
     assert.deepEqual(
       [status, hint],
-      [409, 'it needs redis and a rate that follows the calendar, such as 1000/1mo'],
+      [409, 'the limit needs Redis and a rate that follows the calendar, such as 1000/1mo'],
     );
   });
 });

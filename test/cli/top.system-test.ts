@@ -202,7 +202,7 @@ describe('sluice top with an error: one line on stderr', { concurrency: 3 }, () 
     await fails(
       [...admin, '--fleet'],
       1,
-      /responded with 409: this instance is not connected to others/,
+      /responded with 409: this instance is not connected to other instances/,
       env,
     );
   });

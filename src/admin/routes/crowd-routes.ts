@@ -20,11 +20,13 @@ export const CrowdGroup = Type.Object({
   requests: Type.Integer({ description: 'Estimated from a sample.' }),
   client: Type.Optional(
     Type.String({
-      description: 'Names exactly this group in `/v1/blocked`. Left out if `name` may be inexact.',
+      description:
+        'The value to use in `/v1/blocked` to block exactly this group. ' +
+        'Omitted if `name` may be inexact.',
     }),
   ),
   browser: Type.Optional(
-    Type.Literal(true, { description: 'The user agent is that of a common browser.' }),
+    Type.Literal(true, { description: 'The user agent belongs to a common browser.' }),
   ),
 });
 
@@ -33,7 +35,9 @@ export const CrowdSchema = Type.Object({
   addresses: Type.Integer({
     description: 'Distinct client addresses, with a standard error of 3.3% (HyperLogLog).',
   }),
-  requests: Type.Integer({ description: 'Of all clients, estimated from a sample.' }),
+  requests: Type.Integer({
+    description: 'The total requests of all clients, estimated from a sample.',
+  }),
   networks: Type.Array(CrowdGroup, { description: 'The busiest IPv4 /24 and IPv6 /48 networks.' }),
   userAgents: Type.Array(CrowdGroup, {
     description: `The busiest user agents, cut to ${MAX_CROWD_NAME_LENGTH} characters.`,
@@ -90,8 +94,8 @@ export function crowdRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'crowd',
         summary: 'Distinct client addresses, and the busiest networks and user agents',
         description:
-          'Over the last minute, on this instance or on all that share limits with it. ' +
-          'Includes throttled requests and routes without limits.',
+          'Covers the last minute, either on this instance or on all instances that share limits ' +
+          'with it. Includes throttled requests and routes without limits.',
         querystring: Type.Object({ fleet: FleetFlag }, { additionalProperties: false }),
         response: {
           200: Type.Object(

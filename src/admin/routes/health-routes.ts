@@ -37,8 +37,8 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'readyz',
         summary: 'Readiness probe: 503 with the reason while the instance starts or stops',
         description:
-          'Not ready while the instance starts or drains. If a route has `requireCustomer`, ' +
-          'the start can include the wait for the customers.',
+          'An instance is not ready while it starts or drains. If a route has `requireCustomer`, ' +
+          'startup can include waiting for the customer records to load.',
         response: {
           200: Type.Object(
             { status: Type.Literal('ready') },

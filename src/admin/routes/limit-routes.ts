@@ -71,21 +71,25 @@ const Params = Type.Object({
   limit: LimitName,
   key: Type.String({
     description:
-      'The key as `POST /v1/explain` and `sluice explain` show it, or a plain address, ' +
-      'percent-encoded (a slash as %2F).',
+      'The key as `POST /v1/explain` and `sluice explain` show it, or a plain IP address. ' +
+      'Percent-encode the value: for example, write a slash as %2F.',
     minLength: 1,
   }),
 });
 
 const Counter = Type.Object({
   policy: Type.Optional(Type.String({ description: '100/1m sliding-window' })),
-  limit: Type.Optional(Type.Number({ description: 'Units per window, or in flight.' })),
+  limit: Type.Optional(
+    Type.Number({
+      description: 'The units allowed per window, or in flight for a concurrency limit.',
+    }),
+  ),
   remaining: Type.Optional(Type.Number({ description: 'Units left.' })),
   used: Type.Optional(
     Type.Number({
       description:
-        'Replaces `policy`, `limit` and `remaining` if only a request can reveal the plan of ' +
-        'the key: the units used, as the largest plan counts them.',
+        'The units used, as the largest plan counts them. This field replaces `policy`, `limit` ' +
+        'and `remaining` if Sluice cannot determine the plan from the key alone.',
     }),
   ),
   window: Type.Optional(
@@ -94,15 +98,22 @@ const Counter = Type.Object({
     }),
   ),
   currency: Type.Optional(
-    Type.Literal('USD', { description: 'Only if `used` is in millionths of a dollar.' }),
+    Type.Literal('USD', { description: 'Present only if `used` is in millionths of a dollar.' }),
   ),
   resetMs: Type.Number({
-    description: 'Milliseconds until all units are available if none is used.',
+    description:
+      'The milliseconds until the full quota is available again, if the key uses no more units.',
   }),
-  present: Type.Boolean({ description: 'False if there is no counter: never used, or expired.' }),
+  present: Type.Boolean({
+    description:
+      'False if the key has no counter, because the key was never used or its counter has ' +
+      'expired.',
+  }),
 });
 
-const BannedMs = Type.Number({ description: 'Rest of the ban of the key, also in shadow mode.' });
+const BannedMs = Type.Number({
+  description: 'The milliseconds until the ban of the key ends. Reported even in shadow mode.',
+});
 
 /** Adds the route that ends the ban of a key. */
 export function banRoutes(app: AdminApp, deps: AdminDeps): void {
@@ -114,7 +125,7 @@ export function banRoutes(app: AdminApp, deps: AdminDeps): void {
         tags: ['limits'],
         operationId: 'endBan',
         summary: 'End the ban of a key',
-        description: 'Resets no quota, so further denials can ban the key again.',
+        description: 'Does not reset the quota, so additional denials can ban the key again.',
         params: Params,
         response: {
           200: Type.Object(
@@ -157,7 +168,7 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
               limit: LimitName,
               key: Type.String(),
               counters: Type.Array(Counter, {
-                description: 'One for each rate; none if the key is unlimited.',
+                description: 'One counter for each rate. Empty if the key is unlimited.',
               }),
               override: Type.Optional(Override),
               bannedMs: Type.Optional(BannedMs),
@@ -242,10 +253,16 @@ const LimitExplanation = Type.Object({
   applies: Type.Boolean(),
   reason: Type.Optional(Type.String({ description: 'Why the limit does not apply.' })),
   key: Type.Optional(
-    Type.String({ description: 'As in /v1/limits/{limit}/keys/{key}, not encoded.' }),
+    Type.String({
+      description: 'The key to use in `/v1/limits/{limit}/keys/{key}`, before percent-encoding.',
+    }),
   ),
-  name: Type.Optional(Type.String({ description: 'What /v1/top shows for the key, by showKey.' })),
-  cost: Type.Optional(Type.Number({ description: 'Left out: it depends on the response.' })),
+  name: Type.Optional(
+    Type.String({
+      description: 'The name that `/v1/top` shows for the key, according to the `showKey` setting.',
+    }),
+  ),
+  cost: Type.Optional(Type.Number({ description: 'Omitted if the cost depends on the response.' })),
   override: Type.Optional(Type.String({ description: 'Pattern of the override that applies.' })),
   policies: Type.Array(Type.String()),
   sharing: SharingSchema,
@@ -255,11 +272,21 @@ const LimitExplanation = Type.Object({
   waitMs: Type.Optional(Type.Number({ description: 'Longest time that the request would wait.' })),
   ban: Type.Optional(BanSchema),
   bannedMs: Type.Optional(BannedMs),
-  follow: Type.Optional(Type.Boolean({ description: 'A 429 of the upstream pauses the key.' })),
-  pausedMs: Type.Optional(Type.Number({ description: 'Rest of the pause of the key.' })),
-  slowedRate: Type.Optional(Type.String({ description: 'Rate of the key after recent pauses.' })),
+  follow: Type.Optional(
+    Type.Boolean({ description: 'Whether a 429 from the upstream pauses the key.' }),
+  ),
+  pausedMs: Type.Optional(
+    Type.Number({ description: 'The milliseconds until the key is no longer paused.' }),
+  ),
+  slowedRate: Type.Optional(
+    Type.String({ description: 'The reduced rate that applies to the key after recent pauses.' }),
+  ),
   otherwise: Type.Optional(Type.String({ description: 'Where a denied request goes instead.' })),
-  fairClient: Type.Optional(Type.String({ description: 'Who the client is, according to fair.' })),
+  fairClient: Type.Optional(
+    Type.String({
+      description: 'The client that the request belongs to for fair queuing (the `fair` setting).',
+    }),
+  ),
   priority: Type.Optional(Priority),
 });
 
@@ -269,11 +296,15 @@ const Explanation = Type.Object(
     host: Type.String(),
     path: Type.String({ description: 'Normalized.' }),
     clientIp: Type.String(),
-    route: Type.Optional(Type.String({ description: 'Left out: no route matches.' })),
+    route: Type.Optional(Type.String({ description: 'Omitted if no route matches.' })),
     priority: Type.Optional(Priority),
     upstream: Type.Optional(Type.String()),
     response: Type.Optional(
-      Type.String({ description: 'What Sluice responds itself: status, and target or reason.' }),
+      Type.String({
+        description:
+          'The response that Sluice sends itself: its status, and the redirect target or the ' +
+          'reason.',
+      }),
     ),
     limits: Type.Array(LimitExplanation),
   },

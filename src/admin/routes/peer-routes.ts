@@ -6,10 +6,12 @@ import type { AdminApp } from '../admin-server.ts';
 import { definedFields, timeText } from '../json-values.ts';
 import { problems } from '../openapi-problems.ts';
 
-const Address = Type.String({ description: 'host:port, as in its peers.advertise.' });
+const Address = Type.String({
+  description: 'The host:port that the instance advertises (`peers.advertise`).',
+});
 const Incarnation = Type.String({
   format: 'date-time',
-  description: 'Start time of its process.',
+  description: 'When the process of the instance started.',
 });
 
 const Peer = Type.Object({ address: Address, incarnation: Incarnation });
@@ -21,16 +23,16 @@ const Member = Type.Object({
     [Type.Literal('alive'), Type.Literal('suspect'), Type.Literal('dead'), Type.Literal('gone')],
     {
       description:
-        'suspect: did not respond to a probe. ' +
-        'dead: unreachable, but possibly running. gone: stopped.',
+        'A `suspect` peer did not respond to a probe. A `dead` peer is unreachable, but may ' +
+        'still be running. A peer that is `gone` has stopped.',
     },
   ),
-  since: Type.String({ format: 'date-time', description: 'Start of this state.' }),
+  since: Type.String({ format: 'date-time', description: 'When the peer entered this state.' }),
   clockAheadMs: Type.Optional(
     Type.Integer({
       description:
-        'Milliseconds by which its clock is ahead of that of this instance. ' +
-        'Left out: not yet known.',
+        'How many milliseconds the peer’s clock is ahead of this instance’s clock. ' +
+        'Omitted if not yet known.',
     }),
   ),
 });
@@ -39,7 +41,7 @@ const Leader = Type.Object({
   sharing: Type.Union([Type.Literal('leader'), Type.Literal('random-leaders')]),
   address: Address,
   partitions: Type.Integer({
-    description: 'Number of partitions of the keys on which it decides, of 64.',
+    description: 'How many of the 64 partitions this instance leads.',
   }),
 });
 
@@ -52,13 +54,17 @@ export const PeersReport = Type.Object(
     ),
     visibleShare: Type.Number({
       description:
-        'Fraction of the known instances that is reachable, this one included. ' +
-        'Below 1, onFailure applies.',
+        'The fraction of the known instances that are reachable, including this instance. ' +
+        'If it is below 1, the `onFailure` setting applies.',
     }),
     peers: Type.Array(Member),
     leaders: Type.Array(Leader),
   },
-  { description: 'As seen by this instance. Empty without a peers block.' },
+  {
+    description:
+      'The peers as this instance sees them. ' +
+      'Empty if the configuration has no `peers` section.',
+  },
 );
 
 /** The peers and the leaders, with times in ISO 8601. */

@@ -40,26 +40,36 @@ const Customer = Type.Object(
 /** What the response to a change has in addition to its result. */
 const Outcome = Type.Object({
   warning: Type.Optional(
-    Type.String({ description: 'Why the change, which applies, will not survive a restart.' }),
+    Type.String({
+      description:
+        'Present if the change was applied but will not survive a restart. Explains why.',
+    }),
   ),
 });
 
 const Wide = Type.Optional(
-  Type.Literal(true, { description: 'Changing this block needs the scope all instead of block.' }),
+  Type.Literal(true, {
+    description:
+      'To change this block, a token needs the scope `all`. The scope `block` is not enough.',
+  }),
 );
 
 const EndedBans = Type.Optional(
-  Type.Array(Type.String(), { description: 'The limits whose ban of this address has ended.' }),
+  Type.Array(Type.String(), {
+    description: 'The limits in which this request ended a ban of the IP address.',
+  }),
 );
 
 const StillBlockedBy = Type.Optional(
-  Type.String({ description: 'A block that remains, and covers this address or network.' }),
+  Type.String({ description: 'Another block that still covers this IP address or network.' }),
 );
 
 const BlockQuery = Type.Object({
   confirmed: Type.Optional(
     Type.Enum(['true', 'false'], {
-      description: 'With `false`, a network that may contain all clients is refused with 409.',
+      description:
+        'If `false`, Sluice responds with a 409 instead of blocking a network that may contain ' +
+        'all clients.',
     }),
   ),
 });

@@ -19,20 +19,28 @@ export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
           200: Type.Object(
             {
               result: Type.Union([Type.Literal('success'), Type.Literal('unchanged')]),
-              changes: Type.Array(Type.String(), { description: 'One line each.' }),
+              changes: Type.Array(Type.String(), { description: 'One line for each change.' }),
               inForceSince: Type.Optional(
                 Type.String({
                   format: 'date-time',
-                  description: 'With unchanged: when the settings of the file were applied.',
+                  description:
+                    'When the settings in the file were applied. ' +
+                    'Present only if the result is `unchanged`.',
                 }),
               ),
               pendingRestart: Type.Optional(
                 Type.Array(Type.String(), {
-                  description: 'With unchanged: settings that take effect only after a restart.',
+                  description:
+                    'The settings that take effect only after a restart. ' +
+                    'Present only if the result is `unchanged`.',
                 }),
               ),
             },
-            { description: 'The file is in force. unchanged: it already was before this request.' },
+            {
+              description:
+                'The configuration file is active. ' +
+                'The result `unchanged` means that it was already active before this request.',
+            },
           ),
           ...problems(400, 401, 413, 415, 422),
         },

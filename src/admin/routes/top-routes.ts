@@ -28,7 +28,9 @@ const DEFAULT_KEYS = 10;
 /** The schema of the query parameter that asks for all instances. */
 export const FleetFlag = Type.Optional(
   Type.String({
-    description: 'true: sum over all instances, or over a sample of a large fleet.',
+    description:
+      'If true, adds up the counts of all instances. ' +
+      'In a large fleet, Sluice asks only a sample of the instances.',
     pattern: '^(true|false)$',
   }),
 );
@@ -48,7 +50,9 @@ const Query = Type.Object(
 );
 
 const Key = Type.Object({
-  key: Type.String({ description: 'As `POST /v1/explain` shows it; a long one by its hash.' }),
+  key: Type.String({
+    description: 'The key as `POST /v1/explain` shows it. A long key appears as its hash.',
+  }),
   name: Type.Optional(
     Type.String({
       description: 'The key with the values that `showKey` allows. Only for display.',
@@ -58,7 +62,9 @@ const Key = Type.Object({
   team: Type.Optional(Type.String({ description: 'From the record of the customer.' })),
   plan: Type.Optional(
     Type.String({
-      description: 'The plan of the limit that applies. Left out if only a request reveals it.',
+      description:
+        'The plan that applies to the key in this limit. ' +
+        'Omitted if Sluice cannot determine the plan from the key alone.',
     }),
   ),
   overridden: Type.Optional(
@@ -73,14 +79,18 @@ const DeniedKey = Type.Object({
   since: Type.Optional(
     Type.String({
       format: 'date-time',
-      description: 'Start of its denials, without a pause of two minutes.',
+      description: 'When the current run of denials began. Two minutes without a denial end a run.',
     }),
   ),
   routes: Type.Optional(
-    Type.Array(Type.String(), { description: 'Where it was denied. At most 3.' }),
+    Type.Array(Type.String(), { description: 'Up to 3 routes on which the key was denied.' }),
   ),
   banned: Type.Optional(
-    Type.Boolean({ description: 'It was banned in this time, or would have been in shadow mode.' }),
+    Type.Boolean({
+      description:
+        'Whether the key was banned in this period. ' +
+        'In shadow mode, whether it would have been banned.',
+    }),
   ),
 });
 
@@ -89,13 +99,16 @@ export const TopSchema = Type.Object({
   seconds: Type.Number({ description: 'Time that the counts cover.' }),
   requested: Type.Array(Key),
   denied: Type.Array(DeniedKey),
-  used: Type.Array(Key, { description: 'In units. Empty if each request costs one.' }),
+  used: Type.Array(Key, {
+    description: 'The keys that used the most units. Empty if each request costs one unit.',
+  }),
   upstreamMs: Type.Optional(
     Type.Array(Key, {
       description:
-        'In milliseconds that upstreams have spent, also on requests that are still running. ' +
-        'Above 10,000 requests per minute in one process, fast requests are sampled, which ' +
-        '`error` does not include. Absent if no request was forwarded.',
+        'The keys on which upstreams have spent the most milliseconds, including requests that ' +
+        'are still running. If a process handles more than 10,000 requests per minute, it ' +
+        'samples the fast requests, and `error` does not include the sampling error. Omitted if ' +
+        'no request was forwarded.',
     }),
   ),
 });
@@ -109,8 +122,8 @@ export const TopWithBansSchema = Type.Object({
       bannedMs: Type.Optional(
         Type.Number({
           description:
-            'Milliseconds left of the ban that `banned` reports, or 0 if it has ended. ' +
-            'Left out in shadow mode, and if this instance cannot read the ban.',
+            'The milliseconds until the ban in `banned` ends, or 0 if it has ended. ' +
+            'Omitted in shadow mode, or if this instance cannot read the ban.',
         }),
       ),
     }),
@@ -119,9 +132,13 @@ export const TopWithBansSchema = Type.Object({
 
 /** The schema of a client that stands out for an upstream. */
 export const NoisyNeighborSchema = Type.Object({
-  limit: Type.Optional(Type.String({ description: 'Without it, the key is an address.' })),
+  limit: Type.Optional(
+    Type.String({
+      description: 'The limit that the key belongs to. If omitted, the key is an IP address.',
+    }),
+  ),
   ...Type.Omit(Key, ['count', 'error']).properties,
-  share: Type.Number({ description: 'Its part of the time of the upstream, from 0 to 1.' }),
+  share: Type.Number({ description: 'The client’s share of the upstream’s time, from 0 to 1.' }),
 });
 
 /** Describes the client that stands out for an upstream, with the names that its key has. */
@@ -202,10 +219,12 @@ export const FleetCoverage = Type.Object(
     instances: Type.Array(
       Type.Object({
         id: Type.String({
-          description: 'Unique: `sluice-<id>` in Redis’s CLIENT LIST, or the address of a peer.',
+          description:
+            'The unique ID of the instance. It is either a peer address, or the ID that Redis’s ' +
+            'CLIENT LIST shows as `sluice-<id>`.',
         }),
-        host: Type.String({ description: 'Name of its machine.' }),
-        seconds: Type.Number({ description: 'Time that its counts cover.' }),
+        host: Type.String({ description: 'The host name of the instance.' }),
+        seconds: Type.Number({ description: 'The period that this instance’s counts cover.' }),
       }),
       { description: 'Instances whose counts are included.' },
     ),
@@ -215,8 +234,8 @@ export const FleetCoverage = Type.Object(
     sampledFrom: Type.Optional(
       Type.Integer({
         description:
-          'Only if a sample was asked: the number of all live instances. ' +
-          'Counts, errors and `others` then cover only the instances that are listed.',
+          'The total number of live instances. Present only if Sluice asked just a sample of ' +
+          'them. Counts, errors and `others` then cover only the listed instances.',
       }),
     ),
   },
@@ -234,9 +253,8 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'topKeys',
         summary: 'The busiest and most throttled keys',
         description:
-          'Over the last one to two minutes, ' +
-          'on this instance or on all that share limits with it. ' +
-          'Counts are approximate (Space-Saving).',
+          'Covers the last one to two minutes, either on this instance or on all instances that ' +
+          'share limits with it. The counts are approximate (Space-Saving algorithm).',
         querystring: Query,
         response: {
           200: Type.Object(
@@ -250,7 +268,7 @@ export function topRoutes(app: AdminApp, deps: AdminDeps): void {
                   used: Type.Integer(),
                   upstreamMs: Type.Optional(Type.Integer()),
                 },
-                { description: 'Upper bound for keys that are not listed.' },
+                { description: 'The highest count that an unlisted key can have.' },
               ),
               fleet: Type.Optional(FleetCoverage),
             },
@@ -295,7 +313,7 @@ export function topOfAll(limit: string, { fleetTop }: AdminDeps) {
   if (fleetTop !== undefined) return orUnavailable(fleetTop.collect(limit));
   throw new ProblemError({
     status: 409,
-    detail: 'this instance is not connected to others',
+    detail: 'this instance is not connected to other instances',
     hint: 'configure redis or peers, or remove fleet=true',
   });
 }

@@ -17,7 +17,10 @@ const ServerError = Type.Object(
     cause: Type.String({ description: 'One line, such as connect ECONNREFUSED 10.0.0.1:3000.' }),
     hint: Type.Optional(Type.String({ description: 'How to fix it.' })),
   },
-  { description: 'Kept when later requests succeed. Left out: there was none.' },
+  {
+    description:
+      'The most recent error, even if later requests succeeded. Omitted if there was no error.',
+  },
 );
 
 /** The schema of one server of an upstream, which is also a part of a snapshot. */
@@ -32,9 +35,9 @@ export const ServerReport = Type.Object({
     ],
     {
       description:
-        'failing: the last request failed. ' +
-        'ejected: gets no requests until ejectedUntil, and then one as a probe. ' +
-        'unhealthy: gets none until a health check succeeds.',
+        'A server is `failing` if its last request failed. An `ejected` server receives no ' +
+        'requests until `ejectedUntil`, and then receives one request as a probe. An `unhealthy` ' +
+        'server receives no requests until a health check succeeds.',
     },
   ),
   ejectedUntil: Type.Optional(Type.String({ format: 'date-time' })),
@@ -52,11 +55,11 @@ const UpstreamReport = Type.Object({
   name: Type.String(),
   requests: Type.Integer({
     minimum: 0,
-    description: 'Since the process started, like all counts here.',
+    description: 'Counted since the process started, like all counts in this response.',
   }),
   errors: Type.Integer({
     minimum: 0,
-    description: 'Responses with a status 5xx, and failed or abandoned requests.',
+    description: '5xx responses, and failed or abandoned requests.',
   }),
   responses: Type.Object(
     {
@@ -70,8 +73,9 @@ const UpstreamReport = Type.Object({
     },
     {
       description:
-        'As in the metric sluice_upstream_responses_total. failed: no complete response. ' +
-        'abandoned: the client gave up on an upstream that hangs.',
+        'The same counts as in the metric sluice_upstream_responses_total. ' +
+        '`failed` means that no complete response arrived. ' +
+        '`abandoned` means that the client gave up on a hanging upstream.',
     },
   ),
   latency: Type.Optional(Quantiles),

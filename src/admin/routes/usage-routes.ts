@@ -28,7 +28,11 @@ import { LimitName } from '../schemas.ts';
 import { unknownLimit } from './limit-routes.ts';
 
 const IncompleteSince = Type.Optional(
-  Type.String({ description: 'Only if units may be missing: when that was noticed, in UTC.' }),
+  Type.String({
+    description:
+      'Present only if units may be missing. ' +
+      'Shows when Sluice noticed the possible loss, in UTC.',
+  }),
 );
 
 const Row = Type.Object({
@@ -36,15 +40,23 @@ const Row = Type.Object({
   label: Type.String({ description: 'From the record of the customer.' }),
   model: Type.Optional(
     Type.String({
-      description: 'Only with `by=model`. It is empty for all other usage of the key.',
+      description:
+        'The model. ' +
+        'Present only with `by=model`, and empty in the row for all other usage of the key.',
     }),
   ),
   units: Type.Integer({ description: 'The units that were reported, or are otherwise known.' }),
-  estimatedUnits: Type.Integer({ description: 'Charged by an estimate, and not part of `units`.' }),
-  estimatedRequests: Type.Integer({ description: 'Requests with estimated or unpriced parts.' }),
+  estimatedUnits: Type.Integer({
+    description:
+      'The units that Sluice charged based on an estimate. They are not included in `units`.',
+  }),
+  estimatedRequests: Type.Integer({
+    description: 'How many requests had usage that was estimated or had no price.',
+  }),
   amount: Type.Optional(
     Type.String({
-      description: 'Only for budgets in money: `units` in dollars, as in `1.250000`.',
+      description:
+        'The value of `units` in dollars, such as `1.250000`. Present only for budgets in money.',
     }),
   ),
   estimatedAmount: Type.Optional(Type.String({ description: '`estimatedUnits` in dollars.' })),
@@ -52,17 +64,18 @@ const Row = Type.Object({
   quota: Type.Optional(
     Type.Integer({
       description:
-        'The units that the key may use. Only for a current period, without `by=model`, and if ' +
-        'the key is limited and its plan is certain.',
+        'The units that the key may use. Present only for the current period. Omitted with ' +
+        '`by=model`, for an unlimited key, or if the key’s plan is uncertain.',
     }),
   ),
   percentUsed: Type.Optional(
     Type.Number({
-      description: '`units` and `estimatedUnits` in percent of `quota`. It can exceed 100.',
+      description:
+        'The sum of `units` and `estimatedUnits` as a percentage of `quota`. It can exceed 100.',
     }),
   ),
   from: Type.String({ description: 'When the period began, in UTC.' }),
-  to: Type.String({ description: 'When it ends.' }),
+  to: Type.String({ description: 'When the period ends.' }),
   incompleteSince: IncompleteSince,
 });
 
@@ -111,9 +124,9 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'usage',
         summary: 'What customers have used, for invoices',
         description:
-          'With `Accept: text/csv`, as CSV. The header `Sluice-Counted-Since` has the time ' +
-          'since which Redis holds usage. A key that is only an IP address has usage only while ' +
-          'a customer or an override names it.',
+          'Send `Accept: text/csv` to get CSV. The response header `Sluice-Counted-Since` shows ' +
+          'how far back the usage in Redis goes. If a key is only an IP address, Sluice records ' +
+          'its usage only while a customer record or an override exists for that address.',
         params: Type.Object({ limit: LimitName }),
         querystring: Type.Object({
           period: Type.Optional(
@@ -124,7 +137,9 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
           ),
           by: Type.Optional(
             Type.Enum(['key', 'model'], {
-              description: '`key` (default), or `model` for a row for each model of each key.',
+              description:
+                'Use `key` (the default) for one row per key, or `model` for one row per key and ' +
+                'model.',
             }),
           ),
         }),
@@ -143,7 +158,7 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
       if (limit === undefined) throw new ProblemError(unknownLimit(params.limit, deps));
       const unit = usageUnitOf(limit);
       if (unit === undefined || usage === undefined) {
-        const hint = 'it needs redis and a rate that follows the calendar, such as 1000/1mo';
+        const hint = 'the limit needs Redis and a rate that follows the calendar, such as 1000/1mo';
         throw new ProblemError({
           status: 409,
           detail: 'the usage of this limit is not counted',

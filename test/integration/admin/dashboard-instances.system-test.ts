@@ -80,7 +80,7 @@ describe('the table of instances', () => {
     await page.waitForSelector('#peers table');
     assert.match(
       await textOf(page, '#status'),
-      /2 of 7 instances are unreachable Each limit falls back/,
+      /2 of 7 instances are unreachable Each limit applies its onFailure setting/,
     );
     assert.equal(await page.locator('#peers tbody tr').count(), 8);
     assert.equal(await page.locator('#peers b').count(), 0);

@@ -445,7 +445,7 @@ describe('the dashboard', { timeout: 240_000 }, () => {
     await eventually('live', async () => (await textOf(page, '#link')) === 'live');
     await going.stop();
     await eventually('lost', async () =>
-      /This instance is unreachable Everything below is its state of \d\d:\d\d:\d\d/.test(
+      /This instance is unreachable The data below was last updated at \d\d:\d\d:\d\d/.test(
         await textOf(page, '#status'),
       ),
     );

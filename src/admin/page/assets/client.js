@@ -201,7 +201,7 @@ export function openSuspect({ kind, name, client: exact, share, isBrowser }) {
   if (kind === 'network' && share >= NEARLY_ALL) {
     askForConfirmation(
       'Nearly all requests come from this network, so the block may lock out all clients. ' +
-        'If it contains your load balancer, add that to trustedProxies instead.',
+        'If it contains your load balancer, add the load balancer to trustedProxies instead.',
     );
   }
 }

@@ -29,7 +29,7 @@ export function overloadProblems(snapshot) {
   const lag = secondsText(Math.max(...overloaded.map(({ eventLoop }) => eventLoop?.lag.p99 ?? 0)));
   const more = [
     `Event loop lag on ${names}: p99 up to ${lag}`,
-    `Requests wait for CPU time${snapshot.store ? ', and Redis can seem slow from there' : ''}`,
+    `Requests wait for CPU time${snapshot.store ? ', which can make Redis seem slow' : ''}`,
     'Raise the CPU limit, or add workers or instances',
   ];
   return [{ level: 'warn', title, more }];

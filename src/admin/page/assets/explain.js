@@ -200,8 +200,9 @@ function waitingFacts({ waitMs, fairClient, priority, follow, pausedMs, slowedRa
   const facts = [];
   if (waitMs !== undefined) facts.push(fact('Wait', `at most ${secondsText(waitMs / 1_000)}`));
   if (fairClient !== undefined) facts.push(fact('Fair', `is queued as client ${fairClient}`));
-  if (priority !== undefined) facts.push(fact('Priority', `${priority}, unless the route has one`));
-  if (follow) facts.push(fact('Follow', 'a 429 of the upstream pauses this key'));
+  if (priority !== undefined)
+    facts.push(fact('Priority', `${priority}, unless the route sets a priority`));
+  if (follow) facts.push(fact('Follow', 'a 429 from the upstream pauses this key'));
   if (pausedMs !== undefined) facts.push(fact('Paused', `for ${secondsText(pausedMs / 1_000)}`));
   if (slowedRate !== undefined) facts.push(fact('Slowed', `to ${slowedRate}`));
 

@@ -95,7 +95,7 @@ function whyNoClients(limit, note) {
   if (limit.top === undefined) return note;
 
   const isShared = limit.top.requested.some(({ key }) => isGlobalKey(limit, key));
-  return isShared ? 'This limit counts all clients together.' : 'No requests in this time.';
+  return isShared ? 'This limit counts all clients together.' : 'No requests in this period.';
 }
 
 /**

@@ -76,7 +76,7 @@ export class OwnRate {
     const expires = expiryAfter(this.#hours.value);
     if (!this.#isConcurrency) return { rate: text.split(BETWEEN_RATES), expires };
 
-    if (!/^[1-9]\d*$/.test(text)) throw new Error(`“${text}” is not a whole number from 1 on`);
+    if (!/^[1-9]\d*$/.test(text)) throw new Error(`“${text}” is not a positive whole number`);
     return { max: Number(text), expires };
   }
 }
@@ -89,7 +89,7 @@ function overrideText({ rate, burst, max, unlimited, deny, expires }) {
     max && `${max} in flight`,
     unlimited && 'unlimited',
     deny && 'denied',
-    expires ? untilText(expires) : 'without an end',
+    expires ? untilText(expires) : 'never expires',
   ];
   return `Override: ${settings.filter(Boolean).join(', ')}`;
 }

@@ -6,7 +6,7 @@ import { amount, latencyText } from './format.js';
 
 /** @typedef {import('../../snapshot-schema.ts').Snapshot} Snapshot */
 
-const NO_REQUESTS = 'No requests in the last minute. Check that clients use the address of Sluice.';
+const NO_REQUESTS = 'No requests in the last minute. Check that clients connect to Sluice.';
 
 /** The chart of requests per second, on all instances together. */
 export class Requests {

@@ -69,7 +69,7 @@ function totalOf({ allowedPerSecond, deniedPerSecond }) {
  * @param {string} noun what `instances` counts
  */
 function summaryOf({ rates, max, key, sharing, planCount }, instances, noun) {
-  if (max === undefined && rates.length === 0) return 'This limit refuses all that it matches.';
+  if (max === undefined && rates.length === 0) return 'This limit denies all matching requests.';
 
   const quota = max === undefined ? rates.join(' and ') : `${max} at a time`;
   const client = planCount === undefined ? 'client' : 'client without a plan';

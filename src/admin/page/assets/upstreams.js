@@ -108,7 +108,7 @@ export class Upstreams {
   /** @param {Snapshot} snapshot */
   show({ upstreams, upstreamsLeftOut, at }) {
     const leftOut = upstreamsLeftOut === 0 ? '' : `; ${count(upstreamsLeftOut)} more not listed`;
-    setText(this.#note, `Last minute; times until the end of the response${leftOut}`);
+    setText(this.#note, `Last minute; latency includes the whole response${leftOut}`);
     this.#rows.show(upstreams.map((upstream) => ({ upstream, at })));
   }
 }
