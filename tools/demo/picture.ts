@@ -22,22 +22,22 @@ interface Picture {
   readonly colorScheme: 'light' | 'dark';
   /** In pixels. */
   readonly width: number;
-  /** Whether the panels of the Fleet view, with the shards of Redis, follow the overview. */
-  readonly hasFleet?: true;
+  /** Whether the picture ends after the first row of panels. */
+  readonly isCropped?: true;
 }
 
 const DESKTOP_WIDTH = 1_400;
 const PHONE_WIDTH = 390;
 const PICTURES: readonly Picture[] = [
-  { file: 'demo.png', colorScheme: 'light', width: DESKTOP_WIDTH, hasFleet: true },
+  { file: 'demo.png', colorScheme: 'light', width: DESKTOP_WIDTH, isCropped: true },
   { file: 'dashboard-wide-light.png', colorScheme: 'light', width: DESKTOP_WIDTH },
   { file: 'dashboard-narrow-dark.png', colorScheme: 'dark', width: PHONE_WIDTH },
 ];
 
 /** In pixels. A picture shows the first screen of the overview. */
 const WINDOW_HEIGHT = 930;
-/** In pixels. The space below the panels of the Fleet view. */
-const MARGIN = 16;
+/** In pixels. The space below the panels of a cropped picture. */
+const MARGIN = 14;
 
 const DEMO = fileURLToPath(new URL('./run.ts', import.meta.url));
 /** The demo prints this line when its steady attack begins. */
@@ -74,15 +74,14 @@ async function dashboardOfSteadyAttack(demo: ChildProcess): Promise<string> {
 
 /** Saves a picture of the dashboard at `url`. Fails if the dashboard reports a problem. */
 async function photograph(browser: Browser, url: string, picture: Picture): Promise<void> {
-  const { file, colorScheme, width, hasFleet } = picture;
+  const { file, colorScheme, width, isCropped } = picture;
   const viewport = { width, height: WINDOW_HEIGHT };
   await using dashboard = await openPage(browser, url, { viewport, colorScheme });
   const { page } = dashboard;
   await hideHostName(page);
   await waitForAttack(page);
 
-  let image = await page.screenshot();
-  if (hasFleet) image = await stacked(browser, width, [image, await fleetPanels(page, width)]);
+  const image = isCropped ? await topOfOverview(page, width) : await page.screenshot();
 
   const path = fileURLToPath(new URL(`../../docs/images/${file}`, import.meta.url));
   await writeFile(path, image);
@@ -90,27 +89,12 @@ async function photograph(browser: Browser, url: string, picture: Picture): Prom
   stdout.write(`saved ${path}\n`);
 }
 
-/** Opens the Fleet view, and photographs its instances and shards. */
-async function fleetPanels(page: Page, width: number): Promise<Buffer> {
-  await page.locator('#views').getByText('Fleet').click();
-  await page.locator('#shard-rows tr').first().waitFor();
-
-  const panels = await page.locator('#fleet-view .cards').boundingBox();
+/** Photographs the overview from its top to the end of the first row of panels. */
+async function topOfOverview(page: Page, width: number): Promise<Buffer> {
+  const panels = await page.locator('#charts').boundingBox();
   assert.ok(panels !== null);
-  const clip = { x: 0, y: panels.y, width, height: panels.height + MARGIN };
-  return page.screenshot({ clip, fullPage: true });
-}
-
-/** Returns one PNG with the given PNGs below each other. */
-async function stacked(
-  browser: Browser,
-  width: number,
-  images: readonly Buffer[],
-): Promise<Buffer> {
-  const tags = images.map((png) => `<img src="data:image/png;base64,${png.toString('base64')}">`);
-  await using page = await browser.newPage({ viewport: { width, height: WINDOW_HEIGHT } });
-  await page.setContent(`<body style="margin: 0; display: grid">${tags.join('')}</body>`);
-  return await page.screenshot({ fullPage: true });
+  const clip = { x: 0, y: 0, width, height: panels.y + panels.height + MARGIN };
+  return page.screenshot({ clip });
 }
 
 /** The pictures are published, so they must not name the machine that took them. */
