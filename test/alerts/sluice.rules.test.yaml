@@ -204,7 +204,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, limit: tight }
             exp_annotations:
               summary: Limit tight denies 50% of its requests
-              description: Possible causes are an attack, a faulty client, or a limit that is too low. GET /v1/top lists the most throttled keys.
+              description: Possible causes are an attack, a faulty client, or a limit that is too low. GET /v1/top lists the most throttled keys. If Sluice runs behind an Ingress or a load balancer that is not in trustedProxies, all clients count as one IP address.
       - eval_time: 50m
         alertname: SluiceLimitNearExhaustion
         exp_alerts:

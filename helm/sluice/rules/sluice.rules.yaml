@@ -172,7 +172,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Limit {{ $labels.limit }} denies {{ $value | humanizePercentage }} of its requests'
-          description: Possible causes are an attack, a faulty client, or a limit that is too low. GET /v1/top lists the most throttled keys.
+          description: Possible causes are an attack, a faulty client, or a limit that is too low. GET /v1/top lists the most throttled keys. If Sluice runs behind an Ingress or a load balancer that is not in trustedProxies, all clients count as one IP address.
       - alert: SluiceLimitNearExhaustion
         expr: >-
           sluice:limit_near:ratio_rate5m > 0.5

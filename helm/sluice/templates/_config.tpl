@@ -234,3 +234,16 @@ true
 {{- $timeout := include "sluice.configSeconds" (dict "root" . "key" "shutdownTimeout" "default" "25s") | int64 -}}
 {{- add .Values.preStopSeconds $delay $timeout 5 -}}
 {{- end }}
+
+{{/*
+The annotation that warns of an Ingress or HTTPRoute without trustedProxies, because Argo CD and Flux do not show NOTES.txt.
+The chart does not fail: the setup is valid if no limit counts by IP address.
+*/}}
+{{- define "sluice.proxyWarning" -}}
+{{- if not .Values.config.trustedProxies -}}
+sluice/warning: >-
+  config.trustedProxies is empty, so Sluice sees the IP address of your Ingress controller or Gateway instead of each client's address.
+  If a limit counts by ip, all clients share that limit.
+  Set config.trustedProxies as described in docs/guides/deploy-on-kubernetes.md.
+{{- end -}}
+{{- end }}

@@ -9,7 +9,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "sluice.labels" (dict "root" . "component" "gateway") | nindent 4 }}
-  {{- with .Values.httpRoute.annotations }}
+  {{- with merge (include "sluice.proxyWarning" . | fromYaml) (.Values.httpRoute.annotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -6,7 +6,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "sluice.labels" (dict "root" . "component" "gateway") | nindent 4 }}
-  {{- with .Values.ingress.annotations }}
+  {{- with merge (include "sluice.proxyWarning" . | fromYaml) (.Values.ingress.annotations | default dict) }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
