@@ -13,6 +13,7 @@ interface Target {
 }
 interface FieldDefaults {
   readonly unit?: string;
+  readonly noValue?: string;
   readonly max?: number;
   readonly color?: object;
   readonly thresholds?: object;
@@ -42,6 +43,7 @@ interface Panel {
   readonly panels?: readonly Panel[];
 }
 interface Variable {
+  readonly type: string;
   readonly name: string;
   readonly query?: string;
   readonly allValue?: string;
@@ -71,14 +73,15 @@ describe('the Grafana dashboards', () => {
     const panels = rowsAndPanels.filter(({ type }) => type !== 'row');
 
     it(`${board.uid}: has variables for data source, cluster, namespace, job and instance`, () => {
+      const textBoxes = board.uid === tradeOffs.uid ? ['reference', 'copies'] : [];
       assert.deepEqual(
         board.templating.list.map(({ name }) => name),
-        ['datasource', 'cluster', 'namespace', 'job', 'instance'],
+        ['datasource', 'cluster', 'namespace', 'job', 'instance', ...textBoxes],
       );
     });
 
     it(`${board.uid}: filters start with all series, and narrow the filters after them`, () => {
-      const filters = board.templating.list.slice(1);
+      const filters = board.templating.list.filter(({ type }) => type === 'query');
       for (const [i, { name, query = '', allValue, current }] of filters.entries()) {
         // Unlike a list of all values, this pattern also matches series without the label.
         assert.deepEqual([current?.value, allValue], ['$__all', '.*'], name);
@@ -161,6 +164,18 @@ describe('the Grafana dashboards', () => {
     );
     assert.ok(hidden.length > 0);
     for (const panel of hidden) assert.ok(needsPeers(panel), panel.title);
+  });
+
+  it('compare no limits until the user selects them, and say so', () => {
+    const { panels, templating } = JSON.parse(JSON.stringify(build(tradeOffs))) as Dashboard;
+    const textBoxes = templating.list.filter(({ type }) => type === 'textbox');
+    const excess = panels.find(({ title }) => title === 'Excess over the reference');
+
+    assert.deepEqual(
+      textBoxes.map(({ query }) => query),
+      ['', ''],
+    );
+    assert.match(excess?.fieldConfig?.defaults.noValue ?? '', /Reference and Copies/);
   });
 
   const expressions = BOARDS.flatMap(({ rows }) => rows)

@@ -1,6 +1,15 @@
 /** The Grafana dashboard that compares what the sharing strategies cost and achieve. */
 import type { Board } from './board.ts';
-import { BY_STRATEGY, decisionDuration, divide, INSTANCE, quantile, rate, sum } from './board.ts';
+import {
+  BY_STRATEGY,
+  CHOSEN,
+  decisionDuration,
+  divide,
+  INSTANCE,
+  quantile,
+  rate,
+  sum,
+} from './board.ts';
 
 /** Has a series only for the strategies that are in use. */
 const DECISIONS = `(${rate('sluice_decisions_total', 'sharing')} > 0)`;
@@ -29,11 +38,31 @@ const MEAN_STALENESS = divide(
   rate(`${STALENESS}_count`, 'sharing'),
 );
 
+const FLEET = 'cluster, namespace, job';
+const ALLOWED_BY_COPIES = allowedRate(`${FLEET}, limit, sharing`, 'limit=~"$copies"');
+const ALLOWED_BY_REFERENCE = allowedRate(FLEET, 'limit="$reference"');
+/** Compares each copy with the reference in its own fleet. `> 0` prevents NaN without traffic. */
+const EXCESS = `${ALLOWED_BY_COPIES} / on (${FLEET}) group_left () (${ALLOWED_BY_REFERENCE} > 0) - 1`;
+
 export const tradeOffs: Board = {
   uid: 'sluice-trade-offs',
   title: 'Sluice: trade-offs',
   description:
     'Latency, messages and accuracy of each sharing strategy, measured on these instances.',
+  textBoxes: [
+    {
+      name: 'reference',
+      label: 'Reference',
+      description: 'The name of a shadow limit with sharing: redis. Example: as-redis.',
+    },
+    {
+      name: 'copies',
+      label: 'Copies',
+      description:
+        'The shadow limits to compare with the reference, as a regular expression: ' +
+        'for example, as-mesh|as-gossip. They need the same key and rate as the reference.',
+    },
+  ],
   rows: [
     {
       title: 'What each strategy costs (lower is better)',
@@ -70,8 +99,7 @@ export const tradeOffs: Board = {
       ],
     },
     {
-      title: 'Slowest decisions and total traffic',
-      comparisonsPerLine: 2,
+      title: 'Slowest decisions, accuracy and total traffic',
       panels: [
         {
           kind: 'comparison',
@@ -80,6 +108,19 @@ export const tradeOffs: Board = {
           unit: 's',
           logarithmic: true,
           queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
+        },
+        {
+          kind: 'comparison',
+          title: 'Excess over the reference',
+          description:
+            'How many more requests each shadow copy allowed than the reference limit in the ' +
+            'last 5 minutes. 100% means twice as many. The reference and its copies need the ' +
+            'same key and rate, and the Instance filter must include all instances. If several ' +
+            'copies use one strategy, the panel shows the highest excess. ' +
+            'See docs/guides/compare-sharing-strategies.md.',
+          emptyMessage: 'Enter limits with traffic in Reference and Copies above',
+          unit: 'percentunit',
+          queries: [{ expr: `max by (sharing) (${EXCESS})`, legend: BY_STRATEGY }],
         },
         {
           kind: 'comparison',
@@ -139,6 +180,14 @@ export const tradeOffs: Board = {
     },
   ],
 };
+
+/**
+ * The requests per second that the selected limits allow. Strategies free their quota at different
+ * moments, so the range is long enough to cover several windows of a typical limit.
+ */
+function allowedRate(by: string, limits: string): string {
+  return `sum by (${by}) (rate(sluice_decisions_total{${CHOSEN},${limits},result="allowed"}[5m]))`;
+}
 
 /** Keeps the series of the strategies that are in use. */
 function inUse(series: string): string {

@@ -14,7 +14,7 @@ import type { Board } from '../dashboards/board.ts';
 import { BOARDS } from '../dashboards/files.ts';
 import { startGrafanaImage } from './grafana.ts';
 import { readOptions } from './options.ts';
-import { checkPanels } from './panels.ts';
+import { COMPARED_LIMITS, checkPanels } from './panels.ts';
 import { brokenPanels, expandRows } from './rendered-panels.ts';
 import { SERVERS, startStack } from './stack.ts';
 import { Traffic } from './traffic.ts';
@@ -61,7 +61,13 @@ async function checkBoards(prometheus: Prometheus): Promise<boolean> {
 /** Saves a screenshot of the dashboard, and returns one line for each broken panel. */
 async function openBoard(browser: Browser, grafanaUrl: string, board: Board): Promise<string[]> {
   await using page = await browser.newPage({ viewport: VIEWPORT, locale: 'en-US' });
-  await page.goto(`${grafanaUrl}/d/${board.uid}?from=now-5m&to=now`);
+  const search = new URLSearchParams({
+    from: 'now-5m',
+    to: 'now',
+    'var-reference': COMPARED_LIMITS.reference,
+    'var-copies': COMPARED_LIMITS.copies,
+  });
+  await page.goto(`${grafanaUrl}/d/${board.uid}?${search}`);
   await expandRows(page, board);
 
   const broken = await brokenPanels(page, board, DRAWN_WITHIN_MS);

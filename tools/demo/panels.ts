@@ -7,6 +7,9 @@ import { BOARDS } from '../dashboards/files.ts';
 const POLL_EVERY_MS = 100;
 const DATA_WITHIN_MS = 60_000;
 
+/** The demo has no shadow copies. These limits stand in for them, so that the panel has data. */
+export const COMPARED_LIMITS = { reference: 'search', copies: 'products|reviews' };
+
 interface PanelQuery {
   readonly panel: string;
   readonly expr: string;
@@ -78,13 +81,15 @@ async function queryError(prometheus: Prometheus, expr: string): Promise<string 
   }
 }
 
-/** With all filters of the dashboard at "All". */
+/** Sets all filters of the dashboard to "All", and selects the limits to compare. */
 export function withAllFilters(expr: string): string {
   return expr
     .replaceAll('$cluster', '.*')
     .replaceAll('$namespace', '.*')
     .replaceAll('$job', '.*')
     .replaceAll('$instance', '.*')
+    .replaceAll('$reference', COMPARED_LIMITS.reference)
+    .replaceAll('$copies', COMPARED_LIMITS.copies)
     .replaceAll('$__rate_interval', '5s');
 }
 

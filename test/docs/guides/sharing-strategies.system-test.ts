@@ -31,15 +31,34 @@ interface Panel {
 }
 
 /** Returns the queries of the dashboard, with the values that Grafana gives its variables. */
-function readPanelQueries(): { title: string; query: string }[] {
+function readPanelQueries(
+  reference = 'as-redis',
+  copies = 'as-.*',
+): { title: string; query: string }[] {
   const { panels }: { panels: Panel[] } = JSON.parse(readFileSync(join(ROOT, DASHBOARD), 'utf8'));
   const allPanels = panels.flatMap((panel) => [panel, ...(panel.panels ?? [])]);
   return allPanels.flatMap(({ title, targets = [] }) =>
     targets.map(({ expr }) => ({
       title,
-      query: expr.replaceAll('$__rate_interval', '5s').replaceAll(/\$\w+/g, '.*'),
+      query: expr
+        .replaceAll('$__rate_interval', '5s')
+        .replaceAll('$reference', reference)
+        .replaceAll('$copies', copies)
+        .replaceAll(/\$\w+/g, '.*'),
     })),
   );
+}
+
+function readExcessQuery(reference?: string, copies?: string): string {
+  const panels = readPanelQueries(reference, copies);
+  const panel = panels.find(({ title }) => title === 'Excess over the reference');
+  assert.ok(panel);
+  return panel.query;
+}
+
+function readGuideQueries(): string[] {
+  const blocks = readPage(GUIDE).blocks.filter(({ info }) => info === 'promql');
+  return blocks.map(({ text }) => text);
 }
 
 describe(GUIDE, () => {
@@ -90,9 +109,24 @@ describe(GUIDE, () => {
     });
   }
 
-  it('measures all five strategies with its three queries', async () => {
-    const queries = readPage(GUIDE).blocks.filter(({ info }) => info === 'promql');
-    const [latency, peerMessages, redisMessages] = queries.map(({ text }) => `${text} > 0`);
+  it('returns no NaN before there is traffic', async () => {
+    const scraped = 'rate(sluice_decisions_total{limit="as-redis",result="allowed"}[5m])';
+    await eventually(scraped, async () => (await prometheus.query(scraped)).length === INSTANCES);
+
+    for (const query of [...readGuideQueries(), readExcessQuery()]) {
+      const samples = await prometheus.query(query);
+      assert.deepEqual(
+        samples.filter(({ value }) => !Number.isFinite(value)),
+        [],
+        query,
+      );
+    }
+  });
+
+  it('measures the latency and messages of all five strategies', async () => {
+    const [, latency, peerMessages, redisMessages] = readGuideQueries().map(
+      (text) => `${text} > 0`,
+    );
     assert.ok(latency && peerMessages && redisMessages);
 
     await waitForSeries(latency, STRATEGIES);
@@ -114,5 +148,31 @@ describe(GUIDE, () => {
       assert.deepEqual(await visit('192.0.2.7'), [200, 200, 200]);
     }
     assert.deepEqual(await visit('192.0.2.7'), [429, 429, 429]);
+  });
+
+  it('shows the excess of each copy, in the guide and on the dashboard', async () => {
+    for (let sent = 0; sent < LIMIT; sent += INSTANCES) await visit('192.0.2.8');
+    const [guideQuery] = readGuideQueries();
+    assert.ok(guideQuery);
+
+    for (const query of [guideQuery, readExcessQuery()]) {
+      await eventually(query, async () => {
+        const samples = await prometheus.query(query);
+        const excessOf = (sharing: string): number =>
+          samples.find(({ metric }) => metric['sharing'] === sharing)?.value ?? Number.NaN;
+
+        assert.ok(Math.abs(excessOf('redis')) < 0.001);
+        // `local` allows this client three times its rate. The other visitors lower the excess.
+        assert.ok(excessOf('local') > 0.1 && excessOf('local') < 2, `${excessOf('local')}`);
+        for (const sharing of COPIES) assert.ok(excessOf(sharing) < excessOf('local'), sharing);
+        return true;
+      });
+    }
+  });
+
+  it('shows no excess unless both the reference and its copies are selected', async () => {
+    assert.deepEqual(await prometheus.query(readExcessQuery('', '')), []);
+    assert.deepEqual(await prometheus.query(readExcessQuery('as-redis', '')), []);
+    assert.deepEqual(await prometheus.query(readExcessQuery('', 'as-.*')), []);
   });
 });
