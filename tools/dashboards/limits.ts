@@ -17,7 +17,7 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Denials by limit',
-          description: 'Denied decisions per second.',
+          description: 'Requests per second that each limit denies.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -30,7 +30,7 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Denied decisions',
-          description: 'Fraction of the decisions of a limit that are denials.',
+          description: 'Fraction of the checked requests that each limit denies.',
           unit: 'percentunit',
           min: 0,
           max: 1,
@@ -47,7 +47,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Denials in shadow mode',
-          description: 'Denials by limits that only report them.',
+          description:
+            'Requests per second that a limit in shadow mode would have denied if it were ' +
+            'enforced.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -61,8 +63,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Cached denials',
           description:
-            'Denials without a round trip to Redis, ' +
-            'because the last one of the key is still valid.',
+            'Requests that Sluice denied without calling Redis, because an earlier denial for ' +
+            'the same key was still valid.',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_cached_denials_total', 'limit'), legend: '{{limit}}' }],
@@ -70,7 +72,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Bans per minute',
-          description: 'Bans that limits have started. In shadow mode, they are only reported.',
+          description:
+            'New bans per minute for each limit. A limit in shadow mode reports bans, but does ' +
+            'not enforce them.',
           unit: 'short',
           min: 0,
           queries: [
@@ -88,7 +92,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Waiting requests',
-          description: 'Requests in the queues of each limit with wait.',
+          description:
+            'Requests that are queued until their limit allows them. Only limits with the wait ' +
+            'setting queue requests.',
           unit: 'short',
           min: 0,
           queries: [{ expr: QUEUE_LENGTH, legend: '{{limit}}' }],
@@ -96,7 +102,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Time waited',
-          description: 'Median and 99th percentile of the waits that have ended; 0 without any.',
+          description:
+            'Median and 99th percentile of the time that requests spent in a queue. The value ' +
+            'is 0 if no request has left the queue.',
           unit: 's',
           min: 0,
           queries: [0.5, 0.99].map((q) => ({
@@ -108,7 +116,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Waits by outcome',
-          description: 'Waits that end per second. With aborted, the client has left first.',
+          description:
+            'Requests that leave a queue per second. The outcome "aborted" means that the ' +
+            'client disconnected while it was waiting.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -121,7 +131,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Waiting requests by instance',
-          description: 'Each instance has its own queues. A single long one indicates uneven load.',
+          description:
+            'Each instance has its own queues. If only one instance has a long queue, the load ' +
+            'is unevenly distributed.',
           unit: 'short',
           min: 0,
           queries: [
@@ -137,8 +149,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Requests with over 90% of their limit used',
           description:
-            'Fraction of the decisions whose key has used more than 90% of the limit, ' +
-            'including this request.',
+            'Fraction of requests from clients that have used more than 90% of their limit, ' +
+            'counting the request itself.',
           unit: 'percentunit',
           min: 0,
           max: 1,
@@ -154,7 +166,10 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Used fraction of limits',
-          description: 'Median and 90th percentile over requests, not over keys; at most 1.',
+          description:
+            'How much of its limit a client has used when it sends a request, up to 100%. The ' +
+            'median and the 90th percentile are calculated over requests, so busy clients weigh ' +
+            'more.',
           unit: 'percentunit',
           min: 0,
           max: 1,
@@ -184,7 +199,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Fallback decisions',
-          description: 'Decisions without the shared counter, by onFailure. Should be zero.',
+          description:
+            'Decisions per second that followed the onFailure setting because the shared ' +
+            'counter was unavailable. This should be zero.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -198,8 +215,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Counters in memory',
           description:
-            'Counters of each instance. ' +
-            'When their memory is full, the least recently used ones are evicted.',
+            'Number of counters that each instance holds. When the memory for counters is full, ' +
+            'the instance evicts the least recently used counters.',
           unit: 'short',
           min: 0,
           queries: [
@@ -216,7 +233,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Units of leases',
           description:
-            'Units of busy keys that were leased, used, returned or expired (lease: auto).',
+            'With lease: auto, instances reserve quota for busy keys in advance. This panel ' +
+            'shows how much quota was leased, used, returned or left to expire.',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_lease_units_total', 'result'), legend: '{{result}}' }],

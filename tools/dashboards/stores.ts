@@ -15,7 +15,7 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Call duration',
-          description: 'Round trips to Redis, which decisions wait for.',
+          description: 'Round-trip time of the Redis calls that requests wait for.',
           unit: 's',
           min: 0,
           queries: [0.5, 0.99].map((q) => ({
@@ -26,7 +26,9 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Calls and failures',
-          description: 'Calls per second, and failed ones by kind.',
+          description:
+            'Redis calls per second that were answered, and calls that failed, by kind of ' +
+            'failure.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -62,8 +64,8 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Instances that cannot reach a node',
           description:
-            'By the address of the shard or single server. ' +
-            'The line of a primary ends when a replica has taken over.',
+            'Number of instances that cannot reach each Redis node. The line for a failed ' +
+            'primary ends when a replica takes over.',
           unit: 'short',
           min: 0,
           queries: [
@@ -73,7 +75,9 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Open circuit breakers',
-          description: 'Instances that have stopped calling at least one node, or are probing it.',
+          description:
+            'Number of instances that have stopped calling at least one Redis node, or are ' +
+            'testing whether the node has recovered.',
           unit: 'short',
           min: 0,
           queries: [
@@ -86,7 +90,9 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Checks per call',
-          description: 'Average batch size. Larger batches need less CPU time.',
+          description:
+            'Average number of limit checks that Sluice batches into one Redis call. Larger ' +
+            'batches need less CPU time.',
           unit: 'short',
           min: 0,
           queries: [
@@ -108,8 +114,8 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Peers by state',
           description:
-            'The lowest number of live peers that any instance sees, ' +
-            'and the highest number in other states.',
+            'Each instance reports the state of the other instances. The "alive" line shows the ' +
+            'lowest count that any instance reports. The other lines show the highest count.',
           unit: 'short',
           min: 0,
           queries: [
@@ -123,7 +129,9 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Rejected messages',
-          description: 'By reason, such as a different secret, version or clock, or a duplicate.',
+          description:
+            'Messages from other instances that were rejected, by reason. Examples are a ' +
+            'different secret or version, a clock that is out of sync, and a duplicate message.',
           unit: 'ops',
           min: 0,
           queries: [{ expr: rate('sluice_peer_rejections_total', 'reason'), legend: '{{reason}}' }],
@@ -143,7 +151,7 @@ export const stores: Board = {
         {
           kind: 'graph',
           title: 'Messages to and from peers',
-          description: 'By purpose and direction.',
+          description: 'Messages per second between instances, by purpose and direction.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -162,8 +170,9 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Partitions with a leader',
           description:
-            'The sum over all instances of a fleet should be 64. ' +
-            'Below that, keys have no leader; above, they have several.',
+            'Sluice divides the keys into 64 partitions, and each partition needs one leader, ' +
+            'so this value should be 64. A lower value means that some keys have no leader. A ' +
+            'higher value means that some keys have several leaders.',
           unit: 'short',
           min: 0,
           queries: [
@@ -197,9 +206,9 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Uncertain charges',
           description:
-            'Charges in Redis or at a leader that may be wrong, by reason. ' +
-            'An outage can cause a few; otherwise, there should be none. ' +
-            'A counter can lack requests, or keep unused units until its window ends.',
+            'Counter updates in Redis or at a leader that may be wrong, by reason. An affected ' +
+            'counter can be too low, or stay too high until its window ends. An outage can ' +
+            'cause a few such updates. At other times, there should be none.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -210,8 +219,9 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Data lost by Redis',
           description:
-            'How often a process found that Redis had lost data, restarted or failed over, ' +
-            'and the counters that were evicted or restored. Counters may be too low.',
+            'The "rollbacks" line shows how often Sluice found that Redis had lost data, ' +
+            'restarted or failed over. The other lines show the counters that Redis evicted and ' +
+            'the counters that Sluice restored. After a loss, counters may be too low.',
           unit: 'ops',
           min: 0,
           queries: [

@@ -70,7 +70,7 @@ export const tradeOffs: Board = {
         {
           kind: 'comparison',
           title: 'Added latency, median',
-          description: 'Time to check the limits of a request.',
+          description: 'How long Sluice takes to check a request against its limits.',
           unit: 's',
           logarithmic: true,
           queries: [{ expr: decisionDuration(0.5), legend: BY_STRATEGY }],
@@ -79,7 +79,8 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Network messages per decision',
           description:
-            'Messages between peers, or to and from Redis. Requests and replies both count.',
+            'Messages between instances, or to and from Redis. A request and its reply count as ' +
+            'two messages.',
           unit: 'short',
           min: 0,
           queries: [{ expr: perDecision(MESSAGES), legend: BY_STRATEGY }],
@@ -88,8 +89,10 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Decided without the shared count',
           description:
-            'Fraction of decisions by onFailure, because Redis or a leader was unreachable. ' +
-            'local never has a shared count. mesh and gossip have a late one: see the row Peers.',
+            'Fraction of decisions that followed the onFailure setting because Redis or a ' +
+            'leader was unreachable. The local strategy never shares counts, so it always shows ' +
+            '100%. The mesh and gossip strategies share counts with a delay, which the Peers ' +
+            'row shows.',
           unit: 'percentunit',
           min: 0,
           queries: [
@@ -104,7 +107,7 @@ export const tradeOffs: Board = {
         {
           kind: 'comparison',
           title: 'Added latency, 99th percentile',
-          description: 'Time to check the limits of a request.',
+          description: 'How long Sluice takes to check a request against its limits.',
           unit: 's',
           logarithmic: true,
           queries: [{ expr: decisionDuration(0.99), legend: BY_STRATEGY }],
@@ -125,7 +128,7 @@ export const tradeOffs: Board = {
         {
           kind: 'comparison',
           title: 'Messages per second',
-          description: 'Messages of all instances together, between peers or to and from Redis.',
+          description: 'Total messages that the instances exchange with each other or with Redis.',
           unit: 'short',
           min: 0,
           queries: [{ expr: inUse(MESSAGES), legend: BY_STRATEGY }],
@@ -141,8 +144,9 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Age of counts from peers, 99th percentile',
           description:
-            'mesh and gossip are fast because an instance decides without the counts that are ' +
-            'still on their way. Measured on arrival.',
+            'How old a count from another instance is when it arrives. The mesh and gossip ' +
+            'strategies are fast because an instance does not wait for these counts before it ' +
+            'decides.',
           unit: 's',
           min: 0,
           queries: [{ expr: inUse(quantile(0.99, STALENESS, 'sharing')), legend: BY_STRATEGY }],
@@ -151,8 +155,9 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Possible requests above the limits, all clients together',
           description:
-            'Decisions per second × mean age of counts on arrival: what instances can allow ' +
-            'before they hear from each other. An upper estimate for all keys together.',
+            'An upper estimate of how many requests the instances can allow before they hear ' +
+            'from each other, for all keys together. It multiplies the decisions per second by ' +
+            'the mean age of arriving counts.',
           unit: 'short',
           min: 0,
           queries: [{ expr: `${DECISIONS} * (${MEAN_STALENESS} > 0)`, legend: BY_STRATEGY }],
@@ -161,7 +166,8 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Peer messages per second, busiest instance',
           description:
-            'Sent and received by the instance with the most, which is usually a leader.',
+            'Messages that the busiest instance sends and receives. That instance is usually a ' +
+            'leader.',
           unit: 'short',
           min: 0,
           queries: [
@@ -171,7 +177,9 @@ export const tradeOffs: Board = {
         {
           kind: 'comparison',
           title: 'Bytes to peers',
-          description: 'Bytes that all instances send, without the traffic for membership.',
+          description:
+            'Bytes per second that the instances send to each other, excluding the messages ' +
+            'that track which instances are alive.',
           unit: 'Bps',
           min: 0,
           queries: [{ expr: inUse(BYTES), legend: BY_STRATEGY }],
