@@ -15,7 +15,7 @@ tests:
           - exp_labels: { severity: critical, job: sluice, limit: per-client, policy: local }
             exp_annotations:
               summary: 'Limit per-client runs without its shared counter (onFailure: local)'
-              description: '60.0 decisions per minute are fallbacks, because Redis or peers are unreachable.'
+              description: '60.0 decisions per minute are made without the shared counter, because Redis or other instances are unreachable.'
 
   - name: a circuit breaker that is half open during its probes, and one that opens only briefly
     interval: 1m
@@ -31,7 +31,7 @@ tests:
           - exp_labels: { severity: critical, job: sluice, node: any address }
             exp_annotations:
               summary: sluice cannot use Redis at any address
-              description: 'Affected instances: 1. They reconnect by themselves.'
+              description: 'Affected instances: 1. They reconnect automatically.'
       - { eval_time: 3m, alertname: SluiceCircuitOpen, exp_alerts: *circuit-open }
       - { eval_time: 4m, alertname: SluiceCircuitOpen, exp_alerts: [] }
 
@@ -54,11 +54,11 @@ tests:
           - exp_labels: { severity: critical, job: sluice, node: '10.0.0.1:6379' }
             exp_annotations:
               summary: sluice cannot use Redis at 10.0.0.1:6379
-              description: 'Affected instances: 2. They reconnect by themselves.'
+              description: 'Affected instances: 2. They reconnect automatically.'
           - exp_labels: { severity: critical, job: single, node: 'redis:6379' }
             exp_annotations:
               summary: single cannot use Redis at redis:6379
-              description: 'Affected instances: 1. They reconnect by themselves.'
+              description: 'Affected instances: 1. They reconnect automatically.'
 
   - name: an open circuit breaker, and slow and failed Redis calls
     interval: 1m
@@ -78,21 +78,21 @@ tests:
           - exp_labels: { severity: critical, job: sluice, node: any address }
             exp_annotations:
               summary: sluice cannot use Redis at any address
-              description: 'Affected instances: 1. They reconnect by themselves.'
+              description: 'Affected instances: 1. They reconnect automatically.'
       - eval_time: 15m
         alertname: SluiceStoreErrors
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, kind: timeout }
             exp_annotations:
               summary: 5% of the Redis calls fail (timeout)
-              description: For checks in a failed call, the onFailure setting of their limit applies.
+              description: When a Redis call fails, the onFailure setting of each limit decides what happens to the affected requests.
       - eval_time: 20m
         alertname: SluiceStoreSlow
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice }
             exp_annotations:
-              summary: The 99th percentile of Redis calls is 47.56ms
-              description: Requests wait for these calls, up to redis.timeout.
+              summary: The p99 latency of Redis calls is 47.56ms
+              description: Slow Redis calls delay requests. A request waits for a call until redis.timeout expires.
 
   - name: failed background calls of an idle fleet only fire an alert if they persist
     interval: 1m
@@ -108,8 +108,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: broken }
             exp_annotations:
-              summary: Background calls of broken to Redis keep failing
-              description: Usage for invoices may not be stored. The log names the script and the reason.
+              summary: Background calls from broken to Redis keep failing
+              description: Sluice may be unable to store usage data for invoices. The log shows which Redis script failed, and why.
 
   - name: several fleets and both strategies with 64 partitions each, and a short change of leaders
     interval: 1m
@@ -143,15 +143,15 @@ tests:
           - exp_labels: { severity: critical, job: a, sharing: leader }
             exp_annotations:
               summary: The instances of a lead 40 partitions instead of 64 (leader)
-              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+              description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
           - exp_labels: { severity: critical, job: a, sharing: random-leaders }
             exp_annotations:
               summary: The instances of a lead 88 partitions instead of 64 (random-leaders)
-              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+              description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
           - exp_labels: { severity: critical, job: b, sharing: leader }
             exp_annotations:
               summary: The instances of b lead 0 partitions instead of 64 (leader)
-              description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+              description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
 
   - name: unreachable and rejected peers, a missing leader, stale counters
     interval: 1m
@@ -170,21 +170,21 @@ tests:
           - exp_labels: { severity: critical, job: sluice, instance: a }
             exp_annotations:
               summary: a cannot reach 1 of its peers
-              description: They have crashed, or the network is partitioned. Until they return, onFailure applies to limits with mesh and gossip.
+              description: The other instances have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
       - eval_time: 10m
         alertname: SluicePeerMessagesRejected
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, instance: a, reason: clock }
             exp_annotations:
-              summary: a rejects messages of peers (clock)
-              description: The sender has a different secret, version or clock, or does not belong to this cluster.
+              summary: a rejects messages from peers (clock)
+              description: The sender uses a different peer secret or version, its clock is out of sync, or it does not belong to this cluster.
       - eval_time: 20m
         alertname: SluiceCountersStale
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, sharing: gossip }
             exp_annotations:
-              summary: Counters of peers arrive 4.975s late (gossip)
-              description: The later they arrive, the more requests may exceed the limit.
+              summary: Counter updates from peers arrive 4.975s late (gossip)
+              description: Instances are deciding with outdated counts. The longer the delay, the more requests they may allow above the limit.
 
   - name: limits that deny many requests or are nearly exhausted, and evicted counters
     interval: 1m
@@ -211,14 +211,14 @@ tests:
           - exp_labels: { severity: info, job: sluice, limit: wide }
             exp_annotations:
               summary: Limit wide is at least 90% used for 60% of its requests
-              description: Its clients will soon be throttled.
+              description: These requests come from clients that have almost used up their quota, and that will soon be throttled.
       - eval_time: 30m
         alertname: SluiceCountersEvicted
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, instance: a, sharing: local }
             exp_annotations:
               summary: a loses counters before they expire
-              description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
+              description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has no memory left for counters.
 
   - name: one instance sheds load for a moment, and another never does
     interval: 1m
@@ -233,7 +233,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, instance: a }
             exp_annotations:
               summary: a is running out of memory
-              description: The instance has refused requests or closed connections to stay alive.
+              description: The instance has refused requests or closed connections to avoid a crash.
       - { eval_time: 20m, alertname: SluiceSheddingLoad, exp_alerts: [] }
 
   - name: one instance cannot save its data, and another has failed once
@@ -266,7 +266,7 @@ tests:
           - exp_labels: { severity: critical, job: shop }
             exp_annotations:
               summary: No instance of shop is running
-              description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
+              description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
 
   - name: a rejected configuration, and an overloaded instance
     interval: 1m
@@ -308,7 +308,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, upstream: shop }
             exp_annotations:
               summary: shop is much slower than usual, or hangs
-              description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
+              description: Most requests on a route wait at least three times as long as usual, or most clients give up. If one client uses much more upstream time than the others, the Sluice dashboard names that client.
       - { eval_time: 12m, alertname: SluiceUpstreamLatencyHigh, exp_alerts: [] }
 
   - name: an upstream that hangs from the start, but not long polls or a few canceled requests
@@ -327,7 +327,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, upstream: shop }
             exp_annotations:
               summary: shop is much slower than usual, or hangs
-              description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
+              description: Most requests on a route wait at least three times as long as usual, or most clients give up. If one client uses much more upstream time than the others, the Sluice dashboard names that client.
       - { eval_time: 90m, alertname: SluiceUpstreamErrorsFast, exp_alerts: [] }
 
   - name: a server that is unhealthy for all instances
@@ -345,7 +345,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, upstream: shop, server: 'http://x' }
             exp_annotations:
               summary: Server http://x of shop is unhealthy
-              description: The server fails its health checks, or all instances have ejected it. Healthy servers of the upstream get its requests.
+              description: The server fails its health checks, or all instances have ejected it. Sluice sends the requests to the healthy servers of the upstream instead.
 
   - name: workers that crash repeatedly, but not once
     interval: 1m
@@ -395,18 +395,18 @@ tests:
           - exp_labels: { severity: critical, job: sluice, upstream: bad }
             exp_annotations:
               summary: bad fails 10% of its requests
-              description: At 1.44%, a monthly error budget of 0.1% lasts two days. Throttled requests do not count.
+              description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
       - eval_time: 390m
         alertname: SluiceUpstreamErrorsSlow
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, upstream: bad }
             exp_annotations:
               summary: bad fails 10% of its requests
-              description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+              description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
           - exp_labels: { severity: warning, job: sluice, upstream: flaky }
             exp_annotations:
               summary: flaky fails 1% of its requests
-              description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+              description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
 
   - name: upstream errors need five failures, of all instances together
     interval: 1m
@@ -427,22 +427,22 @@ tests:
           - exp_labels: { severity: critical, job: sluice, upstream: five }
             exp_annotations:
               summary: five fails 100% of its requests
-              description: At 1.44%, a monthly error budget of 0.1% lasts two days. Throttled requests do not count.
+              description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
           - exp_labels: { severity: critical, job: sluice, upstream: new-five }
             exp_annotations:
               summary: new-five fails 100% of its requests
-              description: At 1.44%, a monthly error budget of 0.1% lasts two days. Throttled requests do not count.
+              description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
       - eval_time: 388m
         alertname: SluiceUpstreamErrorsSlow
         exp_alerts:
           - exp_labels: { severity: warning, job: sluice, upstream: five }
             exp_annotations:
               summary: five fails 100% of its requests
-              description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+              description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
           - exp_labels: { severity: warning, job: sluice, upstream: new-five }
             exp_annotations:
               summary: new-five fails 100% of its requests
-              description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+              description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
 
   - name: a single bad event on an idle instance fires no alert on a ratio or a quantile
     interval: 1m
@@ -496,15 +496,15 @@ tests:
           - exp_labels: { severity: warning, job: daily, certificate: 'tls.certificates[0]' }
             exp_annotations:
               summary: 'The certificate tls.certificates[0] of daily needs renewal'
-              description: Clients reject it after 1970-01-01 05:00:00 +0000 UTC.
+              description: Clients will reject the certificate after 1970-01-01 05:00:00 +0000 UTC.
           - exp_labels: { severity: warning, job: short, certificate: 'tls.certificates[0]' }
             exp_annotations:
               summary: 'The certificate tls.certificates[0] of short needs renewal'
-              description: Clients reject it after 1970-01-02 01:00:00 +0000 UTC.
+              description: Clients will reject the certificate after 1970-01-02 01:00:00 +0000 UTC.
           - exp_labels: { severity: warning, job: yearly, certificate: 'tls.certificates[1]' }
             exp_annotations:
               summary: 'The certificate tls.certificates[1] of yearly needs renewal'
-              description: Clients reject it after 1970-01-15 01:00:00 +0000 UTC.
+              description: Clients will reject the certificate after 1970-01-15 01:00:00 +0000 UTC.
 
   - name: a certificate that has expired
     interval: 5m
@@ -518,7 +518,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, certificate: 'tls.certificates[0]' }
             exp_annotations:
               summary: 'The certificate tls.certificates[0] of sluice needs renewal'
-              description: Clients reject it after 1970-01-01 00:01:00 +0000 UTC.
+              description: Clients will reject the certificate after 1970-01-01 00:01:00 +0000 UTC.
 
   - name: a single fallback, a rollout and two rollouts in a row page nobody
     interval: 1m
@@ -560,7 +560,7 @@ tests:
           - exp_labels: { severity: critical, job: sluice, limit: api, policy: deny }
             exp_annotations:
               summary: 'Limit api runs without its shared counter (onFailure: deny)'
-              description: '60.0 decisions per minute are fallbacks, because Redis or peers are unreachable.'
+              description: '60.0 decisions per minute are made without the shared counter, because Redis or other instances are unreachable.'
 
   - name: a lasting outage with one request in eight minutes fires, and ends
     interval: 1m
@@ -574,14 +574,14 @@ tests:
           - exp_labels: { severity: critical, job: sluice, limit: quiet, policy: local }
             exp_annotations:
               summary: 'Limit quiet runs without its shared counter (onFailure: local)'
-              description: 0.1 decisions per minute are fallbacks, because Redis or peers are unreachable.
+              description: 0.1 decisions per minute are made without the shared counter, because Redis or other instances are unreachable.
       - eval_time: 43m
         alertname: SluiceFallbackDecisions
         exp_alerts:
           - exp_labels: { severity: critical, job: sluice, limit: quiet, policy: local }
             exp_annotations:
               summary: 'Limit quiet runs without its shared counter (onFailure: local)'
-              description: 0.1 decisions per minute are fallbacks, because Redis or peers are unreachable.
+              description: 0.1 decisions per minute are made without the shared counter, because Redis or other instances are unreachable.
       - { eval_time: 60m, alertname: SluiceFallbackDecisions, exp_alerts: [] }
 
   - name: production is down, while releases with the same name run elsewhere
@@ -597,7 +597,7 @@ tests:
           - exp_labels: { severity: critical, cluster: east, namespace: production, job: sluice }
             exp_annotations:
               summary: No instance of sluice is running
-              description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
+              description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
 
   - name: an instance that rejected a configuration has been replaced
     interval: 1m
@@ -636,16 +636,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: new }
             exp_annotations:
-              summary: The usage for invoices of new is incomplete
-              description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
+              summary: The billing usage recorded by new is incomplete
+              description: Redis may have lost usage data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
       - { eval_time: 90m, alertname: SluiceUsageLost, exp_alerts: [] }
       - eval_time: 102m
         alertname: SluiceUsageLost
         exp_alerts:
           - exp_labels: { severity: warning, job: old }
             exp_annotations:
-              summary: The usage for invoices of old is incomplete
-              description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
+              summary: The billing usage recorded by old is incomplete
+              description: Redis may have lost usage data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
       - { eval_time: 170m, alertname: SluiceUsageLost, exp_alerts: [] }
 
   - name: a planned failover of Redis raises no alert

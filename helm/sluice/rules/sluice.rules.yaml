@@ -76,7 +76,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Limit {{ $labels.limit }} runs without its shared counter (onFailure: {{ $labels.policy }})'
-          description: '{{ $value | printf "%.1f" }} decisions per minute are fallbacks, because Redis or peers are unreachable.'
+          description: '{{ $value | printf "%.1f" }} decisions per minute are made without the shared counter, because Redis or other instances are unreachable.'
       - alert: SluiceCircuitOpen
         # Each failed node has one alert, however many instances notice it. The second part is for
         # instances that know no node, because no node of their Redis Cluster has ever replied. The
@@ -90,7 +90,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} cannot use Redis at {{ $labels.node }}'
-          description: 'Affected instances: {{ $value }}. They reconnect by themselves.'
+          description: 'Affected instances: {{ $value }}. They reconnect automatically.'
       - alert: SluiceStoreErrors
         expr: >-
           sum by (cluster, namespace, job, kind) (rate(sluice_store_errors_total{kind!~"circuit_open|background"}[5m]))
@@ -102,22 +102,22 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value | humanizePercentage }} of the Redis calls fail ({{ $labels.kind }})'
-          description: For checks in a failed call, the onFailure setting of their limit applies.
+          description: When a Redis call fails, the onFailure setting of each limit decides what happens to the affected requests.
       - alert: SluiceBackgroundCallsFailing
         # A restart or a failover fails some of these calls, too, but not for several minutes.
         expr: sum by (cluster, namespace, job) (rate(sluice_store_errors_total{kind="background"}[3m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Background calls of {{ $labels.job }} to Redis keep failing'
-          description: Usage for invoices may not be stored. The log names the script and the reason.
+          summary: 'Background calls from {{ $labels.job }} to Redis keep failing'
+          description: Sluice may be unable to store usage data for invoices. The log shows which Redis script failed, and why.
       - alert: SluiceStoreSlow
         expr: sluice:store_seconds:p99_5m > 0.02
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'The 99th percentile of Redis calls is {{ $value | humanizeDuration }}'
-          description: Requests wait for these calls, up to redis.timeout.
+          summary: 'The p99 latency of Redis calls is {{ $value | humanizeDuration }}'
+          description: Slow Redis calls delay requests. A request waits for a call until redis.timeout expires.
       - alert: SluiceUsageLost
         # An instance may notice a loss before its first scrape, which increase() would miss. For a
         # new series, the whole value counts.
@@ -128,8 +128,8 @@ groups:
           ) > 0
         labels: { severity: warning }
         annotations:
-          summary: 'The usage for invoices of {{ $labels.job }} is incomplete'
-          description: Redis may have lost usage, so invoices may be too low. The affected rows of the usage list have incompleteSince.
+          summary: 'The billing usage recorded by {{ $labels.job }} is incomplete'
+          description: Redis may have lost usage data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
 
   - name: sluice.peers
     rules:
@@ -139,28 +139,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} cannot reach {{ $value }} of its peers'
-          description: They have crashed, or the network is partitioned. Until they return, onFailure applies to limits with mesh and gossip.
+          description: The other instances have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
       - alert: SluiceLeadersInconsistent
         expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: 'The instances of {{ $labels.job }} lead {{ $value }} partitions instead of 64 ({{ $labels.sharing }})'
-          description: Each of the 64 partitions needs one leader. For keys without a leader, onFailure applies; keys with several leaders can exceed their limit.
+          description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
       - alert: SluicePeerMessagesRejected
         expr: sum by (cluster, namespace, job, instance, reason) (rate(sluice_peer_rejections_total{reason=~"unauthenticated|version|clock|malformed"}[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} rejects messages of peers ({{ $labels.reason }})'
-          description: The sender has a different secret, version or clock, or does not belong to this cluster.
+          summary: '{{ $labels.instance }} rejects messages from peers ({{ $labels.reason }})'
+          description: The sender uses a different peer secret or version, its clock is out of sync, or it does not belong to this cluster.
       - alert: SluiceCountersStale
         expr: sluice:staleness_seconds:p99_5m > 2
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: 'Counters of peers arrive {{ $value | humanizeDuration }} late ({{ $labels.sharing }})'
-          description: The later they arrive, the more requests may exceed the limit.
+          summary: 'Counter updates from peers arrive {{ $value | humanizeDuration }} late ({{ $labels.sharing }})'
+          description: Instances are deciding with outdated counts. The longer the delay, the more requests they may allow above the limit.
 
   - name: sluice.limits
     rules:
@@ -181,14 +181,14 @@ groups:
         labels: { severity: info }
         annotations:
           summary: 'Limit {{ $labels.limit }} is at least 90% used for {{ $value | humanizePercentage }} of its requests'
-          description: Its clients will soon be throttled.
+          description: These requests come from clients that have almost used up their quota, and that will soon be throttled.
       - alert: SluiceCountersEvicted
         expr: sum by (cluster, namespace, job, instance, sharing) (rate(sluice_counters_evicted_total[15m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} loses counters before they expire'
-          description: The memory for counters is full, in Redis if sharing is redis. Clients whose counters are evicted get a new quota.
+          description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has no memory left for counters.
       - alert: SluiceDataNotSaved
         expr: sum by (cluster, namespace, job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
         # Longer than the range, so that a single failure does not alert.
@@ -206,7 +206,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'No instance of {{ $labels.job }} is running'
-          description: Prometheus gets no metrics from any instance, but did in the last 6 hours.
+          description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
       - alert: SluiceReloadFailed
         # The value is the number of failed reloads. The alert ends when the file is corrected.
         expr: >-
@@ -230,7 +230,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The certificate {{ $labels.certificate }} of {{ $labels.job }} needs renewal'
-          description: Clients reject it after {{ $value | humanizeTimestamp }}.
+          description: Clients will reject the certificate after {{ $value | humanizeTimestamp }}.
       - alert: SluiceUpstreamErrorsFast
         # With little traffic, a single failure exceeds the ratio, so this alert and the next need five.
         expr: >-
@@ -240,7 +240,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.upstream }} fails {{ $value | humanizePercentage }} of its requests'
-          description: At 1.44%, a monthly error budget of 0.1% lasts two days. Throttled requests do not count.
+          description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
       - alert: SluiceUpstreamErrorsSlow
         expr: >-
           sluice:upstream_errors:ratio_rate6h > 0.006 and sluice:upstream_errors:ratio_rate30m > 0.006
@@ -249,7 +249,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.upstream }} fails {{ $value | humanizePercentage }} of its requests'
-          description: At 0.6%, a monthly error budget of 0.1% lasts five days. Throttled requests do not count.
+          description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
       - alert: SluiceUpstreamLatencyHigh
         # The first line needs a usual latency. The others find an upstream that hangs from the start,
         # or for more than an hour.
@@ -262,14 +262,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.upstream }} is much slower than usual, or hangs'
-          description: Most requests of a route wait at least three times as long as usual, or most clients give up. The dashboard of Sluice names the client that uses the most time, if one stands out.
+          description: Most requests on a route wait at least three times as long as usual, or most clients give up. If one client uses much more upstream time than the others, the Sluice dashboard names that client.
       - alert: SluiceServerUnhealthy
         expr: max by (cluster, namespace, job, upstream, server) (sluice_upstream_server_healthy) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Server {{ $labels.server }} of {{ $labels.upstream }} is unhealthy'
-          description: The server fails its health checks, or all instances have ejected it. Healthy servers of the upstream get its requests.
+          description: The server fails its health checks, or all instances have ejected it. Sluice sends the requests to the healthy servers of the upstream instead.
       - alert: SluiceWorkersCrash
         expr: sum by (cluster, namespace, job, instance) (increase(sluice_worker_exits_total[15m])) >= 3
         labels: { severity: critical }
@@ -281,7 +281,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is running out of memory'
-          description: The instance has refused requests or closed connections to stay alive.
+          description: The instance has refused requests or closed connections to avoid a crash.
       - alert: SluiceEventLoopLag
         expr: histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le) (rate(sluice_event_loop_lag_seconds_bucket[5m]))) > 0.1
         for: 10m

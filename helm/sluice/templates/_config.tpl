@@ -40,11 +40,11 @@ true
 {{- fail "config.listen: the chart sets it; remove it" -}}
 {{- end -}}
 {{- if hasKey $config "rateLimitService" -}}
-{{- fail "config.rateLimitService: the chart does not support it; use a manifest of envoyproxy/ratelimit with Sluice's image (docs/guides/replace-envoys-rate-limit-service.md)" -}}
+{{- fail "config.rateLimitService: the chart does not support it; use Sluice's image in your envoyproxy/ratelimit manifest instead (docs/guides/replace-envoys-rate-limit-service.md)" -}}
 {{- end -}}
 {{- $admin := $config.admin | default dict -}}
 {{- range $key, $_ := omit $admin "tokens" -}}
-{{- fail (printf "config.admin.%s: the chart sets it; remove it%s" $key (ternary " (secrets.adminToken is the token)" "" (eq $key "token"))) -}}
+{{- fail (printf "config.admin.%s: the chart sets it; remove it%s" $key (ternary " (set secrets.adminToken instead)" "" (eq $key "token"))) -}}
 {{- end -}}
 {{- range $name, $about := .Values.secrets.adminTokens -}}
 {{- $tokens := $admin.tokens | default dict -}}
@@ -199,7 +199,7 @@ true
 {{- $peers := .config.peers | default dict -}}
 {{- range list "listen" "advertise" "secret" -}}
 {{- if hasKey $peers . -}}
-{{- fail (printf "config.peers.%s: the chart sets it; remove it%s" . (ternary " (secrets.peerSecret is the secret)" "" (eq . "secret"))) -}}
+{{- fail (printf "config.peers.%s: the chart sets it; remove it%s" . (ternary " (set secrets.peerSecret instead)" "" (eq . "secret"))) -}}
 {{- end -}}
 {{- end -}}
 {{- $_ := set $peers "listen" (printf "%s:7946" (include "sluice.everywhere" $root)) -}}

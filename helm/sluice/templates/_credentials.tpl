@@ -29,7 +29,7 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- $entry := dict "name" $name "env" (first $about) -}}
 {{- if $secrets.existingSecret -}}
 {{- if $given -}}
-{{- fail (printf "secrets.%s: conflicts with secrets.existingSecret; store it there under the key in secrets.keys.%s" $name $name) -}}
+{{- fail (printf "secrets.%s: conflicts with secrets.existingSecret; store the value in that Secret, under the key named in secrets.keys.%s" $name $name) -}}
 {{- end -}}
 {{- $theirs := get $secrets.keys $name -}}
 {{- if and (not $theirs) (get $made $name) -}}
@@ -50,7 +50,7 @@ has it under `key`; `value` is for the chart's own Secret: configured, kept from
 {{- $path := printf "secrets.adminTokens.%s.token" $name -}}
 {{- $key := printf "admin-token-%s" $name -}}
 {{- if and $about.token $secrets.existingSecret -}}
-{{- fail (printf "%s: conflicts with secrets.existingSecret; store it there under the key %s" $path $key) -}}
+{{- fail (printf "%s: conflicts with secrets.existingSecret; store the token in that Secret, under the key %s" $path $key) -}}
 {{- else if and $about.token (not (regexMatch "^[!-~]{16,}$" $about.token)) -}}
 {{- fail (printf "%s: must have at least 16 characters, without spaces or line breaks" $path) -}}
 {{- end -}}

@@ -70,7 +70,7 @@ spec:
           async function main() {
             await check(readyUrl, {}, (status) => status === 200);
             const status = await check(url, { host }, (status) => status < 500 && status !== 400);
-            if (status >= 400) console.log('This may not have reached an upstream. The values test.path and test.host choose the request.');
+            if (status >= 400) console.log('This request may not have reached an upstream. Set test.path and test.host to send a different request.');
           }
           main();
         - {{ printf "http://%s-admin:9088/readyz" $name | quote }}
