@@ -121,9 +121,10 @@ export const tradeOffs: Board = {
             'same key and rate, and the Instance filter must include all instances. If several ' +
             'copies use one strategy, the panel shows the highest excess. ' +
             'See docs/guides/compare-sharing-strategies.md.',
-          emptyMessage: 'Enter limits with traffic in Reference and Copies above',
+          emptyMessage: 'No data. Fill in Reference and Copies above.',
           unit: 'percentunit',
-          queries: [{ expr: `max by (sharing) (${EXCESS})`, legend: BY_STRATEGY }],
+          // Prometheus extrapolates rates, so an exact strategy could otherwise show -0.0005%.
+          queries: [{ expr: `round(max by (sharing) (${EXCESS}), 0.001)`, legend: BY_STRATEGY }],
         },
         {
           kind: 'comparison',
