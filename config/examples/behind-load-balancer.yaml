@@ -20,7 +20,8 @@ shutdownTimeout: 20s
 
 log:
   level: info
-  # Log 1% of the allowed requests, and all throttled and failed ones.
+  # Log 1% of the allowed requests. Throttled and failed requests are not sampled, but each process logs at most
+  # 100 throttled requests per second (log.denials).
   access: 0.01
 
 upstreams:

@@ -55,7 +55,7 @@ export interface LimitOptions {
    */
   readonly rate?: Rate | readonly Rate[];
   /**
-   * Rejects every request that the limit applies to with a 403. Set it instead of `rate`. Only
+   * Responds with a 403 to every request that the limit applies to. Set it instead of `rate`. Only
    * adapters use this option.
    */
   readonly deny?: boolean;
@@ -489,8 +489,8 @@ export interface Limiter extends Adapters {
   take(key: Key, options?: CallOptions): Promise<Decision>;
   /**
    * Charges an estimated cost, which you correct later with `settle`. Use it for calls whose cost
-   * you know only afterwards, and for `concurrency` limits. If the estimate exceeds the limit, only
-   * the whole limit is charged.
+   * you know only afterwards, and for `concurrency` limits. The estimate is capped at the size of
+   * the limit.
    */
   reserve(key: Key, options?: CallOptions): Promise<Reservation>;
   /**
@@ -512,8 +512,8 @@ export interface Limiter extends Adapters {
 
 /**
  * Creates a limiter, which starts immediately. A limiter with `peers` keeps the process alive until
- * you close the limiter. This may also happen while Redis Cluster or Sentinel nodes are
- * unreachable.
+ * you close the limiter. A limiter may also keep the process alive while Redis Cluster or Sentinel
+ * nodes are unreachable.
  * @param options the limiter's options, or the path of a configuration file
  * @throws TypeError if the options are invalid; the message lists all errors, one per line
  */
