@@ -92,7 +92,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice }
             exp_annotations:
               summary: The p99 latency of Redis calls is 47.56ms
-              description: Slow Redis calls delay requests. A request waits for a call until redis.timeout expires.
+              description: Slow Redis calls delay requests. Each call can take up to redis.timeout.
 
   - name: failed background calls of an idle fleet only fire an alert if they persist
     interval: 1m
@@ -170,7 +170,7 @@ tests:
           - exp_labels: { severity: critical, job: sluice, instance: a }
             exp_annotations:
               summary: a cannot reach 1 of its peers
-              description: The other instances have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
+              description: These peers have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
       - eval_time: 10m
         alertname: SluicePeerMessagesRejected
         exp_alerts:
@@ -218,7 +218,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, instance: a, sharing: local }
             exp_annotations:
               summary: a loses counters before they expire
-              description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has no memory left for counters.
+              description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has reached memory.maxKeys or has no memory left for counters.
 
   - name: one instance sheds load for a moment, and another never does
     interval: 1m

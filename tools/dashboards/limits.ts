@@ -186,7 +186,9 @@ export const limits: Board = {
         {
           kind: 'graph',
           title: 'Decisions by limit',
-          description: 'Each request is checked against all limits of its route.',
+          description:
+            'Checks per second for each limit. Each request is checked against all limits of ' +
+            'its route.',
           unit: 'ops',
           min: 0,
           queries: [
@@ -200,8 +202,8 @@ export const limits: Board = {
           kind: 'graph',
           title: 'Fallback decisions',
           description:
-            'Decisions per second that followed the onFailure setting because the shared ' +
-            'counter was unavailable. This should be zero.',
+            'Limit checks per second for which the shared counter was unavailable, so that ' +
+            'the onFailure setting decided instead. This should be zero.',
           unit: 'ops',
           min: 0,
           queries: [

@@ -27,8 +27,8 @@ export const stores: Board = {
           kind: 'graph',
           title: 'Calls and failures',
           description:
-            'Redis calls per second that were answered, and calls that failed, by kind of ' +
-            'failure.',
+            'Redis calls per second. One line shows the answered calls, and the other lines ' +
+            'show each kind of failure.',
           unit: 'ops',
           min: 0,
           queries: [

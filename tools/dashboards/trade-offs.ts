@@ -89,10 +89,10 @@ export const tradeOffs: Board = {
           kind: 'comparison',
           title: 'Decided without the shared count',
           description:
-            'Fraction of decisions that followed the onFailure setting because Redis or a ' +
-            'leader was unreachable. The local strategy never shares counts, so it always shows ' +
-            '100%. The mesh and gossip strategies share counts with a delay, which the Peers ' +
-            'row shows.',
+            'Fraction of decisions that were made without the shared counter, because Redis ' +
+            'or a leader was unreachable. The onFailure setting applies to these decisions. ' +
+            'The local strategy never shares counts, so it always shows 100%. The mesh and ' +
+            'gossip strategies share counts with a delay. See the Peers row for that delay.',
           unit: 'percentunit',
           min: 0,
           queries: [

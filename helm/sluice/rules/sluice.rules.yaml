@@ -117,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The p99 latency of Redis calls is {{ $value | humanizeDuration }}'
-          description: Slow Redis calls delay requests. A request waits for a call until redis.timeout expires.
+          description: Slow Redis calls delay requests. Each call can take up to redis.timeout.
       - alert: SluiceUsageLost
         # An instance may notice a loss before its first scrape, which increase() would miss. For a
         # new series, the whole value counts.
@@ -139,7 +139,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} cannot reach {{ $value }} of its peers'
-          description: The other instances have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
+          description: These peers have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
       - alert: SluiceLeadersInconsistent
         expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
         for: 1m
@@ -188,7 +188,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} loses counters before they expire'
-          description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has no memory left for counters.
+          description: Counters are being evicted, so their clients start again with a full quota. If the sharing label is redis, Redis is out of memory. Otherwise, the instance has reached memory.maxKeys or has no memory left for counters.
       - alert: SluiceDataNotSaved
         expr: sum by (cluster, namespace, job, instance) (increase(sluice_data_save_failures_total[5m])) > 0
         # Longer than the range, so that a single failure does not alert.

@@ -5,9 +5,9 @@ import { decimal, integer, list, readAs, section, value, word } from '../setting
 
 const maxOutputSetting = integer(
   { min: 1, default: 4096 },
-  'Maximum number of output tokens for an LLM request that does not set its own maximum. With ' +
-    '`reserve: max`, Sluice writes this maximum into the request. With `reserve: auto`, Sluice ' +
-    'only uses it to estimate the cost.',
+  'Maximum number of output tokens that Sluice assumes if an LLM request does not set its own ' +
+    'maximum. With `reserve: max`, Sluice writes this maximum into the request. With `reserve: ' +
+    'auto`, Sluice uses it only to estimate the cost, so the response can be longer.',
 );
 
 const tokenPriceSettings = {
@@ -27,8 +27,8 @@ const tokenPriceSettings = {
   cacheWrite1h: value(
     'dollars',
     { unset: 'as cacheWrite' },
-    'US dollars per million input tokens that are written to the prompt cache for one hour. ' +
-      'Default: the `cacheWrite` price.',
+    'US dollars per million input tokens that are written to the provider’s prompt cache with ' +
+      'a one-hour lifetime. Default: the `cacheWrite` price.',
   ),
   output: value('dollars', { examples: ['$10'] }, 'US dollars per million output tokens.'),
 };
@@ -88,7 +88,8 @@ export const costSettings = <U extends string = never>(options: Options<U>, desc
     request: value(
       'amount',
       { unset: '1' },
-      'Cost of the request: a number, `bytes`, `header:<name>` or `body:<field>`.',
+      'Cost of the request: a number, `bytes`, `header:<name>` or `body:<field>`. Default: 1, ' +
+        'or 0 if you set `response`.',
     ),
     response: value(
       'amount',

@@ -105,16 +105,18 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   ),
   shutdownTimeout: duration(
     { min: 0, default: '25s' },
-    'How long Sluice waits for requests in progress to finish after SIGTERM.',
+    'How long Sluice waits for requests in progress to finish during a shutdown, before it ' +
+      'aborts them. This time starts when `shutdownDelay` has ended.',
   ),
   log: logSettings,
   memory: memorySettings,
   data: value(
     'file',
     { unset: 'none', reload: 'restart', examples: ['/var/lib/sluice'] },
-    'Directory in which Sluice saves its in-memory counters, so that they survive a restart. ' +
-      'Limits that are shared through `redis`, `mesh` or `gossip` are not saved in it. The path ' +
-      'is relative to the configuration file.',
+    'Directory in which Sluice saves its state, so that the state survives a restart. Sluice ' +
+      'saves the customers, blocks and other records that you create through the admin API. It ' +
+      'also saves the counters of windows longer than 10 seconds, unless the limit’s `sharing` ' +
+      'is `redis`, `mesh` or `gossip`. The path is relative to the configuration file.',
   ),
   redis: redisSettings,
   peers: peersSettings,
@@ -124,9 +126,9 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   customers: value(
     'keyPart',
     { unset: 'automatic', examples: ['jwt:sub', 'header:x-api-key'] },
-    'The part of a request that identifies a customer, such as `header:x-api-key`. By default, ' +
-      'Sluice looks at the limits that have `plans`, and uses the `key` that they have in ' +
-      'common, ignoring `ip`.',
+    'The part of a request that identifies a customer, such as `header:x-api-key`. If all ' +
+      'limits with `plans` have the same single-part `key`, that key is the default. Limits ' +
+      'that count by `ip` are left out of this comparison.',
   ),
   block: list(
     orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
@@ -144,8 +146,9 @@ export const fileSettings = section({}, 'Configuration of the Sluice gateway.', 
   exempt: list(
     orFile(value('client', { examples: ['203.0.113.0/24', 'jwt:sub=42'] }, 'A client.')),
     { default: [], secret: true },
-    'Clients to which no limit applies. Entries have the same format as in `block`. A client ' +
-      'that is in both `block` and `exempt` is blocked.',
+    'Clients that Sluice does not throttle or ban. A limit with `deny: true` still applies to ' +
+      'them. Entries have the same format as in `block`. A client that is in both `block` and ' +
+      '`exempt` is blocked.',
   ),
   upstreams: named(upstreamSettings, { default: {} }, 'Services behind Sluice, by name.'),
   routes: list(

@@ -11,8 +11,8 @@ export const forwardAuthSettings = section(
     listen: value(
       'address',
       { default: '127.0.0.1:9089', examples: ['127.0.0.1:9089', '0.0.0.0:9089'] },
-      'Address at which other proxies ask whether a request may pass (forward auth). ' +
-        'Sluice opens it only if there is a `forwardAuth` block.',
+      'Address at which other proxies ask whether a request may pass (forward auth). Sluice ' +
+        'listens on this address only if there is a `forwardAuth` block.',
     ),
     token: value(
       'token',

@@ -13,7 +13,11 @@ const issuerSettings = {
     { examples: ['https://id.example.com/'] },
     'Value that a token’s `iss` claim must have.',
   ),
-  audience: value('sentence', { examples: ['api'] }, 'Value that a token’s `aud` claim must have.'),
+  audience: value(
+    'sentence',
+    { examples: ['api'] },
+    'Audience that a token’s `aud` claim must name.',
+  ),
 };
 
 /** The `jwt` block. */

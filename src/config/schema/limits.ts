@@ -219,7 +219,7 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
     value('keyPart', { examples: ['header:x-tenant', 'body:model'] }, 'A source in the key.'),
     { unset: 'none', examples: ['header:x-tenant'] },
     'Parts of `key` that are not secret, such as `header:x-tenant`. Sluice shows their values ' +
-      'when it lists the busiest keys and when it logs a denied request.',
+      'instead of hashes when it lists the busiest keys and when it logs a denied request.',
   ),
   ipv4Prefix: integer(
     { min: 8, max: 32, unset: 'default', examples: [24] },
@@ -241,8 +241,8 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   ban: section(
     { unset: 'none', short: 'for', examples: ['10m'] },
     'Bans a key for some time after this limit has denied it. The ban applies on every route ' +
-      'that uses this limit, even to requests that the limit’s `match` does not select. Requests ' +
-      'that match `except` are not affected.',
+      'that uses this limit, even to requests that do not meet the limit’s `match` condition. ' +
+      'Requests that meet its `except` condition are not affected.',
     {
       for: duration({ min: 1_000, examples: ['10m'] }, 'Duration of a ban.'),
       after: integer(
@@ -254,9 +254,10 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
   ),
   follow: flag(
     { default: false },
-    'Whether the limit backs off when the upstream responds with 429. Sluice then pauses all ' +
-      'requests with the same key for the time in `Retry-After`, up to 60 seconds. If that ' +
-      'header is missing, the pause lasts one second. If the limit has `wait`, Sluice also ' +
+    'Whether the limit backs off when the upstream responds with 429. The process that ' +
+      'receives the 429 pauses all requests with the same key. The response’s `retry-after-ms` ' +
+      'or `Retry-After` header sets the length of the pause, up to 60 seconds. Without either ' +
+      'header, the pause lasts one second. If the limit has `rate` and `wait`, Sluice also ' +
       'forwards requests more slowly for a while after the pause.',
   ),
   fair: listOrOne(
@@ -299,8 +300,9 @@ export const limitSettings = section({}, 'A named limit: a rate for each key.', 
     { unset: 'none', examples: ['jwt:plan', 'header:x-plan'] },
     'Where Sluice reads the name of a client’s plan: `jwt:<claim>`, or `header:<name>` from a ' +
       'trusted proxy. If the claim names several plans, the one that comes first in `plans` ' +
-      'applies. A plan that you set for the customer through the admin API takes precedence. ' +
-      'Default: the `plan` setting of the other limits.',
+      'applies. A plan that you set for the customer through the admin API takes precedence. If ' +
+      'you omit this setting, the limit inherits it from the other limits that set it, provided ' +
+      'that they all agree.',
   ),
   plans: named(
     planSettings,

@@ -54,9 +54,9 @@ export const peersSettings = section(
       'address',
       { unset: 'automatic', examples: ['10.1.2.3:7946', '${POD_IP}:7946'] },
       'Address at which peers reach this instance. It also serves as the instance’s unique ' +
-        'name. The default is `peers.listen`. If that is a wildcard such as `0.0.0.0`, Sluice ' +
-        'uses the address under which discovery lists this instance, or else the machine’s ' +
-        'network address.',
+        'name. The default is `peers.listen`. If `peers.listen` is a wildcard such as ' +
+        '`0.0.0.0`, Sluice looks for its own address in the list from `peers.discovery`. If it ' +
+        'finds none, it uses the machine’s network address.',
     ),
     secret: readAs(
       'secrets',

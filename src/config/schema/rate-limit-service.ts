@@ -53,7 +53,8 @@ export const rateLimitServiceSettings = section(
     ),
     requireConfig: flag(
       { default: false },
-      'Whether `/healthcheck` fails until the xDS server has sent limits.',
+      'Whether `/healthcheck` fails until Sluice has loaded limits, from the `config` ' +
+        'directory or from the xDS server.',
     ),
     mergeDomains: flag(
       { default: false },
@@ -62,9 +63,9 @@ export const rateLimitServiceSettings = section(
     counting: word(
       ['compatible', 'exact'],
       { default: 'compatible', reload: 'restart' },
-      '`compatible` uses fixed windows, and the same Redis keys as `envoyproxy/ratelimit`. ' +
-        '`exact` uses sliding windows if a limit’s window is a day or shorter, and does not ' +
-        'count denied requests.',
+      'How Sluice counts requests. `compatible` uses fixed windows, and the same Redis keys ' +
+        'as `envoyproxy/ratelimit`. `exact` uses sliding windows if a limit’s window is a day ' +
+        'or shorter, and does not count denied requests.',
     ),
     onFailure: word(
       ['local', 'allow', 'deny'],
@@ -76,12 +77,15 @@ export const rateLimitServiceSettings = section(
       ['enforce', 'shadow', 'quota'],
       { default: 'enforce' },
       '`shadow` counts requests, but never denies them. `quota` denies a request only if all ' +
-        'of its limits are used up, as if every limit had `quota_mode`.',
+        'limits that match the request are used up. This is the same as setting `quota_mode` on ' +
+        'every limit in `envoyproxy/ratelimit`.',
     ),
     keyPrefix: value(
       'sentence',
       { unset: 'none', reload: 'restart' },
-      'Prefix of the Redis keys that hold the counters. Applies with `counting: compatible`.',
+      'With `counting: compatible`, the prefix of the Redis keys that hold the counters. With ' +
+        '`counting: exact`, the prefix is hashed into each key, so different prefixes still ' +
+        'have separate counters.',
     ),
     headers: flag(
       { default: false },

@@ -92,9 +92,9 @@ export const redisSettings = section(
     ),
     instances: integer(
       { min: 1, max: 10_000, default: 1 },
-      'Expected number of Sluice instances. An instance uses this number only until it reaches ' +
-        'Redis for the first time. With `onFailure: local`, it divides each limit by this number ' +
-        'to get its own share.',
+      'Expected number of Sluice instances. If an instance starts while Redis is down, it ' +
+        'divides each limit with `onFailure: local` by this number to get its own share. Once ' +
+        'the instance has reached Redis, it uses the actual number of instances.',
     ),
   },
 );

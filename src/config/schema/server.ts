@@ -24,8 +24,8 @@ export const serverSettings = section(
     maxConnectionAge: duration(
       { min: 0, default: '10m' },
       'When a connection reaches this age, Sluice asks the client to reconnect, so that new ' +
-        'instances receive traffic. Sluice varies the age by up to 10%, and never interrupts a ' +
-        'request. `0` means no maximum age.',
+        'instances receive traffic. Sluice varies the maximum age by up to 10%, and never ' +
+        'interrupts a request. `0` means no maximum age.',
     ),
     streamIdleTimeout: duration(
       { min: 0, default: '300s' },
@@ -64,8 +64,8 @@ export const serverSettings = section(
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
       'Maximum number of WebSockets and event streams that can be open at the same time. ' +
-        'Additional streams get a 503. Default: three quarters of `maxConnections`, or as many ' +
-        'as the open file limit allows.',
+        'Additional streams get a 503. Default: three quarters of `maxConnections`, or fewer if ' +
+        'the open file limit is too low for that many.',
     ),
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },

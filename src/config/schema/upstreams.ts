@@ -47,15 +47,17 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ),
   maxConnections: integer(
     { min: 1, unset: '1024, plus streams', examples: [100] },
-    'Maximum number of connections to each address of a server, including WebSockets and event ' +
-      'streams. If you do not set it, all addresses of a server share 1,024 connections, and ' +
-      'WebSockets and event streams do not count toward that number.',
+    'Maximum number of connections to each server, including WebSockets and event streams. If ' +
+      'a server’s DNS name resolves to several IP addresses, the maximum applies to each ' +
+      'address. If you omit this setting, each server gets 1,024 connections for all its ' +
+      'addresses together. WebSockets and event streams do not count toward that default.',
   ),
   maxConnectionsPerClient: integer(
     { min: 1, unset: 'as many as are free', examples: [100] },
-    'Maximum number of connections that one client may use to each address of a server, ' +
-      'including WebSockets and event streams. Default: a client may use up to half of the ' +
-      'connections that other clients are not using. To allow more, also set `maxConnections`.',
+    'Maximum number of upstream connections that one client may occupy, including WebSockets ' +
+      'and event streams. The maximum applies separately to each IP address of each server. ' +
+      'Default: a client may use up to half of the connections that other clients are not ' +
+      'using. To allow more than half, set both this setting and `maxConnections`.',
   ),
   http2: flag(
     { default: false },
@@ -80,12 +82,13 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
   ejectFor: duration(
     { min: 1, default: '10s' },
     'How long Sluice stops sending requests to a server after ejecting it for repeated ' +
-      'failures. The last remaining server is never ejected.',
+      'failures. The last available server is never ejected.',
   ),
   healthCheck: section(
     { unset: 'off' },
-    'Periodic health checks of each server. If a check fails, Sluice stops forwarding requests ' +
-      'to that server until a check succeeds.',
+    'Periodic health checks of each server. If a check fails, Sluice stops forwarding ' +
+      'requests to that server until a check succeeds. If no server is healthy, Sluice ignores ' +
+      'the checks.',
     {
       path: value(
         'requestPath',
