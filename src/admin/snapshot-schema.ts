@@ -115,7 +115,9 @@ const Surge = Type.Object(
 const Group = Type.Object({
   ...CrowdGroup.properties,
   blocked: Type.Optional(
-    Type.Literal(true, { description: 'A record blocks exactly this network or user agent.' }),
+    Type.Literal(true, {
+      description: 'Whether exactly this network or user agent was blocked through the admin API.',
+    }),
   ),
 });
 
@@ -153,12 +155,12 @@ const StoreNode = Type.Object({
 const Fleet = Type.Object(
   {
     instances: Type.Integer({
-      description: 'How many instances have their keys included, counting this instance.',
+      description: 'How many instances contributed their busiest keys, including this instance.',
     }),
     missing: Type.Integer({
       description:
-        'How many known instances do not have their keys included. ' +
-        'If Sluice asked only a sample of the instances, this number covers only the sample.',
+        'How many known instances did not contribute their busiest keys. If Sluice asked ' +
+        'only a sample of the instances, this number covers only the sample.',
     }),
     unresponsive: Type.Integer({
       description:
@@ -197,7 +199,8 @@ export const Snapshot = Type.Object(
     notReadyReasons: Type.Array(Type.String(), { description: 'Why this instance is not ready.' }),
     untrustedProxies: Type.Array(Type.String(), {
       description:
-        'IP addresses that forward requests for many clients, but are not in `trustedProxies`.',
+        'IP addresses that appear to forward requests for many clients, but are not in ' +
+        '`trustedProxies`.',
     }),
     unsavedFiles: Type.Array(Type.Object({ file: Type.String(), reason: Type.String() }), {
       description: 'Files in the data directory whose latest save has failed.',
@@ -208,8 +211,8 @@ export const Snapshot = Type.Object(
         stepSeconds: Type.Integer(),
         successful: Type.Array(PerSecond, {
           description:
-            'Requests that were not throttled and did not fail. ' +
-            'This includes other 4xx responses.',
+            'Requests that were not throttled and did not fail. A 4xx response from an upstream ' +
+            'counts as successful.',
         }),
         throttled: Type.Array(PerSecond, {
           description: 'Requests that a limit denied, or that came from a blocked client.',

@@ -216,7 +216,8 @@ function addBlock(program: Command, exit: Exit): void {
     .option('--reason <text>', 'note that tells other operators why the client is blocked')
     .option(
       '--yes',
-      'confirm that you want to block a network so large that it may contain all clients',
+      'confirm that you want to block a network that may contain all clients, because it ' +
+        'is very large or contains a trusted proxy',
     )
     .action(async (client: string, flags: BlockFlags) => {
       const { blockCommand } = await import('./block.ts');

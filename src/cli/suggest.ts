@@ -110,7 +110,7 @@ function withoutStaticLines(limits: readonly LimitReport[], files: StaticFiles):
       'fonts and media):',
     ...tableLines(limits),
     '',
-    `If static files get routes of their own, ${proposalAmong(limits)} is enough for the rest ` +
+    `If static files have separate routes, ${proposalAmong(limits)} is enough for the rest ` +
       '(see docs/guides/choose-a-limit-from-your-logs.md#static-files).',
     ...(directories.length === 0 ? [] : aligned([['  path', 'static files'], ...directories])),
   ];

@@ -22,8 +22,8 @@ export const ERROR_CATALOG = {
   SLUICE_STORE_REFUSED: {
     exit: 2,
     text:
-      'the store rejects this instance because its password, ' +
-      'permissions, database or address is wrong',
+      'the store rejects this instance because the configured password, permissions, ' +
+      'database or address is wrong',
   },
   SLUICE_STORE_CIRCUIT_OPEN: { exit: 2, text: 'the circuit breaker of the store is open' },
   SLUICE_STORE_OVERLOADED: { exit: 2, text: 'too many checks are waiting for the store' },

@@ -273,7 +273,9 @@ export class RequestLimiter<R extends object> {
       'Check that the function returns the key, and that the limiter runs after authentication ' +
       'and body parsing. Ignore this warning if these requests really have no key.';
     const fields = { limits: this.#limits, requests: this.#keylessRequests, reason, hint };
-    const message = 'the key function has not returned a key yet, so its limits count nothing';
+    const message =
+      'the key function has not returned a key yet, so the limits that use it have not ' +
+      'counted any requests';
     this.#context.settings.logger.warn(fields, message);
   }
 

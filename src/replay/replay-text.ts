@@ -164,7 +164,7 @@ function delayLines(delays: DelayReport, total: number): string[] {
   const time = (ms: number): string => showSeconds(ms / 1_000);
   return [
     `    ${counted(requests, 'request')} waited (${showPart(requests / total)}), ` +
-      `${showWhole(denied)} of them throttled after all`,
+      `${showWhole(denied)} of them were then throttled`,
     `    delay: p50 ${time(p50Ms)}, p99 ${time(p99Ms)}, maximum ${time(maxMs)}`,
   ];
 }

@@ -84,7 +84,8 @@ function movedLimitsWarner({ sharing, limits, logger }: CountersFileOptions) {
       const hint = `to keep the saved counters, set sharing: ${sharing} for this limit`;
       logger.warn(
         { limit: limit.name, savedWith: sharing, sharing: limit.sharing, hint },
-        'data: the saved counters of a limit are not used, because its sharing has changed',
+        'data: the saved counters of a limit are not used, because its sharing strategy has ' +
+          'changed',
       );
     }
   };

@@ -85,7 +85,7 @@ it('shows both results, and proposes no limit that throttles a browser for image
   assert.deepEqual([code, stderr], [0, '']);
   assert.match(stdout, /^With static files:\n.*\n {2}10\/1m +1 /m);
   assert.match(stdout, /^Without static files \(60 requests .*\n.*\n {2}10\/1m +0 /m);
-  assert.match(stdout, /routes of their own, 10\/1m is enough .*\n.*\n {2}\/img\/\* +100 %$/m);
+  assert.match(stdout, /separate routes, 10\/1m is enough .*\n.*\n {2}\/img\/\* +100 %$/m);
   assert.match(stdout, /^Proposal: --limit 100\/1m$/m);
 });
 

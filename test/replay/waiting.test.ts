@@ -55,7 +55,7 @@ describe('a replay of a limit with wait', () => {
     assert.deepEqual(limit.topDenied, [{ key: '192.0.2.1', count: 2, error: 0 }]);
 
     const text = replayText(report);
-    assert.match(text, /^ {4}4 requests waited \(80 %\), 2 of them throttled after all$/m);
+    assert.match(text, /^ {4}4 requests waited \(80 %\), 2 of them were then throttled$/m);
     assert.match(text, /^ {4}delay: p50 400 ms, p99 500 ms, maximum 500 ms$/m);
   });
 

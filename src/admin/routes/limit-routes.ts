@@ -88,8 +88,9 @@ const Counter = Type.Object({
   used: Type.Optional(
     Type.Number({
       description:
-        'The units used, as the largest plan counts them. This field replaces `policy`, `limit` ' +
-        'and `remaining` if Sluice cannot determine the plan from the key alone.',
+        'The units that the key has used, assuming that it has the largest plan. This field ' +
+        'replaces `policy`, `limit` and `remaining` if Sluice cannot determine the plan ' +
+        'from the key alone.',
     }),
   ),
   window: Type.Optional(

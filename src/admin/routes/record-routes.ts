@@ -56,7 +56,7 @@ const Wide = Type.Optional(
 
 const EndedBans = Type.Optional(
   Type.Array(Type.String(), {
-    description: 'The limits in which this request ended a ban of the IP address.',
+    description: 'The limits that had banned the IP address. This request has ended their bans.',
   }),
 );
 

@@ -55,7 +55,7 @@ const Key = Type.Object({
   }),
   name: Type.Optional(
     Type.String({
-      description: 'The key with the values that `showKey` allows. Only for display.',
+      description: 'The key for display only. The parts that `showKey` lists appear as plain text.',
     }),
   ),
   label: Type.Optional(Type.String({ description: 'From the record of the customer.' })),
@@ -68,7 +68,9 @@ const Key = Type.Object({
     }),
   ),
   overridden: Type.Optional(
-    Type.Boolean({ description: 'An override applies, instead of the limit and its plans.' }),
+    Type.Boolean({
+      description: 'Whether an override applies to the key instead of the limit’s rates and plans.',
+    }),
   ),
   count: Type.Integer({ description: 'Upper bound of the requests, units or milliseconds.' }),
   error: Type.Integer({ description: 'By how much `count` may be too high.' }),

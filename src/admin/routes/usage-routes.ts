@@ -41,11 +41,14 @@ const Row = Type.Object({
   model: Type.Optional(
     Type.String({
       description:
-        'The model. ' +
-        'Present only with `by=model`, and empty in the row for all other usage of the key.',
+        'The model. Present only with `by=model`. A row with an empty model holds the usage ' +
+        'that is not listed under any model.',
     }),
   ),
-  units: Type.Integer({ description: 'The units that were reported, or are otherwise known.' }),
+  units: Type.Integer({
+    description:
+      'The units that are known exactly, for example because the upstream reported them.',
+  }),
   estimatedUnits: Type.Integer({
     description:
       'The units that Sluice charged based on an estimate. They are not included in `units`.',
@@ -124,9 +127,10 @@ export function usageRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'usage',
         summary: 'What customers have used, for invoices',
         description:
-          'Send `Accept: text/csv` to get CSV. The response header `Sluice-Counted-Since` shows ' +
-          'how far back the usage in Redis goes. If a key is only an IP address, Sluice records ' +
-          'its usage only while a customer record or an override exists for that address.',
+          'Send `Accept: text/csv` to get CSV. The response header `Sluice-Counted-Since` ' +
+          'shows when Sluice started counting usage in this Redis. If a key is only an IP ' +
+          'address, Sluice records its usage only while a customer record or an override ' +
+          'exists for that address.',
         params: Type.Object({ limit: LimitName }),
         querystring: Type.Object({
           period: Type.Optional(

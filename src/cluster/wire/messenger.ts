@@ -240,8 +240,8 @@ export class Messenger {
     if (!this.#warnings.tryAcquire('rejection')) return;
 
     const message = isDuplicate
-      ? 'peers: another instance uses the same address; set a ' +
-        'different peers.advertise on each instance'
+      ? 'peers: another instance uses the same address as this instance; set a different ' +
+        'peers.advertise on each instance'
       : 'peers: rejecting messages that seem to arrive more than 10 s late or early; check ' +
         'both instances for a pause, a lack of CPU, or clocks that differ';
     logger.warn({ peer: from.address }, message);

@@ -42,7 +42,9 @@ const REASONS = {
   lost: 'Redis has lost writes that it had confirmed',
   unknown:
     'Redis was unreachable for so long that this process cannot tell whether Redis has lost writes',
-  unacknowledged: 'Redis has restarted or failed over, and no instance can confirm all usage',
+  unacknowledged:
+    'Redis has restarted or failed over, and no instance can confirm that the usage ' +
+    'data is complete',
 };
 /** Units of a period reach Redis shortly after its end, too, and clocks differ. */
 const LATE_WRITES_MS = 60_000;

@@ -266,7 +266,7 @@ export class UpstreamServer {
   #warnOfLimit({ name, maxConnections }: UpstreamConfig, logger: Logger): void {
     const hint =
       `raise upstreams.${name}.maxConnections if the server can handle more; ` +
-      'WebSockets and event streams count toward this limit, and by default ' +
+      'WebSockets and event streams count toward maxConnections, and by default ' +
       'one client can use half of the connections';
     logger.warn(
       { upstream: name, server: this.label, limit: maxConnections, hint },

@@ -485,9 +485,9 @@ export class Leadership {
     this.#warnsFrom = now + WARNING_MS;
 
     const hint =
-      'the onFailure policy applies to the keys of this partition until either ' +
-      'instance returns, until either is known to have stopped, or until either ' +
-      'has left etcd and peers.forgetAfter has passed';
+      'the onFailure policy applies to the keys of this partition until the leader or the ' +
+      'backup returns or is known to have stopped; the policy also stops applying once ' +
+      'one of them has left etcd and peers.forgetAfter has passed';
     this.#logger.warn(
       { leader: term?.leader, backup: term?.backup, hint },
       'peers: the leader of a partition and its backup are unreachable',

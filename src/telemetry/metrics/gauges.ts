@@ -96,7 +96,7 @@ export function gaugesOf(state: GaugeState): ObservedMetric[] {
     },
     {
       name: 'sluice_workers',
-      help: 'Number of running processes that serve clients. Each can use one core.',
+      help: 'Number of running processes that serve clients. Each process can use one core.',
       read: () => state.workers?.() ?? 1,
     },
     {
