@@ -42,5 +42,5 @@ it('blames no store if a limit has response.status: 503', async () => {
 it('says that customers have not been loaded yet', async () => {
   const settings = { customers: 'header:x-api-key', redis: await unreachableRedis() };
   const line = await lineOf503({ requireCustomer: true }, settings);
-  assert.match(String(line['cause']), /requires a customer.*not been loaded/);
+  assert.match(String(line['cause']), /requires a customer.*not loaded yet/);
 });
