@@ -5,6 +5,7 @@
 import { Session } from 'node:inspector/promises';
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
+import { systemClock } from '../../src/core/clock.ts';
 import { systemRandom } from '../../src/core/random.ts';
 
 export interface Cost {
@@ -54,6 +55,9 @@ if (isMainThread) {
   // The share of requests that diagnosis samples depends on their rate, and so on the speed of the
   // machine. With this number, every request is in the sample, as in a gateway with little traffic.
   systemRandom.next = () => 0;
+  // Periodic tasks are not part of a request. Some run every 20 or 50 ms, so on a slow machine they
+  // would add to every round, including the cheapest.
+  systemClock.every = () => ({ cancel() {} });
 
   session.connect();
   await session.post('Profiler.enable');

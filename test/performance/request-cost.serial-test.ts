@@ -2,8 +2,8 @@
  * Holds the budgets of the request path, in numbers that do not depend on the speed of the machine.
  *
  * The gateway runs without optimizing compilers, and gets one request at a time. V8 then makes
- * every call and every allocation that the source asks for. Timers add work in some rounds, and
- * more often on a busy machine, so the cheapest of many short rounds counts. Requests
+ * every call and every allocation that the source asks for. Periodic tasks are turned off. Other
+ * timers still add work in some rounds, so the cheapest of many short rounds counts. Requests
  * are few, so the savings of sampling under heavy traffic are not part of the numbers.
  */
 import assert from 'node:assert/strict';
