@@ -146,9 +146,10 @@ export class AwaitedBody implements BodyReader {
 
   /** Stops waiting for a body that has grown too large to be collected. */
   bodyStreams(): void {
+    // The body of an aborted wait must not keep growing either.
+    this.#downstream.body?.pause();
     if (this.#isAborted) return;
 
-    this.#downstream.body?.pause();
     this.#end(this.#parsing === undefined ? undefined : HTTP_ERRORS.bodyTooLarge);
   }
 

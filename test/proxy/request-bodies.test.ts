@@ -1,9 +1,12 @@
 /** Request bodies that limits read before they decide. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { STREAM_WINDOW } from '../../src/http/http2/http2-stream.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
+import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
@@ -251,4 +254,41 @@ test('reads bodies of HTTP/2 requests', async (t) => {
   assert.equal(await send('{'), 400);
   assert.equal(await send(ofSize(8_388_609)), 413);
   assert.deepEqual(users, ['ann', 'mallory', 'ann']);
+});
+
+test('stops collecting the body of a denied client that does not read its 429', async (t) => {
+  const limits = {
+    ...limitSet(() => UNLIMITED),
+    body: { isRequired: true, paths: ['username'], keyAndConditionPaths: ['username'] },
+    deniesWithoutBody: async () => DENIED,
+  };
+  const { port } = await startLimited(t, { limits });
+  // With a window of 0, the body of the 429 cannot be sent, so the request does not end.
+  const session = openSession(t, `http://127.0.0.1:${port}`, {
+    settings: { initialWindowSize: 0 },
+  });
+  const stream = session.request({ ':method': 'POST', 'content-type': 'application/json' });
+  stream.on('error', () => {});
+  const [fields] = await once(stream, 'response');
+  assert.equal(fields[':status'], 429);
+
+  let sentBytes = 0;
+  const part = Buffer.alloc(65_536, ' ');
+  const sendPart = (): void => {
+    stream.write(part, (error) => {
+      if (error) return;
+      sentBytes += part.length;
+      if (sentBytes < 2 * MAX_READ_BYTES) sendPart();
+    });
+  };
+  sendPart();
+  await until(() => sentBytes >= MAX_READ_BYTES, 'as much as limits may read');
+
+  // The upload has stopped when several round trips bring no permission to send more.
+  let earlierBytes: number;
+  do {
+    earlierBytes = sentBytes;
+    for (let trip = 0; trip < 5; trip++) await new Promise((resolve) => session.ping(resolve));
+  } while (sentBytes > earlierBytes);
+  assert.ok(sentBytes <= MAX_READ_BYTES + 2 * STREAM_WINDOW, `${sentBytes} bytes`);
 });
