@@ -23,7 +23,6 @@ import { failedFields, readFields } from '../request/body/request-fields.ts';
 import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
-import type { Resumer } from './resumer.ts';
 import type { Route } from './router.ts';
 
 /** The largest body that limits can read: 8 MiB. */
@@ -54,7 +53,7 @@ export interface BodyReading {
 }
 
 /** Learns how the wait for a body has ended. */
-export interface AwaitedBodyHandler extends Resumer {
+export interface AwaitedBodyHandler {
   /** The fields are in `request.body`, unless an `error` says why they could not be read. */
   bodyRead(route: Route, error: HttpError | undefined): void;
   /** A limit that does not need the body has denied the request. */
@@ -107,7 +106,7 @@ export class AwaitedBody implements BodyReader {
     const checkEarly = (): void => {
       if (this.#isAwaited()) this.#earlyCheck = this.#checkWithoutBody();
     };
-    this.#context.clock.endOfIteration(() => runGuarded(this.#handler, checkEarly));
+    this.#context.clock.endOfIteration(() => runGuarded(this.#downstream.user, checkEarly));
     body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
   }
 
@@ -161,7 +160,7 @@ export class AwaitedBody implements BodyReader {
   #checkWithoutBody(): Promise<void> {
     const { request, response, caller } = this.#downstream;
     const checked = this.#route.limits.deniesWithoutBody(request, caller);
-    return this.#handler.resumeAfter(checked, (denial) => {
+    return this.#downstream.resumeAfter(checked, (denial) => {
       if (!this.#isAwaited()) return;
 
       if (denial !== undefined) this.#handler.deniedWithoutBody(this.#route, denial);
@@ -190,7 +189,7 @@ export class AwaitedBody implements BodyReader {
       if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
     };
     // Two checks at the same time would count a denial twice.
-    if (this.#earlyCheck === undefined) runGuarded(this.#handler, decide);
-    else void this.#handler.resumeAfter(this.#earlyCheck, decide);
+    if (this.#earlyCheck === undefined) runGuarded(this.#downstream.user, decide);
+    else void this.#downstream.resumeAfter(this.#earlyCheck, decide);
   }
 }

@@ -1,26 +1,36 @@
 /** The side of an exchange that faces the client. All steps of the exchange work on it. */
 
 import { isDeepStrictEqual } from 'node:util';
+import type { ErrorLog } from '../base/logger.ts';
 import { countedAddress } from '../base/network/counted-address.ts';
 import type { RequestTrace } from '../base/vocabulary/telemetry.ts';
 import type { ServerConfig } from '../config/config.ts';
+import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS } from '../customers/callers.ts';
 import type { CarrierUser, ClientConnection } from '../http/connections/client-connection.ts';
 import { grpcTrailers } from '../http/grpc.ts';
+import type { Guard } from '../http/guard.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import { RequestBody } from './forwarding/request-body.ts';
-import type { LimiterWait } from './limiter-wait.ts';
+import { LimiterWait } from './limiter-wait.ts';
 import { RequestId } from './request-id.ts';
 import type { Route } from './router.ts';
 import type { RoutingSnapshot } from './routing-snapshot.ts';
 import { targetPath } from './target-path.ts';
 
+/** What the requests of a gateway share. */
+export interface DownstreamContext {
+  readonly errors: ErrorLog;
+  /** The active configuration. A reload replaces it. */
+  readonly snapshot: RoutingSnapshot;
+}
+
 /** A request of a client, what is known about it so far, and the response that the client gets. */
 export class Downstream {
-  /** The exchange as its connection sees it: it holds memory, and ends if the request fails. */
-  readonly user: CarrierUser;
+  /** The exchange: it holds memory, and ends if the request fails or one of its steps has a bug. */
+  readonly user: CarrierUser & Guard;
   /** The connection on which the request has arrived. */
   readonly client: ClientConnection;
   /** The request as the client has sent it. */
@@ -39,22 +49,25 @@ export class Downstream {
   body: RequestBody | undefined = undefined;
   /** The wait for the limiter, once the limiter has answered with a promise. */
   limiterWait: LimiterWait | undefined = undefined;
+  readonly #errors: ErrorLog;
 
   /** Finds the address of the client, which only `trustedProxies` may report in a header. */
   constructor(
-    user: CarrierUser,
+    user: CarrierUser & Guard,
     client: ClientConnection,
     received: ClientRequest,
     response: ClientResponse,
     trace: RequestTrace | undefined,
-    { router, requestIdHeader, ipv6Prefix }: RoutingSnapshot,
+    { errors, snapshot }: DownstreamContext,
   ) {
     this.user = user;
     this.client = client;
     this.received = received;
     this.response = response;
     this.trace = trace;
+    this.#errors = errors;
 
+    const { router, requestIdHeader, ipv6Prefix } = snapshot;
     const { peer } = client;
     const { trustedProxies } = router;
     const isPeerTrusted = client.trustedBy(trustedProxies.addresses);
@@ -114,5 +127,32 @@ export class Downstream {
     const trailers = isHttp2 ? grpcTrailers(error, received.head.raw) : undefined;
     if (trailers === undefined) response.destroy();
     else response.end(trailers);
+  }
+
+  /**
+   * Runs a step when `waited` resolves. Never rejects: a rejection of `waited`, or an exception of
+   * the step, is a bug that ends the request.
+   *
+   * If the request ends before it is forwarded, the step is dropped, and the returned promise never
+   * resolves. `onUnwanted` gets the result instead, and must not refer to the request.
+   */
+  resumeAfter<Result>(
+    waited: Promise<Result>,
+    step: (result: Result) => void,
+    onUnwanted?: (result: Result) => void,
+  ): Promise<void> {
+    this.limiterWait ??= new LimiterWait(this.request, this.#errors);
+    return this.limiterWait
+      .unlessAbandoned(waited, onUnwanted)
+      .then(step)
+      .catch((error: unknown) => this.user.onBug(error));
+  }
+
+  /** Runs a step when the token of the caller has been verified, even if the request has ended. */
+  resumeAfterIdentification(caller: Promise<Caller>, step: (caller: Caller) => void): void {
+    this.limiterWait ??= new LimiterWait(this.request, this.#errors);
+    this.limiterWait
+      .afterIdentification(caller, step)
+      .catch((error: unknown) => this.user.onBug(error));
   }
 }

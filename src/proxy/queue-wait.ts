@@ -16,7 +16,6 @@ import type { ConnectionMemory } from '../overload/connection-memory.ts';
 import { MAX_READ_BYTES } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader } from './forwarding/request-body.ts';
-import type { Resumer } from './resumer.ts';
 import type { Route } from './router.ts';
 import type { WaitStart } from './upstreams/responsiveness.ts';
 import type { Upstream } from './upstreams/upstream.ts';
@@ -35,8 +34,8 @@ export interface QueueWaitContext {
   readonly server: ServerConfig;
 }
 
-/** Continues a waiting request, and finds its route after a reload. */
-export interface QueueWaitHandler extends Resumer {
+/** Finds the route of a waiting request after a reload. */
+export interface QueueWaitHandler {
   /** Returns undefined if the request has left its queue to start again. */
   followReload(previous: Route): Route | undefined;
 }
@@ -95,7 +94,7 @@ export class QueueWait implements Waiting, BodyReader {
       if (this.#waiter !== undefined) this.#keepReading(this.#waiter.downstream);
     };
     clock.endOfIteration(() => {
-      if (this.#waiter !== undefined) runGuarded(this.#waiter.handler, beginWait);
+      if (this.#waiter !== undefined) runGuarded(this.#waiter.downstream.user, beginWait);
     });
   };
 
