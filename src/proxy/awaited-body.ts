@@ -1,5 +1,5 @@
 /**
- * The step "receive body" of an exchange: the decision waits, because a limit reads the body, or
+ * The step "receive body" of an admission: the decision waits, because a limit reads the body, or
  * because a limit has `fair`, whose capacity a client must not hold while it is still sending.
  *
  * A request whose body takes longer than one iteration of the event loop is first checked by the
@@ -44,20 +44,12 @@ export interface BodyParsing {
   readonly format: BodyFormat;
 }
 
-/** What limits have read of a body, and the error if the body could not be read. */
-export interface BodyReading {
-  readonly needed: NeededBody | undefined;
-  /** The path decides whether the body is read as a call of an LLM. */
-  readonly upstreamPath: string | undefined;
-  readonly error: HttpError | undefined;
-}
-
 /** Learns how the wait for a body has ended. */
 export interface AwaitedBodyHandler {
   /** The fields are in `request.body`, unless an `error` says why they could not be read. */
-  bodyRead(route: Route, error: HttpError | undefined): void;
+  bodyRead(error: HttpError | undefined): void;
   /** A limit that does not need the body has denied the request. */
-  deniedWithoutBody(route: Route, denial: RequestDecision): void;
+  deniedWithoutBody(denial: RequestDecision): void;
 }
 
 /**
@@ -163,7 +155,7 @@ export class AwaitedBody implements BodyReader {
     return this.#downstream.resumeAfter(checked, (denial) => {
       if (!this.#isAwaited()) return;
 
-      if (denial !== undefined) this.#handler.deniedWithoutBody(this.#route, denial);
+      if (denial !== undefined) this.#handler.deniedWithoutBody(denial);
       else if (response.awaitsContinue) response.writeContinue();
     });
   }
@@ -186,7 +178,7 @@ export class AwaitedBody implements BodyReader {
 
   #end(error: HttpError | undefined): void {
     const decide = (): void => {
-      if (this.#isAwaited()) this.#handler.bodyRead(this.#route, error);
+      if (this.#isAwaited()) this.#handler.bodyRead(error);
     };
     // Two checks at the same time would count a denial twice.
     if (this.#earlyCheck === undefined) runGuarded(this.#downstream.user, decide);

@@ -12,6 +12,7 @@ import { grpcTrailers } from '../http/grpc.ts';
 import type { Guard } from '../http/guard.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
+import type { NeededBody } from '../request/body/request-fields.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import { RequestBody } from './forwarding/request-body.ts';
 import { LimiterWait } from './limiter-wait.ts';
@@ -25,6 +26,14 @@ export interface DownstreamContext {
   readonly errors: ErrorLog;
   /** The active configuration. A reload replaces it. */
   readonly snapshot: RoutingSnapshot;
+}
+
+/** What limits have read of a body, and the error if the body could not be read. */
+interface BodyReading {
+  readonly needed: NeededBody | undefined;
+  /** The path decides whether the body is read as a call of an LLM. */
+  readonly upstreamPath: string | undefined;
+  readonly error: HttpError | undefined;
 }
 
 /** A request of a client, what is known about it so far, and the response that the client gets. */
@@ -47,6 +56,8 @@ export class Downstream {
   caller = ANONYMOUS;
   /** The request body, once a limit, a queue or forwarding has begun to receive it. */
   body: RequestBody | undefined = undefined;
+  /** The last parsing of the body, which a second decision reuses if it needs the same fields. */
+  bodyReading: BodyReading | undefined = undefined;
   /** The wait for the limiter, once the limiter has answered with a promise. */
   limiterWait: LimiterWait | undefined = undefined;
   readonly #errors: ErrorLog;

@@ -1,5 +1,5 @@
 /**
- * The step "wait" of an exchange: a limit with `wait` keeps the request in a queue.
+ * The step "wait" of an admission: a limit with `wait` keeps the request in a queue.
  *
  * The limiter owns the queue. This file makes sure that a request does not stay in it after its
  * client has left. HTTP/2 resets the stream, but an HTTP/1.x client only closes its connection,
@@ -37,7 +37,7 @@ export interface QueueWaitContext {
 /** Finds the route of a waiting request after a reload. */
 export interface QueueWaitHandler {
   /** Returns undefined if the request has left its queue to start again. */
-  followReload(previous: Route): Route | undefined;
+  followReload(): Route | undefined;
 }
 
 /** Follows one request from its first check until it is decided, or no longer wants a decision. */
@@ -51,7 +51,7 @@ export class QueueWait implements Waiting, BodyReader {
   readonly #upstream: Upstream | undefined;
   readonly #controller = new AbortController();
   /** The route of the request. A reload replaces it. */
-  route: Route;
+  #route: Route;
   /** When the request joined a queue, in monotonic milliseconds. It is undefined until then. */
   queuedAt: number | undefined = undefined;
   /** The counts of the upstream when the request joined a queue, if its route has an upstream. */
@@ -67,7 +67,7 @@ export class QueueWait implements Waiting, BodyReader {
   ) {
     this.#waiter = { downstream, handler };
     this.#context = context;
-    this.route = route;
+    this.#route = route;
     this.#upstream = upstream;
   }
 
@@ -100,8 +100,8 @@ export class QueueWait implements Waiting, BodyReader {
 
   /** Returns the limits of the request after a reload, unless the request has to start again. */
   readonly current = (): LimitSet | undefined => {
-    const route = this.#waiter?.handler.followReload(this.route);
-    if (route !== undefined) this.route = route;
+    const route = this.#waiter?.handler.followReload();
+    if (route !== undefined) this.#route = route;
     return route?.limits;
   };
 
@@ -112,7 +112,7 @@ export class QueueWait implements Waiting, BodyReader {
     this.#stopWatchingUpgrade = undefined;
   }
 
-  /** Ends the wait without a decision. The request is not charged. */
+  /** Ends the wait without a decision. Only a check that is under way can still be charged. */
   abort(): void {
     this.end();
     this.#controller.abort(ABORT_REASON);
@@ -123,7 +123,8 @@ export class QueueWait implements Waiting, BodyReader {
     const { complete, version } = downstream.received;
     const { server } = this.#context;
     if (complete) this.#watchUpgrade();
-    else if (version !== '2') downstream.heldBody(this.route, server).collect(this, MAX_READ_BYTES);
+    else if (version !== '2')
+      downstream.heldBody(this.#route, server).collect(this, MAX_READ_BYTES);
   }
 
   #watchUpgrade(): void {

@@ -86,14 +86,14 @@ export class RequestReport {
 
   /**
    * Records that the client has stopped waiting, and blames the upstream if the upstream hangs.
-   * Call this method before the wait in the queue or the forwarding is aborted.
+   * Call this method after the request has left its queue, and before the forwarding is aborted.
    *
    * The time in a queue counts as a wait for the upstream. Behind an upstream that hangs, a request
    * gets a permit when the previous client gives up, only a moment before its own client does.
    */
-  recordClientGaveUp(queue: QueueWait | undefined, forwarding: Forwarding | undefined): void {
-    const wasWaiting = queue?.queuedAt !== undefined || forwarding?.wait !== undefined;
-    const start = this.#queueStart ?? queue?.waitStart ?? forwarding?.waitStart;
+  recordClientGaveUp(wasQueued: boolean, forwarding: Forwarding | undefined): void {
+    const wasWaiting = wasQueued || forwarding?.wait !== undefined;
+    const start = this.#queueStart ?? forwarding?.waitStart;
     const hasHung =
       wasWaiting && start?.responsiveness.hasHungSince(start, this.#clock.monotonic());
     this.#unresponsiveUpstream = hasHung ? start?.responsiveness.upstream : undefined;

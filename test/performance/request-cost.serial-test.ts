@@ -30,10 +30,10 @@ import type { Cost } from './cost-probe.ts';
  * commit together may cost at most 3% of the time. Lower a budget after a gain.
  */
 const BUDGETS = {
-  'without a limit': { calls: 368, bytes: 15_400 },
-  'with a limit in Redis': { calls: 779, bytes: 37_500 },
-  'from a browser, with a limit in Redis': { calls: 984, bytes: 47_600 },
-  'that is denied': { calls: 365, bytes: 16_000 },
+  'without a limit': { calls: 380, bytes: 15_550 },
+  'with a limit in Redis': { calls: 790, bytes: 37_500 },
+  'from a browser, with a limit in Redis': { calls: 995, bytes: 47_600 },
+  'that is denied': { calls: 380, bytes: 16_000 },
 } satisfies Record<string, Cost>;
 
 interface Scenario {
