@@ -2,6 +2,7 @@
 
 import { systemClock } from '../base/clock.ts';
 import { reasonOf } from '../base/errors.ts';
+import { CONFLICT } from '../base/network/statuses.ts';
 import { DURATION_HINT, parseDuration } from '../base/units.ts';
 import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
 import { blockId, isPatternId, shownId } from '../customers/client-id.ts';
@@ -17,9 +18,6 @@ export interface BlockFlags {
   /** Confirms the block of a network that may contain all clients. */
   readonly yes?: boolean;
 }
-
-/** The status with which an instance refuses a block that needs a confirmation. */
-const NOT_CONFIRMED = 409;
 
 /**
  * Blocks (PUT) or unblocks (DELETE) the client that the text names. Unblocking an address also
@@ -61,7 +59,7 @@ export async function blockCommand(
 
 /** Describes a failed request. The hint of the API about a confirmation does not name the flag. */
 function failureText(error: unknown): string {
-  const needsConfirmation = error instanceof AdminResponseError && error.status === NOT_CONFIRMED;
+  const needsConfirmation = error instanceof AdminResponseError && error.status === CONFLICT;
   if (!needsConfirmation || error.detail === undefined) return reasonOf(error);
   return `${error.detail} (block a smaller network, or confirm with --yes)`;
 }

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { STATUS_CODES } from '../base/network/http.ts';
+import { NO_CONTENT, NOT_MODIFIED, PERMANENT_REDIRECT } from '../base/network/statuses.ts';
 import { grpcResponse } from '../http/grpc.ts';
 import { ownResponse } from '../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
@@ -16,9 +17,6 @@ import type { Route } from './router.ts';
 import { HTTPS_PORT } from './routing-snapshot.ts';
 import { redirectLocation } from './target-path.ts';
 
-const NO_CONTENT = 204;
-const NOT_MODIFIED = 304;
-const PERMANENT_REDIRECT = 308;
 const NO_FIELDS: readonly string[] = [];
 
 /** What Sluice responds, whatever the protocol of the client is. */

@@ -16,6 +16,3 @@ export function isForwardable(method: string): boolean {
   if (KNOWN_METHODS.has(method)) return method !== 'CONNECT';
   return method !== 'PRI' && /^[A-Z][A-Z0-9_-]{0,31}$/.test(method);
 }
-
-/** The status of a throttled request (RFC 6585, section 4). */
-export const TOO_MANY_REQUESTS = 429;

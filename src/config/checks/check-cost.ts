@@ -5,7 +5,7 @@
  */
 
 import { ALGORITHMS } from '../../algorithms/registry.ts';
-import { TOO_MANY_REQUESTS } from '../../base/network/http.ts';
+import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import { conditionMapsOf } from '../conditions.ts';

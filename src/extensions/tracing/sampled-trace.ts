@@ -1,5 +1,6 @@
 /** The spans of one sampled request, and their attributes. */
 
+import { FIRST_CLIENT_ERROR, FIRST_SERVER_ERROR } from '../../base/network/statuses.ts';
 import { cutIfLong } from '../../base/text/long-text.ts';
 import type { FailurePolicy } from '../../base/vocabulary/limit-options.ts';
 import type { SharingName } from '../../base/vocabulary/sharings.ts';
@@ -30,9 +31,6 @@ export interface SampledTraceOptions {
 
 /** Attempts beyond this number have no span, which bounds the spans of a request. */
 const MAX_ATTEMPTS = 32;
-/** The lowest status codes of the classes 4xx and 5xx. */
-const FIRST_CLIENT_ERROR = 400;
-const FIRST_SERVER_ERROR = 500;
 
 /**
  * Records one request, and creates its spans when it has ended. Attributes follow OpenTelemetry's

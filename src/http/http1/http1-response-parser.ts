@@ -2,6 +2,8 @@
  * Parses the headers of HTTP/1.x responses (RFC 9112). Tolerates what real servers send, unless it
  * makes the end of the body ambiguous.
  */
+
+import { FIRST_INFORMATIONAL } from '../../base/network/statuses.ts';
 import { CRLF, HEAD_END, LF, SPACE } from '../characters.ts';
 import { fieldValueEnd, listHas, parseDecimal } from '../http-syntax.ts';
 import { parseFields, versionAt } from './http1-parser.ts';
@@ -18,7 +20,6 @@ const VERSION_AT = 'HTTP/'.length;
 const STATUS_AT = 'HTTP/1.1 '.length;
 const STATUS_END = 'HTTP/1.1 200'.length;
 
-const MIN_STATUS = 100;
 /** Error messages quote at most this many characters of a field name. */
 const MAX_QUOTED_LENGTH = 40;
 
@@ -182,7 +183,7 @@ function parseStatusLine(text: string, end: number): number | undefined {
   if (fieldValueEnd(text, STATUS_END) !== end) return undefined;
 
   const status = parseDecimal(text.slice(STATUS_AT, STATUS_END));
-  return status >= MIN_STATUS ? status : undefined;
+  return status >= FIRST_INFORMATIONAL ? status : undefined;
 }
 
 /** Describes the line after the valid `fields`. */

@@ -2,6 +2,7 @@
 
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { isBodiless, NO_CONTENT } from '../../base/network/statuses.ts';
 import { lastChunkText } from '../chunked.ts';
 import { guardOf, runGuarded } from '../guard.ts';
 import type {
@@ -11,7 +12,6 @@ import type {
   ResponseHead,
 } from '../http-message.ts';
 import { SHARED_READ_BUFFER } from '../read-buffer.ts';
-import { isBodiless, NO_CONTENT } from '../statuses.ts';
 import { ResponseTexts, startText } from './response-texts.ts';
 
 /**

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { UNAUTHORIZED } from '../../base/network/statuses.ts';
 import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-scheduler.ts';
 import type { TransferSource } from '../../overload/transfer.ts';
 import { PARTIAL_HEADER_BYTES, Transfer } from '../../overload/transfer.ts';
@@ -30,7 +31,6 @@ import { PREFACE } from '../http2/frames.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
 import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
-import { UNAUTHORIZED } from '../statuses.ts';
 import { BodyDecoder } from './body-decoder.ts';
 import type { RequestText } from './http1-parser.ts';
 import { parseRequest, requestFraming, startError, startOfMessage } from './http1-parser.ts';

@@ -1,6 +1,7 @@
 /** Serializes the responses that Sluice generates for clients that use HTTP/1.x. */
 import { BoundedCache } from '../../base/bounded-cache.ts';
-import { STATUS_CODES, TOO_MANY_REQUESTS } from '../../base/network/http.ts';
+import { STATUS_CODES } from '../../base/network/http.ts';
+import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 
 /** The default body of a limit has about 250 variants, which differ in the time to wait. */
 const MAX_TEXTS = 512;

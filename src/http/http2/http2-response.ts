@@ -6,17 +6,15 @@
  */
 
 import { Buffer } from 'node:buffer';
+import { CONTINUE, isBodiless, NO_CONTENT } from '../../base/network/statuses.ts';
 import type {
   ClientRequest,
   ClientResponse,
   ResponseContext,
   ResponseHead,
 } from '../http-message.ts';
-import { isBodiless, NO_CONTENT } from '../statuses.ts';
 import { ERROR } from './frames.ts';
 import type { Http2Stream } from './http2-stream.ts';
-
-const CONTINUE = 100;
 
 /**
  * A response on a stream of HTTP/2. The header and the body leave in one write if they are sent in

@@ -1,15 +1,15 @@
 /** Limits the requests of a handler of the Fetch API, such as a route of Next.js. */
+
+import {
+  FIRST_SUCCESSFUL,
+  INTERNAL_SERVER_ERROR,
+  LAST_SERVER_ERROR,
+} from '../../base/network/statuses.ts';
 import type { LibraryConfig } from '../options.ts';
 import { NO_ADDRESS } from '../peer-address.ts';
 import type { AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, Denial } from '../types/index.d.ts';
-
-/** The statuses that the constructor of `Response` accepts. */
-const MIN_STATUS = 200;
-const MAX_STATUS = 599;
-
-const STATUS_AFTER_ERROR = 500;
 
 /**
  * What a wrapper has seen its handler do. `passes-on` is final.
@@ -76,7 +76,7 @@ export function fetchAdapter(context: AdapterContext): Adapters['fetch'] {
 
         return isCopyable(response) ? withHeaders(response, limitHeaders) : response;
       } catch (error) {
-        ended.resolve(STATUS_AFTER_ERROR);
+        ended.resolve(INTERNAL_SERVER_ERROR);
         throw error;
       }
     };
@@ -115,9 +115,12 @@ function warnOfUnknownStatus(settings: LibraryConfig, names = settings.names): v
   settings.logger.warn({ limits, hint }, message);
 }
 
-/** An upgrade to WebSocket and `Response.error()` cannot be copied. */
+/**
+ * Whether the constructor of `Response` accepts the status. An upgrade to WebSocket and
+ * `Response.error()` cannot be copied.
+ */
 function isCopyable({ status }: Response): boolean {
-  return status >= MIN_STATUS && status <= MAX_STATUS;
+  return status >= FIRST_SUCCESSFUL && status <= LAST_SERVER_ERROR;
 }
 
 /**

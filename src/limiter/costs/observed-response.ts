@@ -3,11 +3,9 @@
 import type { Buffer } from 'node:buffer';
 import type { ErrorLog } from '../../base/logger.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
+import { FIRST_CLIENT_ERROR } from '../../base/network/statuses.ts';
 import { LlmResponse } from './llm/llm-response.ts';
 import { ResponseFields } from './response-fields.ts';
-
-/** Responses with this status or a higher one are errors. */
-const FIRST_ERROR_STATUS = 400;
 
 /** What the limits of a request need to know about the body of its response. */
 export interface BodyNeeds {
@@ -30,7 +28,7 @@ export class ObservedResponse {
 
   /** Begins to observe a response. Its `header` has alternating names and values. */
   constructor(status: number, header: readonly string[], needs: BodyNeeds, errors: ErrorLog) {
-    this.isError = status >= FIRST_ERROR_STATUS;
+    this.isError = status >= FIRST_CLIENT_ERROR;
     this.llm = needs.llmUsage ? new LlmResponse(header, errors) : undefined;
     this.#header = header;
     this.#fields =

@@ -3,7 +3,8 @@
  * only the member `error` of a body, and many versions sleep for the whole `Retry-After` of a 429,
  * even for days, unless `x-should-retry` is `false`.
  */
-import { TOO_MANY_REQUESTS } from '../../base/network/http.ts';
+
+import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';

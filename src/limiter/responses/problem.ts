@@ -3,7 +3,7 @@
 import { BoundedCache } from '../../base/bounded-cache.ts';
 import { formatMoney } from '../../base/money.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
-import { TOO_MANY_REQUESTS } from '../../base/network/http.ts';
+import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import type { ResponseConfig } from '../../config/config.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';

@@ -4,6 +4,7 @@
  */
 import type { Buffer } from 'node:buffer';
 import { fieldValue, without } from '../../base/network/flat-fields.ts';
+import { CONTINUE, SWITCHING_PROTOCOLS, TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import { runGuarded } from '../../http/guard.ts';
 import type { ClientResponse } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
@@ -17,9 +18,6 @@ import { ABOUT_BODY, changedFields } from './header-changes.ts';
 import { ForwardedResponseHead, informationFields, switchingFields } from './proxy-headers.ts';
 import { withRelativeLocation } from './relative-location.ts';
 
-const CONTINUE = 100;
-const SWITCHING_PROTOCOLS = 101;
-const TOO_MANY_REQUESTS = 429;
 /** With these statuses, Location names what the client requests next. */
 const LOCATION_STATUSES: ReadonlySet<number> = new Set([201, 202, 300, 301, 302, 303, 307, 308]);
 

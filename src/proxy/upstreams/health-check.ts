@@ -1,6 +1,7 @@
 /** Active health checks, which take a server out of rotation before clients meet its failure. */
 
 import type { Timer } from '../../base/clock.ts';
+import { FIRST_CLIENT_ERROR } from '../../base/network/statuses.ts';
 import { formatDuration } from '../../base/units.ts';
 import type { UpstreamConfig } from '../../config/config.ts';
 import { NOOP_UPSTREAM_HANDLER } from '../../http/pooled-call.ts';
@@ -12,8 +13,6 @@ import { upstreamError } from './upstream-error.ts';
 
 /** Checks share the connections to the server with clients. This is their name. */
 const CLIENT = 'health check';
-/** A response with this status or a higher one fails the check. */
-const FIRST_ERROR_STATUS = 400;
 
 /** Where a check is sent, and where its result is recorded. */
 interface CheckedServer {
@@ -86,7 +85,7 @@ export class HealthCheck {
           status = received;
         },
         onEnd: () =>
-          status < FIRST_ERROR_STATUS
+          status < FIRST_CLIENT_ERROR
             ? this.#ended()
             : this.#ended(`status ${status} for ${path}`, 'check_status'),
         onFailure: (failure) => this.#failed(failure),

@@ -5,6 +5,7 @@
  * that the configuration declares become labels, which bounds the number of series.
  */
 
+import { SWITCHING_PROTOCOLS } from '../../base/network/statuses.ts';
 import type { SharingName } from '../../base/vocabulary/sharings.ts';
 import type { LimitDecision, RequestEvent, WaitOutcome } from '../../base/vocabulary/telemetry.ts';
 import { WAIT_OUTCOMES } from '../../base/vocabulary/telemetry.ts';
@@ -16,8 +17,6 @@ import { eachOf, UNDECLARED } from './series.ts';
 const INVALID_STATUS = 0;
 /** The first digits of the statuses whose series exist before the first such response. */
 const USUAL_STATUS_DIGITS = [2, 4, 5];
-/** The status of a WebSocket, whose request lasts until its connection is closed. */
-const SWITCHING_PROTOCOLS = 101;
 
 /** The values of the label `result` of a limit's decisions. */
 export const DECISION_RESULTS = ['allowed', 'denied', 'shadow_denied'] as const;
