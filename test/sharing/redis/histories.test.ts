@@ -93,6 +93,20 @@ describe('after an operator has reset a key', () => {
     assert.equal(remaining(await play(HOURLY, events)), 200);
   });
 
+  it('requests in flight keep their permits, on each instance', async () => {
+    const events = [
+      ...[0, 1].map((on) => request(2_000, on, 1, { ms: 6_000 })),
+      reset(3_100, 0),
+      // Both instances have heard of the reset, and no regular renewal is due yet.
+      request(6_000, 0),
+    ];
+    const played = await play(
+      { algorithm: 'concurrency', max: 2, leaseTime: '1m', cost: 1 },
+      events,
+    );
+    assert.deepEqual(outcomes(played), [true, true, false]);
+  });
+
   it('many resets of other keys change nothing', async () => {
     const resets = Array.from({ length: 150 }, (_, n) => ({
       ...reset(3_000 + n, 0),

@@ -138,6 +138,27 @@ describe('a refund that waits for a node which has gone back in time', () => {
   });
 });
 
+describe('a charge in the same millisecond as the last watermark that a node has kept', () => {
+  it('is restored, because it may have come after the watermark', async () => {
+    const scene = new Scene();
+    const strategy = await scene.start();
+    const watermarkAt = scene.clock.now();
+    strategy.watermarks.checkAll();
+    const decision = await scene.spend(strategy, FIRST, 10);
+    assert.equal(decision.at, watermarkAt);
+    await scene.pass(SETTLED_MS);
+
+    // The snapshot has the watermark, but not the charge.
+    scene.firstSlot.undoSince(watermarkAt + 1);
+    scene.firstSlot.delete(`{${FIRST.counter}}`);
+    assert.equal(await used(strategy, FIRST), 0);
+    strategy.watermarks.checkAll();
+    await scene.pass(SETTLED_MS);
+
+    assert.equal(await used(strategy, FIRST), 10);
+  });
+});
+
 describe('a watermark that is redirected to another node', () => {
   it('is no rollback if that node has all writes', async () => {
     const scene = new Scene();

@@ -69,6 +69,24 @@ describe('the circuit breaker', () => {
     assert.equal(circuit.state, 'closed');
   });
 
+  it('starts each outage with the shortest pause, even after a long outage', async () => {
+    const { clock, circuit, probes, settled } = setup();
+    for (let i = 0; i < 3; i++) circuit.failed();
+    for (let round = 0; round < 3; round++) {
+      clock.advance(400);
+      probes[round]?.reject(new Error('still down'));
+      await settled();
+    }
+    clock.advance(400);
+    probes[3]?.resolve();
+    await settled();
+    assert.equal(circuit.state, 'closed');
+
+    for (let i = 0; i < 3; i++) circuit.failed();
+    clock.advance(100);
+    assert.equal(circuit.state, 'half_open');
+  });
+
   it('sends no probes after it was stopped', async () => {
     const { clock, circuit, probes } = setup();
     for (let i = 0; i < 3; i++) circuit.failed();

@@ -18,7 +18,12 @@ function holdPermit(permitTtlMs: number) {
 
   const held = check({ algorithm: 'concurrency', limit: 1, permitTtlMs });
   permits.keep(held, 'permit');
-  return { clock, renewedAt, release: () => permits.release(held, 'permit') };
+  return {
+    clock,
+    renewedAt,
+    release: () => permits.release(held, 'permit'),
+    holdAnother: () => permits.keep(held, 'another permit'),
+  };
 }
 
 for (const permitTtlMs of [MIN_PERMIT_TTL_MS, 30_000]) {
@@ -31,6 +36,17 @@ for (const permitTtlMs of [MIN_PERMIT_TTL_MS, 30_000]) {
         const gapMs = (renewedAt[index + 1] ?? clock.monotonic()) - at;
         assert.ok(gapMs <= permitTtlMs / 2, `not renewed for ${gapMs} ms`);
       }
+    });
+
+    it('is renewed if the instance has held no permits for a while', () => {
+      const { clock, renewedAt, release, holdAnother } = holdPermit(permitTtlMs);
+      release();
+      clock.advance(permitTtlMs);
+      const countBefore = renewedAt.length;
+
+      holdAnother();
+      clock.advance(permitTtlMs / 2);
+      assert.equal(renewedAt.length, countBefore + 1);
     });
 
     it('is not renewed after its request has ended', () => {

@@ -329,6 +329,21 @@ describe('a check that needs only a part of its cost', () => {
     assert.equal((await scene.reserve(strategy, c)).allowed, false);
   });
 
+  it('gives a lease no units by its refund if the counter stays above the limit', async () => {
+    const scene = new Scene();
+    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const c = check(TOKENS, { lease: true });
+    for (let i = 0; i < 20; i++) await scene.reserve(strategy, c);
+    const { remaining } = await other.peek(c);
+    await scene.reserve(other, { ...c, cost: remaining, lease: false });
+    const guess = { ...c, ...GUESS };
+    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    assert.ok(decision?.allowed);
+
+    strategy.settle(guess, decision, guess.cost - 1);
+    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+  });
+
   it('takes the rest while Redis is down, and Redis gets the corrected charge', async () => {
     const scene = new Scene();
     const strategy = await scene.start(2);
