@@ -1,4 +1,4 @@
-/** Tests that no time limit ends early because the gateway reads the time only at its ticks. */
+/** Tests that time limits end on time, although the gateway reads the time only at its ticks. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import type { TestContext } from 'node:test';
@@ -85,6 +85,13 @@ test('an upload after a reload that shortens the ticks has the whole new timeout
   reload(200);
   await upload();
   assert.equal(await respondAfter(200), 200);
+});
+
+test('an upload after a reload that shortens the ticks times out by the new timeout', async (t) => {
+  const { reload, upload, respondAfter } = await startSlowly(t);
+  reload(200);
+  await upload();
+  assert.equal(await respondAfter(250), 504);
 });
 
 test('an upload before a reload that shortens the ticks keeps its whole timeout', async (t) => {

@@ -40,15 +40,15 @@ describe('certificates in files', () => {
   });
 
   /** Replaces the files one after the other, as certbot does. */
-  function replace(pair: KeyPair): void {
+  function replace(pair: KeyPair, target = used): void {
     for (const name of ['cert', 'key'] as const) {
-      copyFileSync(pair[name], `${used[name]}.new`);
-      renameSync(`${used[name]}.new`, used[name]);
+      copyFileSync(pair[name], `${target[name]}.new`);
+      renameSync(`${target[name]}.new`, target[name]);
     }
   }
 
-  async function subject(): Promise<string | string[] | undefined> {
-    const socket = connect({ host: '127.0.0.1', port: app.port, ca });
+  async function subject({ port } = app): Promise<string | string[] | undefined> {
+    const socket = connect({ host: '127.0.0.1', port, ca });
     await once(socket, 'secureConnect');
     const { CN } = socket.getPeerCertificate().subject;
     socket.destroy();
@@ -90,6 +90,25 @@ describe('certificates in files', () => {
     }
     kept.destroy();
     await destroySession(http2);
+  });
+
+  it('are replaced if a reload has added their files to the configuration', async () => {
+    const first = await files.issue('first', 'IP:127.0.0.1');
+    const added = await files.issue('added', 'IP:127.0.0.1');
+    await using reloaded = await startApp({
+      tls: { certificates: [first] },
+      routes: [{ respond: { status: 200 } }],
+    });
+    const config = readFileSync(reloaded.configFile, 'utf8');
+    writeFileSync(
+      reloaded.configFile,
+      config.replace(JSON.stringify(first), JSON.stringify(added)),
+    );
+    await fetch(`${reloaded.adminUrl}/v1/reload`, { method: 'POST' });
+    assert.equal(await subject(reloaded), 'added');
+
+    replace(await files.issue('latest', 'IP:127.0.0.1'), added);
+    await eventually('the new certificate', async () => (await subject(reloaded)) === 'latest');
   });
 
   it('stay in use if the new ones are invalid, and the log says why', async () => {
