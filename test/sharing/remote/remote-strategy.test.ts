@@ -13,7 +13,7 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
-import type { Check, Decision } from '../../../src/sharing/strategy.ts';
+import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { check } from '../../conformance/strategy.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
@@ -108,11 +108,16 @@ class Scene {
     }
   }
 
+  /** Sends a request with these checks, and waits for its decision. */
+  reserve(...checks: Check[]): Promise<Reservation> {
+    return this.#waitFor(this.strategy.reserve(checks));
+  }
+
   /** Sends requests one after the other, and returns the last decision. All must be allowed. */
   async allow(client: Check, requests = 1): Promise<Decision> {
     let decision: Decision | undefined;
     for (let i = 0; i < requests; i++) {
-      [decision] = (await this.#waitFor(this.strategy.reserve([client]))).decisions;
+      [decision] = (await this.reserve(client)).decisions;
       assert.equal(decision?.allowed, true);
     }
     assert.ok(decision);
@@ -154,6 +159,51 @@ class Scene {
     return done;
   }
 }
+
+describe('a request that one limit denies in an outage', () => {
+  for (const onFailure of ['local', 'deny'] as const) {
+    it(`takes no units of its other limit, with onFailure: ${onFailure}`, async () => {
+      const scene = await Scene.start();
+      // Both counters have the same key, so they are in one slot, and one fallback decides both.
+      const quota = check(QUOTA, { counter: 'quota:state:client' });
+      const strict = check({ ...QUOTA, limit: 1 }, { counter: 'strict:state:client', onFailure });
+      Object.assign(scene.health, { a: 'down', b: 'down' });
+      await scene.reserve(strict);
+
+      for (let i = 0; i < 8; i++) assert.equal((await scene.reserve(quota, strict)).allowed, false);
+      assert.equal((await scene.allow(quota)).remaining, LIMIT - 1);
+
+      Object.assign(scene.health, { a: 'up', b: 'up' });
+      await scene.pass(5_000);
+      assert.equal(await scene.charged(quota), 1);
+    });
+  }
+});
+
+describe('a node that was overloaded with checks that failed', () => {
+  const MAX_WAITING = 20_000;
+
+  for (const health of ['down', 'hung'] as const) {
+    it(`decides again after it was ${health}`, async () => {
+      const scene = await Scene.start();
+      const flooding: Check = { ...scene.clientOn('a'), onFailure: 'allow' };
+      scene.health.a = health;
+      const waiting = Array.from({ length: MAX_WAITING }, () => scene.strategy.reserve([flooding]));
+      const { failure } = await scene.reserve(flooding);
+      assert.ok(failure instanceof StoreError);
+      assert.equal(failure.code, 'SLUICE_STORE_OVERLOADED');
+      await scene.pass(2 * TIMEOUT_MS);
+      await Promise.all(waiting);
+
+      scene.health.a = 'up';
+      await scene.breakConnections();
+      await scene.pass(5_000);
+      const client = scene.clientOn('a');
+      assert.equal((await scene.reserve(client)).failure, undefined);
+      assert.equal(await scene.charged(client), 1);
+    });
+  }
+});
 
 describe('a check whose reply never arrives', () => {
   const cases = [
