@@ -13,7 +13,7 @@ import { checkHungLeader, drawHungLeader } from './hung-leader-scenario.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
-import { checkShares, drawShares } from './shares-scenario.ts';
+import { checkShares, drawShares, drawSharesWithDenials } from './shares-scenario.ts';
 import { checkSteadyClient, withOnlySteadyClient, withSteadyClient } from './steady-client.ts';
 import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
 
@@ -34,13 +34,14 @@ export interface SeedsReport {
   readonly failed: readonly number[];
 }
 
-/** The scenarios in the order in which a seed plays them. A name can stand for two histories. */
+/** The scenarios in the order in which a seed plays them. Several can have the same name. */
 export const SCENARIOS: readonly Scenario[] = [
   ...andSteadyClientAlone({ name: 'quotas', draw: drawQuota, check: checkQuota }),
   ...andSteadyClientAlone({ name: 'records', draw: drawRecords, check: checkRecords }),
   ...andSteadyClientAlone({ name: 'rates', draw: drawHistory, check: checkHistory }),
   ...andSteadyClientAlone({ name: 'refunds', draw: drawRefunds, check: checkRefunds }),
   ...andSteadyClientAlone({ name: 'shares', draw: drawShares, check: checkShares }),
+  { name: 'shares', draw: drawSharesWithDenials, check: checkShares },
   joinedBySteadyClient({ name: 'data', draw: drawData, check: checkData }),
   joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
   joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),

@@ -20,6 +20,8 @@ const OUTAGE_MS = 10_000;
 const PAUSES_MS = [100, 700, 1_500] as const;
 const BURST_AT = OUTAGE_AT + 6_000;
 const BURST_GAP_MS = 100;
+/** The units of the second limit. Its shares have room for all ordinary requests. */
+const BUDGET = 1_000;
 
 /** Draws a history. Returns undefined if the options ask for particular limits or failures. */
 export function drawShares(seed: number, options: DrawOptions = {}): History | undefined {
@@ -59,6 +61,26 @@ export function drawShares(seed: number, options: DrawOptions = {}): History | u
     limits: { a: { algorithm, rate } },
     events: events.sort((a, b) => a.at - b.at),
     restMs: 100,
+  };
+}
+
+/**
+ * Draws the same history with a second limit, which denies one costly request on each instance. A
+ * request is charged to all limits or to none, so this request must not reduce the share. The
+ * second limit hides bugs of idle instances, so the history with one limit is played, too.
+ */
+export function drawSharesWithDenials(seed: number, options: DrawOptions): History | undefined {
+  const history = drawShares(seed, options);
+  if (history === undefined) return undefined;
+
+  // The first requests have used a part of the budget, so the whole budget is always denied.
+  const denied = Array.from({ length: history.instances }, (_, on): HistoryEvent => {
+    return { at: BURST_AT - BURST_GAP_MS, do: 'request', on, client: 0, cost: BUDGET };
+  });
+  return {
+    ...history,
+    limits: { ...history.limits, b: { rate: `${BUDGET}/1h`, cost: 'header:x-cost' } },
+    events: [...history.events, ...denied].sort((a, b) => a.at - b.at),
   };
 }
 
