@@ -121,6 +121,25 @@ test('a reload keeps the address of the rate limit service, which new workers wo
   assert.deepEqual(plan.config.rateLimitService, { ...running.rateLimitService, mode: 'shadow' });
 });
 
+test('a reload keeps the key prefixes, so that new workers share the counters of the others', () => {
+  const withPrefix = (prefix: string): Config =>
+    config(
+      `redis: { url: redis://h, keyPrefix: ${prefix} }\n` +
+        `etcd: { endpoints: [http://e:1], keyPrefix: ${prefix} }\n${SMALL}`,
+    );
+
+  const plan = planReload(withPrefix('old'), withPrefix('new'));
+  assert.ok('config' in plan);
+  assert.deepEqual([plan.config.redis?.keyPrefix, plan.config.etcd?.keyPrefix], ['old', 'old']);
+  assert.deepEqual(
+    plan.changes.map(({ text, needsRestart }) => [text, needsRestart]),
+    [
+      ['redis.keyPrefix old → new', true],
+      ['etcd.keyPrefix old → new', true],
+    ],
+  );
+});
+
 test('a change that needs a restart is reported once', () => {
   const loaded = config(`listen: 127.0.0.1:81\n${SMALL}`);
   const first = planReload(before, loaded);

@@ -76,11 +76,14 @@ describe('with a limit on connections', { concurrency: true }, () => {
         }),
       ),
     );
-    const { gateway, port } = await startGateway(t, {
+    const settings = {
       ...options,
       servers: servers.map(({ origin }) => origin),
       trustedProxies: ['127.0.0.1'],
-    });
+    };
+    const { gateway, port, snapshot } = await startGateway(t, settings);
+    const reload = (upstream: Partial<UpstreamConfig>): void =>
+      gateway.apply(snapshot({ ...settings, upstream }));
 
     const open = async (client: string, path: string, fields = ''): Promise<RawClient> => {
       const raw = await RawClient.open(t, port);
@@ -105,7 +108,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       blocker.end();
       return answerer(raw);
     };
-    return { gateway, send, hold, sendBehind };
+    return { gateway, reload, send, hold, sendBehind };
   }
 
   test('a full server is skipped until it has a free connection', async (t) => {
@@ -117,6 +120,17 @@ describe('with a limit on connections', { concurrency: true }, () => {
     await until(() => gateway.inFlight === 0, 'the end of the request');
     assert.deepEqual([await send(OTHER), await send(OTHER)].sort(), ['a', 'b']);
   });
+
+  for (const setting of ['maxConnections', 'maxConnectionsPerClient'] as const) {
+    test(`a reload applies a new ${setting}`, async (t) => {
+      const { reload, send, hold } = await startHolding(t, { upstream: { [setting]: 8 } });
+      assert.deepEqual([await send(CLIENT), await send(CLIENT)].sort(), ['a', 'b']);
+
+      reload({ [setting]: 1 });
+      const full = await hold(CLIENT);
+      for (let i = 0; i < 4; i++) assert.equal(await send(CLIENT), full.name === 'a' ? 'b' : 'a');
+    });
+  }
 
   for (const [share, upstream] of [
     ['its fair share', { maxConnections: 3 }],
