@@ -4,8 +4,9 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { RequestEvent } from '../../../src/base/vocabulary/telemetry.ts';
 import { ratesBetween } from '../../../src/extensions/dashboard/traffic/rates.ts';
+import type { Passed } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
-import type { DecideOptions, LimitSet } from '../../../src/limiter/limit-set.ts';
+import type { DecideOptions, LimitSet, Outcome } from '../../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import {
@@ -16,6 +17,7 @@ import {
   startGateway,
   startUpstream,
   stoppedClock,
+  UPSTREAM,
   until,
 } from '../helpers.ts';
 
@@ -33,7 +35,7 @@ async function startSite(t: TestContext) {
     if (request.url === '/download') response.write('first part');
   });
 
-  const allowed = Promise.withResolvers<typeof UNLIMITED>();
+  const decided = Promise.withResolvers<Outcome>();
   const limits: LimitSet = {
     ...noLimits,
     mayWait: true,
@@ -41,7 +43,8 @@ async function startSite(t: TestContext) {
       if (path !== '/queued') return UNLIMITED;
       arrived++;
       waiting?.onQueued?.();
-      return allowed.promise;
+      // Only one overload of `decide` may reroute, and the proxy always calls that overload.
+      return decided.promise as Promise<Passed>;
     },
   };
 
@@ -87,9 +90,15 @@ async function startSite(t: TestContext) {
       await until(() => arrived > before, 'the request');
       return client;
     },
-    async allow(): Promise<void> {
+    /** Adds the upstream `spare`, which an alternative route can use. */
+    addSpare(): void {
+      const upstreams = ['main', 'spare'].map((name) => ({ ...UPSTREAM, name, servers: [origin] }));
+      gateway.apply({ ...snapshot(options), upstreams });
+    },
+    /** Ends the wait in the queue, and waits until the request has reached the application. */
+    async allow(outcome: Outcome = UNLIMITED): Promise<void> {
       const before = arrived;
-      allowed.resolve(UNLIMITED);
+      decided.resolve(outcome);
       await until(() => arrived > before, 'the forwarded request');
     },
   };
@@ -189,6 +198,19 @@ describe('a canceled request has not failed', () => {
     const visitor = await site.send(get('/queued'));
     site.skip(4_000);
     await site.cancel(visitor);
+    assert.equal(site.failed(), 0);
+  });
+
+  it('if it has only just gone from a queue to another upstream', async (t) => {
+    const site = await startSite(t);
+    site.addSpare();
+    await site.send(get('/'));
+    const visitor = await site.send(get('/queued'));
+    site.skip(4_000);
+    await site.allow({ kind: 'reroute', route: route({ upstream: 'spare' }) });
+    site.skip(10);
+    await site.cancel(visitor);
+    assert.partialDeepStrictEqual(site.events[0], { upstream: 'spare', status: 499 });
     assert.equal(site.failed(), 0);
   });
 
