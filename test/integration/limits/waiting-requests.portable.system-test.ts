@@ -214,18 +214,21 @@ describe('a request that has waited', () => {
     assert.equal(summaryOf(await client.readReply()), '200 4');
   });
 
-  it('is upgraded, and loses none of the bytes that were sent early', async (t) => {
+  it('is upgraded, and keeps the bytes that were sent early, in their order', async (t) => {
     const busy = await startBusy(t, startApp);
     const client = await busy.send({ headers: UPGRADE });
     await busy.queued(1);
-    client.write('early,');
-    await busy.queued(1);
+    for (const part of ['first,', 'second,']) {
+      client.write(part);
+      // Sluice reads the part before it answers this request for its metrics.
+      await busy.queued(1);
+    }
 
     busy.release();
     assert.equal((await client.readHead()).status, 101);
     client.write('late');
     client.halfClose();
-    assert.equal(String(await client.readToEnd()), 'early,late');
+    assert.equal(String(await client.readToEnd()), 'first,second,late');
   });
 
   it('has all time limits ahead of it, and the wait is not logged as latency', async (t) => {
@@ -343,6 +346,28 @@ describe('a reload while a request waits', () => {
     assert.equal((await client.readReply()).status, 429);
   });
 
+  it('applies the new configuration to a request on an alternative route', async (t) => {
+    const otherwise = { upstream: 'app', limits: ['permit'] };
+    const configOf = (version: string, permit: object) => ({
+      routes: [
+        {
+          upstream: 'app',
+          responseHeaders: { set: { 'X-Version': version } },
+          limits: [{ limit: 'closed', otherwise }],
+        },
+      ],
+      limits: { closed: { deny: true, match: { method: 'GET' } }, permit },
+    });
+    const busy = await startBusy(t, startApp, () => configOf('old', PERMIT));
+    const client = await busy.send();
+    await busy.queued(1);
+
+    await busy.reload(configOf('new', { key: 'global', algorithm: 'concurrency', max: 1 }));
+    const denial = await client.readReply();
+    assert.equal(denial.status, 429);
+    assert.equal(denial.header('x-version'), 'new');
+  });
+
   it('responds with 404 after the removal of its route', async (t) => {
     const busy = await startBusy(t, startApp);
     const client = await busy.send();
@@ -353,6 +378,28 @@ describe('a reload while a request waits', () => {
     assert.equal((await client.readReply()).status, 404);
     await busy.queued(0);
     await busy.assertNothingLeaked();
+  });
+
+  it('gives a plain 404 to a request whose route is removed before its body arrives', async (t) => {
+    const responseHeaders = { set: { 'X-Route': 'removed' } };
+    const busy = await startBusy(t, startApp, () => ({
+      routes: [{ upstream: 'app', responseHeaders, limits: ['permit', 'user'] }],
+      limits: { permit: PERMIT, user: { key: 'body:user', rate: '9/1h' } },
+    }));
+    const headers = {
+      Expect: '100-continue',
+      'Content-Type': 'application/json',
+      'Content-Length': '12',
+    };
+    const client = await busy.send({ method: 'POST', headers });
+    assert.equal((await client.readHead()).status, 100);
+
+    const route = { match: { path: '/next' }, upstream: 'app', limits: ['permit', 'user'] };
+    await busy.reload({ routes: [route] });
+    client.write('{"user":"a"}');
+    const reply = await client.readReply();
+    assert.equal(reply.status, 404);
+    assert.equal(reply.header('x-route'), undefined);
   });
 });
 
