@@ -369,13 +369,18 @@ describe('a reload while a request waits', () => {
   });
 
   it('responds with 404 after the removal of its route', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const responseHeaders = { set: { 'X-Route': 'removed' } };
+    const busy = await startBusy(t, startApp, () => ({
+      routes: [{ upstream: 'app', responseHeaders, limits: ['permit'] }],
+    }));
     const client = await busy.send();
     await busy.queued(1);
 
     const route = { match: { path: '/next' }, upstream: 'app', limits: ['permit'] };
     await busy.reload({ routes: [route] });
-    assert.equal((await client.readReply()).status, 404);
+    const reply = await client.readReply();
+    assert.equal(reply.status, 404);
+    assert.equal(reply.header('x-route'), undefined);
     await busy.queued(0);
     await busy.assertNothingLeaked();
   });
