@@ -27,6 +27,25 @@ it('subtracts the latency without a proxy in the same round', () => {
   );
 });
 
+// The ranks are those of the published tables of the sign test.
+for (const [rounds, cell, caption] of [
+  [8, '4.50 (1.00 to 8.00)', 'their range'],
+  [9, '5.00 (2.00 to 8.00)', 'its 95% confidence interval'],
+  [15, '8.00 (4.00 to 12.00)', 'its 95% confidence interval'],
+  [30, '15.50 (10.00 to 21.00)', 'its 95% confidence interval'],
+] as const) {
+  it(`shows the median of ${rounds} rounds with ${caption}`, () => {
+    const times = Array.from({ length: rounds }, (_, i) => rounds - i);
+    const table = tableOf({
+      'no proxy': times.map(() => sample(0, 0)),
+      nginx: times.map((ms) => sample(ms, ms)),
+    });
+
+    assert.equal(table.split('\n')[2], `| nginx | ${cell} | ${cell} |  |  |`);
+    assert.match(table, new RegExp(`median of ${rounds} rounds, with ${caption}\\.`));
+  });
+}
+
 it('refuses a run with a failed round', () => {
   assert.throws(() => tableOf({ 'no proxy': [null], Sluice: [sample(1, 2)] }), /has failed/);
 });

@@ -11,10 +11,17 @@ import { onCluster } from '../../tools/bench/contestants/on-cluster.ts';
 import { startSluice } from '../../tools/bench/contestants/sluice.ts';
 import { startTraefik } from '../../tools/bench/contestants/traefik.ts';
 import { statusOf } from '../../tools/bench/process.ts';
-import { API_REQUEST, BROWSER_REQUEST, formatTemplate } from '../../tools/bench/request-shapes.ts';
+import {
+  API_REQUEST,
+  BROWSER_REQUEST,
+  FORWARDED_BROWSER_REQUEST,
+  formatTemplate,
+} from '../../tools/bench/request-shapes.ts';
+import { runLoad } from '../../tools/bench/run-load.ts';
 import { Connection } from '../support/clients/http.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import type { ServerName } from '../support/servers/servers.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -27,7 +34,10 @@ const REQUESTS = [BROWSER_REQUEST, API_REQUEST].map((shape) =>
 async function startWithUpstream(
   cleanup: AsyncDisposableStack,
   start: StartProxy,
-  setting: Pick<Setting, 'redisPort' | 'counters' | 'limit' | 'accessLog'>,
+  setting: Pick<
+    Setting,
+    'redisPort' | 'counters' | 'limit' | 'accessLog' | 'clusterPorts' | 'twoLimits'
+  >,
 ): Promise<Running & { readonly dir: string }> {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
   cleanup.defer(() => rmSync(dir, { recursive: true, force: true }));
@@ -114,3 +124,36 @@ for (const [name, start] of Object.entries({ Sluice: startSluice, Traefik: start
     assert.equal(proxy.redisPids?.length, 3);
   });
 }
+
+test('with two limits, each client has two counters, and each node has some of both', async () => {
+  const clients = 50;
+  await using cluster = await startRedisCluster({ primaries: 3, replicas: 0 });
+  await using cleanup = new AsyncDisposableStack();
+  const { dir, origin } = await startWithUpstream(cleanup, startSluice, {
+    redisPort: 0,
+    clusterPorts: cluster.nodes.map(({ port }) => port),
+    counters: 'redis',
+    limit: 1_000_000,
+    twoLimits: true,
+  });
+  const urls = Array.from({ length: clients }, (_, client) => `${origin}/?client-${client}`);
+  const request = FORWARDED_BROWSER_REQUEST;
+  const countersByNode = async (limit: string) => {
+    const replies = await cluster.onPrimaries('KEYS', `*:c:${limit}:*`);
+    return replies.map((keys) => keys.split('\n').filter(Boolean));
+  };
+
+  // The load ends after a time, in which a busy machine may not serve all clients.
+  await eventually('each API key has a counter', async () => {
+    await runLoad({ dir, urls, request, http2: false, connections: clients, rate: undefined }, 2);
+    return (await countersByNode('per-key')).flat().length === clients;
+  });
+
+  await eventually('each IP address has a counter', async () => {
+    return (await countersByNode('per-address')).flat().length === clients;
+  });
+  for (const limit of ['per-key', 'per-address']) {
+    const hasCounters = (await countersByNode(limit)).map(({ length }) => length > 0);
+    assert.deepEqual(hasCounters, [true, true, true], limit);
+  }
+});

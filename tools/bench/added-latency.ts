@@ -7,6 +7,8 @@ import { median } from './results.ts';
 import { LATENCY_SCENARIO } from './scenarios.ts';
 
 const QUANTILES = ['p50Ms', 'p99Ms'] as const;
+/** The chance that the true median is below its 95% confidence interval, and that it is above. */
+const TAIL_PROBABILITY = 0.025;
 const PAGE = join(import.meta.dirname, '../../docs/concepts/latency.md');
 /** Invisible link definitions enclose the generated table. */
 const TABLE = /(?<=^\[latency-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[latency-end\]: )/m;
@@ -21,8 +23,8 @@ export function publishAddedLatency(file: string): void {
 }
 
 /**
- * Returns a table with the medians and ranges of the rounds, and a line that describes the run.
- * The latency without a proxy is subtracted within each round.
+ * Returns a table with the medians of the rounds and their confidence intervals, and a line that
+ * describes the run. The latency without a proxy is subtracted within each round.
  *
  * @throws Error if the run is not of the latency scenario, or if a round has failed.
  */
@@ -53,17 +55,38 @@ export function formatAddedLatency({ machine, scenarios }: Results): string {
     ['---', '---:', '---:', '---:', '---:'],
   ];
   const [p50, p99] = QUANTILES.map((key) => showRounds(baseline.map((sample) => sample[key])));
+  const interval =
+    roundsOutsideInterval(baseline.length) > 0 ? 'its 95% confidence interval' : 'their range';
   return [
     ...[...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`),
     '',
-    `Times are in milliseconds. Each is the median of ${baseline.length} rounds, with their ` +
-      `range. Without a proxy, the median was ${p50}, and the p99 was ${p99}. Machine: ${machine}.`,
+    `Times are in milliseconds. Each is the median of ${baseline.length} rounds, ` +
+      `with ${interval}. Without a proxy, the median was ${p50}, and the p99 was ${p99}. ` +
+      `Machine: ${machine}.`,
   ].join('\n');
 }
 
 /** Returns a string such as `0.45 (0.41 to 0.52)`, or an empty string without values. */
 function showRounds(values: readonly number[]): string {
   if (values.length === 0) return '';
-  const range = `${Math.min(...values).toFixed(2)} to ${Math.max(...values).toFixed(2)}`;
-  return `${median(values).toFixed(2)} (${range})`;
+
+  const outside = roundsOutsideInterval(values.length);
+  const inside = values.toSorted((a, b) => a - b).slice(outside, values.length - outside);
+  const interval = `${Math.min(...inside).toFixed(2)} to ${Math.max(...inside).toFixed(2)}`;
+  return `${median(values).toFixed(2)} (${interval})`;
+}
+
+/**
+ * Returns how many rounds lie on each side of the 95% confidence interval of their median: 3 of 15
+ * rounds, and none of fewer than 9. The number of rounds below the true median has a binomial
+ * distribution, however the latencies are distributed (the sign test).
+ */
+function roundsOutsideInterval(rounds: number): number {
+  let probability = 0.5 ** rounds;
+  let cumulative = probability;
+  for (let outside = 0; ; outside++) {
+    probability *= (rounds - outside) / (outside + 1);
+    cumulative += probability;
+    if (cumulative > TAIL_PROBABILITY) return outside;
+  }
 }

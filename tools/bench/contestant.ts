@@ -18,6 +18,11 @@ export interface Setting {
   readonly limit: number;
   /** More rates for the limit of Sluice, such as `100/1m`. */
   readonly moreRates?: readonly string[];
+  /**
+   * Sluice has the two limits of the README: one by API key, and one by the IP address in
+   * `X-Forwarded-For`. Each allows `limit` requests per minute.
+   */
+  readonly twoLimits?: boolean;
   /** Clients use HTTP/2. */
   readonly http2: boolean;
   /** Sluice uses HTTP/2 to the upstream, which nginx cannot. By default, all use HTTP/1.1. */
@@ -58,5 +63,5 @@ export interface Upstream extends Running {
 /** Resolves when the proxy responds to requests. */
 export type StartProxy = (setting: Setting) => Promise<Running>;
 
-/** The window of all limits. It is long, so that few runs include the end of a window. */
+/** The default window of limits. It is long, so that few runs include the end of a window. */
 export const WINDOW_SECONDS = 3_600;

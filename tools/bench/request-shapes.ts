@@ -42,6 +42,12 @@ export const BROWSER_REQUEST: RequestShape = {
   },
 };
 
+/** The browser's request behind a load balancer, which adds the IP address of the client. */
+export const FORWARDED_BROWSER_REQUEST: RequestShape = {
+  ...BROWSER_REQUEST,
+  headers: { ...BROWSER_REQUEST.headers, 'X-Forwarded-For': '{address}' },
+};
+
 /** A call of an API with 1 kB of JSON, and a bearer token as long as a JWT with RS256. */
 export const API_REQUEST: RequestShape = {
   method: 'POST',
@@ -71,7 +77,7 @@ export const UPLOAD_REQUEST: RequestShape = {
   body: 'x'.repeat(60_000),
 };
 
-/** Returns the text of a request, in which `load.lua` replaces `{path}` and `{client}`. */
+/** Returns the text of a request. `load.lua` replaces `{path}`, `{client}` and `{address}`. */
 export function formatTemplate({ method, headers, body }: RequestShape, host: string): string {
   const fields = {
     Host: host,

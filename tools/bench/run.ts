@@ -38,8 +38,12 @@ const LATENCY_SERVERS = [
   'wrk',
 ];
 
+const DEFAULT_ROUNDS = 3;
+/** A p99 varies much more between rounds than CPU time does. */
+const DEFAULT_LATENCY_ROUNDS = 15;
+
 interface Options {
-  readonly rounds: number;
+  readonly rounds?: number;
   readonly duration: number;
   readonly only: string;
   readonly before?: string;
@@ -51,7 +55,12 @@ interface Options {
 
 const options = new Command('bench')
   .description('Compares the CPU time per request and the latency of Sluice and other proxies.')
-  .option('--rounds <number>', 'measurements of each proxy', wholeNumberFrom(1), 3)
+  .option(
+    '--rounds <number>',
+    `measurements of each proxy (default: ${DEFAULT_ROUNDS}; ` +
+      `with --latency: ${DEFAULT_LATENCY_ROUNDS})`,
+    wholeNumberFrom(1),
+  )
   .option('--duration <seconds>', 'duration of a measurement', wholeNumberFrom(1), 2)
   .option('--only <words>', 'IDs of scenarios and parts of names of proxies, with commas', '')
   .option('--before <folder>', 'compare only Sluice, with another checkout')
@@ -155,8 +164,8 @@ async function runScenario(
   }
 }
 
-async function main(): Promise<void> {
-  const { rounds, duration: seconds } = options;
+async function main(rounds: number): Promise<void> {
+  const { duration: seconds } = options;
   const scenarios = chosen();
   if (scenarios.length === 0)
     throw new Error(
@@ -206,7 +215,8 @@ async function main(): Promise<void> {
 }
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
-const run = options.sharing ? measureSharings(options.rounds, options.json) : main();
+const rounds = options.rounds ?? (options.latency ? DEFAULT_LATENCY_ROUNDS : DEFAULT_ROUNDS);
+const run = options.sharing ? measureSharings(rounds, options.json) : main(rounds);
 await run.catch((error: unknown) => {
   say(error instanceof Error ? error.message : String(error));
   process.exitCode = 1;

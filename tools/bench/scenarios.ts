@@ -12,7 +12,12 @@ import { onCluster } from './contestants/on-cluster.ts';
 import { startSluice } from './contestants/sluice.ts';
 import { startTraefik } from './contestants/traefik.ts';
 import type { RequestShape } from './request-shapes.ts';
-import { API_REQUEST, BROWSER_REQUEST, UPLOAD_REQUEST } from './request-shapes.ts';
+import {
+  API_REQUEST,
+  BROWSER_REQUEST,
+  FORWARDED_BROWSER_REQUEST,
+  UPLOAD_REQUEST,
+} from './request-shapes.ts';
 
 /** A kind of traffic, and the proxies that are compared under it. */
 export interface Scenario
@@ -52,6 +57,10 @@ const startSluiceWithHttp2Upstream: StartProxy = (setting) =>
 const startSluiceWithThreeRates: StartProxy = (setting) =>
   startSluice({ ...setting, moreRates: ['1000000/1s', '30000000/1m'] });
 
+/** On a Cluster, this is the setup that the README recommends. */
+const startSluiceWithTwoLimits: StartProxy = (setting) =>
+  startSluice({ ...setting, twoLimits: true });
+
 const hasTraefik = findServer('traefik') !== undefined;
 
 /**
@@ -66,11 +75,12 @@ const AT_BOTH_LOADS: Scenario['proxies'] = {
   'Sluice, Cluster': onCluster(startSluice),
   ...(hasTraefik ? { 'Traefik, Cluster': onCluster(startTraefik) } : {}),
   'Sluice, Cluster, 3 rates': onCluster(startSluiceWithThreeRates),
+  'Sluice, Cluster, 2 limits': onCluster(startSluiceWithTwoLimits),
 };
 
 /** The load of a proxy that is far from its capacity, with requests that arrive one by one. */
 const ORDINARY_LOAD = {
-  request: BROWSER_REQUEST,
+  request: FORWARDED_BROWSER_REQUEST,
   rate: 1_000,
   // With more connections, requests arrive together, and the code for batches is optimized.
   warmUpConnections: 2,
@@ -90,6 +100,7 @@ export const LATENCY_SCENARIO: Scenario = {
     'Sluice, in memory': (setting) => startSluice({ ...setting, counters: 'local' }),
     'Sluice, one Redis': startSluice,
     'Sluice, Redis Cluster': onCluster(startSluice),
+    'Sluice, Redis Cluster, 2 limits': onCluster(startSluiceWithTwoLimits),
     'Sluice, mesh': startSluiceInMesh,
   },
 };
@@ -110,7 +121,7 @@ export const SCENARIOS: readonly Scenario[] = [
     id: 'redis-browser',
     title: "Limit in Redis, browser's header",
     counters: 'redis',
-    request: BROWSER_REQUEST,
+    request: FORWARDED_BROWSER_REQUEST,
     proxies: AT_BOTH_LOADS,
   },
   {

@@ -13,14 +13,14 @@ export async function startSluice(setting: Setting): Promise<Running> {
     upstream,
     certificate,
     counters,
-    limit,
-    moreRates = [],
+    twoLimits = false,
     upstreamHttp2 = false,
     tls,
     accessLog = false,
     checkout = ROOT,
   } = setting;
   const { forwardAuth, mesh } = setting;
+  const limits = limitsOf(setting);
   const redirection = accessLog ? outputTo(join(setting.dir, 'access.log')) : [];
   const gateway = await startGateway({
     // Tests skip the warm-up at the start, but users have it, and it affects code and memory.
@@ -42,19 +42,9 @@ export async function startSluice(setting: Setting): Promise<Running> {
           http2: upstreamHttp2,
         },
       },
-      routes: [{ upstream: 'backend', limits: counters === undefined ? [] : ['per-key'] }],
-      ...(counters === undefined
-        ? {}
-        : {
-            limits: {
-              'per-key': {
-                key: 'header:x-api-key',
-                rate: [...moreRates, `${limit}/${WINDOW_SECONDS}s`],
-                onFailure: 'deny',
-                ...(mesh && { sharing: 'mesh' }),
-              },
-            },
-          }),
+      ...(twoLimits ? { trustedProxies: ['127.0.0.1'] } : {}),
+      routes: [{ upstream: 'backend', limits: Object.keys(limits) }],
+      ...(counters === undefined ? {} : { limits }),
     },
   });
   return {
@@ -67,6 +57,21 @@ export async function startSluice(setting: Setting): Promise<Running> {
       await gateway.stop();
     },
   };
+}
+
+/** Returns the section `limits` of the configuration. */
+function limitsOf({ counters, limit, moreRates = [], twoLimits = false, mesh }: Setting) {
+  if (counters === undefined) return {};
+
+  const common = { onFailure: 'deny', ...(mesh && { sharing: 'mesh' }) };
+  if (twoLimits) {
+    return {
+      'per-key': { key: 'header:x-api-key|ip', rate: `${limit}/1m`, ...common },
+      'per-address': { key: 'ip', rate: `${limit}/1m`, ...common },
+    };
+  }
+  const rate = [...moreRates, `${limit}/${WINDOW_SECONDS}s`];
+  return { 'per-key': { key: 'header:x-api-key', rate, ...common } };
 }
 
 function redisAddresses({ redisPort, clusterPorts }: Setting) {
