@@ -64,6 +64,24 @@ describe('the overview of the lab', () => {
     assert.match(picture, />mesh, steady<.*>mesh, flood</s);
   });
 
+  it('shows the range of a few runs, and says that their mean is rough', async () => {
+    const fleet = ['--instances', '4', '--sharing', 'redis,gossip', '--duration', '300ms'];
+    const { stdout, records, picture } = await answerTo(fleet);
+
+    const percents = records
+      .filter(({ sharing, scenario }) => sharing === 'gossip' && scenario === 'flood')
+      .map(({ excess }) => Math.round(100 * Number(excess)));
+    const range = `${Math.min(...percents)}–${Math.max(...percents)} %`;
+    assert.match(stdout, new RegExp(`^redis .*\ngossip .*\n  range .* ${range}$`, 'm'));
+    for (const output of [stdout, picture]) assert.match(output, /means of 3 runs.*rough guide/s);
+  });
+
+  it('marks the size of a fleet with Redis as extrapolated', async () => {
+    const { stdout } = await answerTo(['--instances', '1000']);
+
+    assert.match(stdout, /^redis .* 10,000 \(extrapolated\) +Redis$/m);
+  });
+
   for (const sharing of ['mesh', 'gossip'] as const) {
     it(`calculates the messages of ${sharing} within 5% of the simulation`, async () => {
       const run = { scenario: 'double', sharing, instances: 8, seed: 1, durationMs: 2_000 };

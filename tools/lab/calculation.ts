@@ -28,10 +28,15 @@ export function showMaxInstances(sharing: SharingName): string {
   return size === undefined ? 'any' : showWhole(size.maxInstances);
 }
 
+/** Whether the largest recommended fleet is larger than any fleet that has been tested. */
+export function isSizeExtrapolated(sharing: SharingName): boolean {
+  return sharing === 'redis';
+}
+
 /** Says how far a strategy grows, and whether that size is extrapolated. */
 export function describeGrowth(sharing: SharingName): string {
   const growth = `grows to ${showMaxInstances(sharing)} instances`;
-  if (sharing !== 'redis') return growth;
+  if (!isSizeExtrapolated(sharing)) return growth;
   return `${growth} (extrapolated from a test with ${showWhole(MAX_TESTED_WITH_REDIS)})`;
 }
 

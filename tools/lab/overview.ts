@@ -3,10 +3,16 @@ import { FLEET_SIZES } from '../../src/base/vocabulary/fleet-sizes.ts';
 import type { SharingName } from '../../src/base/vocabulary/sharings.ts';
 import { SHARINGS } from '../../src/base/vocabulary/sharings.ts';
 import { showPart, showWhole } from '../../src/extensions/replay/numbers.ts';
-import { calculateMessages, canSimulate, showMaxInstances, verdictBySize } from './calculation.ts';
+import {
+  calculateMessages,
+  canSimulate,
+  isSizeExtrapolated,
+  showMaxInstances,
+  verdictBySize,
+} from './calculation.ts';
 import { byPreference, timesOut, verdictOf } from './conclusion.ts';
 import type { Measures } from './simulate.ts';
-import { showMs } from './table.ts';
+import { showMs, showRange } from './table.ts';
 import type { Result } from './threads.ts';
 
 export const STEADY_SCENARIO = 'double';
@@ -89,7 +95,7 @@ export function formatOverview(overview: Overview): string {
   const { instances, verdict, rows } = overview;
   if (instances === 1) return `${verdict}\n`;
 
-  const lines = [...HEAD, ...rows.map(cellsOf)];
+  const lines = [...HEAD, ...rows.flatMap((row) => [cellsOf(row), ...rangeLinesOf(row)])];
   const widthOf = (column: number) => Math.max(...lines.map((it) => it[column]?.length ?? 0));
   const table = lines.map((cells) =>
     cells
@@ -129,7 +135,18 @@ export function calculatedRecordsOf({ instances, verdict, rows }: Overview): obj
 function cellsOf(row: Row): string[] {
   const { sharing } = row;
   const stores = SHARINGS[sharing].needs.flatMap((need) => STORE_NAMES[need] ?? []);
-  return [sharing, ...measuresOf(row), showMaxInstances(sharing), stores.join(', ') || UNKNOWN];
+  const size = showMaxInstances(sharing) + (isSizeExtrapolated(sharing) ? ' (extrapolated)' : '');
+  return [sharing, ...measuresOf(row), size, stores.join(', ') || UNKNOWN];
+}
+
+/** Returns a line with the lowest and the highest excess of the runs, or no line if they agree. */
+function rangeLinesOf(row: Row): string[][] {
+  if (row.source === 'calculated' || timesOut(row.steady) || timesOut(row.flood)) return [];
+
+  const ranges = [row.steady, row.flood].map(({ measures, samples = [measures] }) =>
+    showRange(samples.map(({ excess }) => excess)),
+  );
+  return ranges.every((range) => range === '') ? [] : [['  range', '', ...ranges]];
 }
 
 function measuresOf(row: Row): string[] {

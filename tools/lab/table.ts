@@ -94,7 +94,7 @@ function formatFallbacks(row: Result): string {
 }
 
 /** Formats the smallest and the largest fraction, or nothing if they look the same. */
-function showRange(parts: readonly number[]): string {
+export function showRange(parts: readonly number[]): string {
   const lowest = showCount(100 * Math.min(...parts));
   const highest = showCount(100 * Math.max(...parts));
   return lowest === highest ? '' : `${lowest}–${highest} %`;
