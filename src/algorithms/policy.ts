@@ -13,14 +13,8 @@ export type Policy = WindowedPolicy | ConcurrencyPolicy;
 
 /** Policies with a counter, whose units become available again within a window. */
 export type WindowedPolicy =
-  | SlidingWindowPolicy
-  | FixedWindowPolicy
-  | TokenBucketPolicy
-  | CalendarWindowPolicy;
+  SlidingWindowPolicy | FixedWindowPolicy | TokenBucketPolicy | CalendarWindowPolicy;
 
 /** The state of a counter. Valid only for policies of the same algorithm. */
 export type WindowedState =
-  | SlidingWindowState
-  | FixedWindowState
-  | TokenBucketState
-  | CalendarWindowState;
+  SlidingWindowState | FixedWindowState | TokenBucketState | CalendarWindowState;

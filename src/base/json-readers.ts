@@ -16,12 +16,7 @@ import { WireError } from './errors.ts';
 
 /** A value that `JSON.parse` can return. */
 export type Json =
-  | null
-  | boolean
-  | number
-  | string
-  | readonly Json[]
-  | { readonly [name: string]: Json };
+  null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 
 /** Returns a received value with its type, or throws a `WireError` if it has another type. */
 export type Read<T> = (value: unknown) => T;

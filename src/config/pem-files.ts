@@ -7,8 +7,7 @@ import { describeFolder } from '../base/file-watcher.ts';
 
 /** The content of a file, or an error that continues a sentence after the name of the file. */
 export type PemReading =
-  | { readonly text: string }
-  | { readonly error: string; readonly hint?: string };
+  { readonly text: string } | { readonly error: string; readonly hint?: string };
 
 /** When a certificate is valid, in milliseconds since the Unix epoch. */
 export interface Validity {

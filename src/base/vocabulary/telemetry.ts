@@ -289,12 +289,7 @@ export type LimitDecision = 'allowed' | 'denied' | 'shadow_denied' | 'cached_den
 
 /** Why a check in the shared store has failed, or `background` for any other call to Redis. */
 export type StoreErrorKind =
-  | 'timeout'
-  | 'connection'
-  | 'reply'
-  | 'circuit_open'
-  | 'overloaded'
-  | 'background';
+  'timeout' | 'connection' | 'reply' | 'circuit_open' | 'overloaded' | 'background';
 
 /**
  * The purpose of a message between peers: a sharing strategy, membership, a list of busiest keys
@@ -304,13 +299,7 @@ export type PeerTraffic = ReplicatedSharing | LeaderSharingName | 'membership' |
 
 /** Why a message from the network was rejected. */
 export type PeerRejection =
-  | 'malformed'
-  | 'version'
-  | 'unauthenticated'
-  | 'replayed'
-  | 'clock'
-  | 'too_large'
-  | 'overloaded';
+  'malformed' | 'version' | 'unauthenticated' | 'replayed' | 'clock' | 'too_large' | 'overloaded';
 
 /** Why the gateway closed a client connection. */
 export type ConnectionCloseReason =

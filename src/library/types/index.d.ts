@@ -16,9 +16,7 @@ export type Priority = 'high' | 'normal' | 'low';
  * that are missing from the object do not apply.
  */
 export type Key =
-  | KeyValue
-  | readonly KeyValue[]
-  | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
+  KeyValue | readonly KeyValue[] | { readonly [limit: string]: KeyValue | readonly KeyValue[] };
 export type KeyValue = string | number | bigint | Id;
 /**
  * An object with its own `toString` method, such as a MongoDB ObjectId. The string that the method

@@ -14,8 +14,7 @@ const NOTIFICATION_ID = 0;
 
 type Call = readonly [id: number, name: string, ...args: unknown[]];
 type Result =
-  | readonly [id: number, value: unknown]
-  | readonly [id: number, value: null, error: SentError];
+  readonly [id: number, value: unknown] | readonly [id: number, value: null, error: SentError];
 interface SentError {
   /** The code of a `SluiceError`. */
   readonly code: ErrorCode | undefined;

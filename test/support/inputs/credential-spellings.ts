@@ -26,10 +26,7 @@ export interface CredentialSpelling {
 
 /** The `key` of the limit. */
 export type CredentialKind =
-  | 'header:x-api-key'
-  | 'header:authorization'
-  | 'cookie:sid'
-  | 'query:api_key';
+  'header:x-api-key' | 'header:authorization' | 'cookie:sid' | 'query:api_key';
 
 const fields = (...headers: string[]): CredentialRequest => ({ query: '', headers });
 const query = (text: string): CredentialRequest => ({ query: `?${text}`, headers: [] });

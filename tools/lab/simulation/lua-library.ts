@@ -6,13 +6,7 @@ import { hash } from 'node:crypto';
 
 /** A value of Lua in JavaScript, where nil is undefined. */
 export type LuaValue =
-  | undefined
-  | boolean
-  | number
-  | string
-  | LuaFunction
-  | LuaTable
-  | readonly LuaValue[];
+  undefined | boolean | number | string | LuaFunction | LuaTable | readonly LuaValue[];
 /** A function of Lua, which returns any number of values. */
 export type LuaFunction = (...args: LuaValue[]) => LuaValue[];
 /** A table of Lua. Keys that are strings have the prefix `$`. */

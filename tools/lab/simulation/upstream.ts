@@ -23,8 +23,7 @@ export interface UpstreamRate {
 
 /** What an upstream answers. */
 export type UpstreamResponse =
-  | { readonly status: 200 }
-  | { readonly status: 429; readonly fields: readonly string[] };
+  { readonly status: 200 } | { readonly status: 429; readonly fields: readonly string[] };
 
 interface Job {
   readonly ms: number;

@@ -21,11 +21,7 @@ import type { ClaimAnswer, FreeAnswer, GivenAnswer, Page, Term } from './wire/me
  * are unreachable, but may still be running.
  */
 export type ClaimOutcome =
-  | 'handed-over'
-  | 'taken-over'
-  | 'outranked'
-  | 'unanswered'
-  | 'counters-missing';
+  'handed-over' | 'taken-over' | 'outranked' | 'unanswered' | 'counters-missing';
 
 /** The dependencies of a {@link Claim}. */
 export interface ClaimOptions extends LeaderContext {

@@ -43,6 +43,7 @@ export class Clients {
       );
       this.#until = listed
         .map(({ expires = NEVER }) => expires)
+        // biome-ignore lint/complexity/useMathMinMax: the times are strings
         .reduce((a, b) => (a < b ? a : b), NEVER);
       this.#table.hidden = listed.length === 0;
       this.#none.hidden = listed.length > 0;
