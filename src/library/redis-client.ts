@@ -185,7 +185,8 @@ function ioredisServer({ host, port, db, username, password, tls }: IoredisOptio
     database: db,
     username: username ?? undefined,
     password: password ?? undefined,
-    tls,
+    // The client has already replaced the name of a TLS profile with the profile's options.
+    tls: tls as Exclude<typeof tls, string>,
   };
 }
 

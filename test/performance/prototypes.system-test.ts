@@ -1,5 +1,8 @@
 /**
- * Tests that no dependency leaves a built-in prototype slow, as `base/string-methods.ts` describes.
+ * Tests that no dependency leaves a built-in prototype slow. For example, a class that extends
+ * `String` makes V8 keep `String.prototype` as a hash table, so that every call of a string method
+ * in the process needs a lookup. With ioredis 6.0, that cost 10 to 20% of the time of a request.
+ *
  * Each case needs a new process, because the test runner may itself make a prototype fast or slow.
  */
 import assert from 'node:assert/strict';
@@ -45,21 +48,21 @@ describe('the built-in prototypes', () => {
     rmSync(dir, { recursive: true, force: true });
   });
 
-  // This shows that the other cases can fail. If ioredis changes, delete base/string-methods.ts.
-  it('are slowed down by ioredis alone', async () => {
-    assert.deepEqual(await slowPrototypesAfter("await import('ioredis')"), ['String']);
+  // This shows that the other cases can fail.
+  it('are slowed down by a class that extends String', async () => {
+    assert.deepEqual(await slowPrototypesAfter('class Text extends String {}'), ['String']);
   });
 
-  it('stay fast with all other dependencies, also those that load on demand', async () => {
+  it('stay fast with all dependencies, also those that load on demand', async () => {
     const packages = sourceImports()
       .filter(({ isFile, target }) => !isFile && !target.startsWith('node:'))
       .map(({ target }) => target);
-    const others = [...new Set(packages)].filter((name) => name !== 'ioredis');
-    assert.ok(others.includes('jose'));
+    const names = [...new Set(packages)];
+    assert.ok(names.includes('ioredis') && names.includes('jose'));
 
     // A later package could hide what an earlier package has done.
     const source = `
-      for (const name of ${JSON.stringify(others)}) {
+      for (const name of ${JSON.stringify(names)}) {
         await import(name);
         if (slowPrototypes().length > 0) throw new Error(name + ' slows down ' + slowPrototypes());
       }`;

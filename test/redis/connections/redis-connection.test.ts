@@ -1,6 +1,9 @@
 /** Time limits of calls to Redis, with a real server. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
@@ -33,6 +36,34 @@ describe('the connection to Redis', () => {
       async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
     );
     await assertOrdered(gateway);
+  });
+
+  it('does not ask for maintenance notifications, which make ioredis reject calls', async () => {
+    await using redis = await startRedis();
+    // MONITOR does not show the commands that a server does not know.
+    let sent = '';
+    await using recorder = createServer((client) => {
+      const server = connect(redis.port, '127.0.0.1');
+      client.on('data', (bytes) => {
+        sent += bytes;
+      });
+      client.on('error', () => server.destroy());
+      server.on('error', () => client.destroy());
+      client.pipe(server).pipe(client);
+    });
+    await once(recorder.listen(0, '127.0.0.1'), 'listening');
+    const { port } = recorder.address() as AddressInfo;
+
+    await using gateway = await gatewayOn(
+      { host: '127.0.0.1', port, database: 0 },
+      { timeoutMs: PATIENCE_MS },
+    );
+    await eventually(
+      'it counts',
+      async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
+    );
+    assert.match(sent, /hello/i);
+    assert.doesNotMatch(sent, /maint_notifications/i);
   });
 
   it('explains that Redis accepts no more clients, and connects when it does', async () => {

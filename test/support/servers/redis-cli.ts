@@ -2,12 +2,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Redis } from 'ioredis';
-import { reoptimizeStringMethods } from '../../../src/base/string-methods.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import { requireServer } from './servers.ts';
-
-// Loading ioredis slows down every string method, which would distort tests and benchmarks.
-reoptimizeStringMethods();
 
 /**
  * Returns the output of `redis-cli ARGS`, without the last line break. Rejects if the server
