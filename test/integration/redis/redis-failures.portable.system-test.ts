@@ -18,17 +18,30 @@ import { PATIENCE } from '../../support/time/patience.ts';
 import { count, startFleet } from '../fleet.ts';
 
 interface LogLine {
+  readonly time: string;
   readonly level: string;
   readonly msg: string;
   readonly reason?: string;
 }
 
-/** The log messages about Redis so far. */
+/** Sluice also logs that its background calls fail if an outage lasts for this long. */
+const LONG_OUTAGE_MS = 10_000;
+
 /** Returns the lines about failures and recoveries of Redis. */
 function redisLogs(gateway: RunningApp): readonly LogLine[] {
   return (logLines(gateway) as unknown as readonly LogLine[]).filter(
     ({ msg }) => msg.startsWith('redis') && msg !== 'redis: first connection',
   );
+}
+
+/**
+ * Returns `redisLogs` for an outage that has begun after `since`, in milliseconds of `Date.now`. On
+ * a busy machine, it can become a long outage, whose additional lines are left out.
+ */
+function shortOutageLogs(gateway: RunningApp, since: number): readonly LogLine[] {
+  const isAboutLongOutage = ({ msg, time }: LogLine): boolean =>
+    msg.startsWith('redis: background call') && Date.parse(time) - since >= LONG_OUTAGE_MS;
+  return redisLogs(gateway).filter((line) => !isAboutLongOutage(line));
 }
 
 function config(redisUrl: string, upstream: string, limit: object = {}): object {
@@ -106,6 +119,7 @@ describe('Redis responds but cannot count', () => {
       await using redis = await startRedis({ args });
       await setUp?.(redis);
       await using upstream = await startUpstream();
+      const startedAt = Date.now();
       await using gateway = await startApp(config(redis.url, upstream.url));
       const fallbacks = /^sluice_fallback_decisions_total\{limit="l",policy="local"\}/;
       const statuses = await statusesUntil(
@@ -120,7 +134,7 @@ describe('Redis responds but cannot count', () => {
         'no request waited',
       );
       await gateway.stop();
-      const lines = redisLogs(gateway);
+      const lines = shortOutageLogs(gateway, startedAt);
       assert.equal(lines.length, 1, JSON.stringify(lines));
       assert.equal(lines[0]?.level, 'warn');
       assert.equal(lines[0]?.msg, 'redis: circuit breaker open, applying onFailure');
@@ -166,13 +180,15 @@ describe('Redis fails and recovers', () => {
       'redis: circuit breaker closed',
       'redis: node has lost data; restoring the counters that this instance knows',
     ];
+    const killedAt = Date.now();
     await redis.kill9();
     // If Redis were back before the first reconnection attempt, the log would report a failed check
     // instead.
     await untilLogged(...failures);
     await redis.restart();
     await untilLogged(...recoveries);
-    assert.deepEqual(messages().sort(), [...failures, ...recoveries].sort());
+    const logged = shortOutageLogs(gateway, killedAt).map(({ msg }) => msg);
+    assert.deepEqual(logged.sort(), [...failures, ...recoveries].sort());
   });
 
   it('onFailure deny: sends 503 problem+json with Retry-After, and resumes counting', async () => {
