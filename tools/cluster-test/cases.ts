@@ -1,10 +1,22 @@
 /** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
 import assert from 'node:assert/strict';
-import { Guide } from './guide.ts';
+import { DEPLOY, REDIS } from './guide.ts';
 import type { Release } from './release.ts';
 import { GATEWAYS, QUOTA_PER_KEY, withTestRedis } from './release.ts';
 import { rollOutALimit } from './roll-out-a-limit.ts';
-import { createRedisVolumes, hasDefaultStorageClass } from './volumes.ts';
+import {
+  freezeRedis,
+  hasFailedOver,
+  readRedisNodes,
+  replaceRedisPods,
+  scale,
+  startRedisCluster,
+  waitForAnswer,
+  waitForPods,
+  waitForRedis,
+  waitForRedisPods,
+  waitForTraffic,
+} from './steps.ts';
 import { waitUntil } from './wait.ts';
 
 export interface Case {
@@ -14,73 +26,11 @@ export interface Case {
   run(release: Release): Promise<string>;
 }
 
-const DEPLOY = new Guide('deploy-on-kubernetes.md');
-const REDIS = new Guide('run-redis-cluster-on-kubernetes.md');
 const KEYS = 10;
 const QUOTA = KEYS * QUOTA_PER_KEY;
 
 const keysOf = (prefix: string): string[] => Array.from({ length: KEYS }, (_, i) => prefix + i);
 const show = JSON.stringify;
-
-/** Waits until Sluice has exactly `count` pods, all of them ready. */
-async function waitForPods(release: Release, count: number): Promise<void> {
-  await waitUntil(`Sluice has ${count} ready pods`, async () => {
-    const states = await release.pods('.status.conditions[?(@.type=="Ready")].status');
-    return states.length === count && states.every((state) => state === 'True');
-  });
-}
-
-async function waitForAnswer(release: Release): Promise<void> {
-  await waitUntil('the service answers with 200', async () => {
-    return (await release.send('/unlimited', { finalRequests: 1 }))[200] === 1;
-  });
-}
-
-async function scale(release: Release, count: number): Promise<void> {
-  // Helm 4 refuses to upgrade a field that another manager has changed.
-  const patch = show({ spec: { replicas: count } });
-  await release.sandbox.run('kubectl patch deployment sluice --field-manager helm -p "$1"', [
-    patch,
-  ]);
-  await waitForPods(release, count);
-}
-
-/** Waits until every pod of Sluice can reach every primary of Redis. */
-async function waitForRedis(release: Release): Promise<void> {
-  for (const ip of await release.pods('.status.podIP')) {
-    await waitUntil(`Redis decides the requests to ${ip}`, async () => {
-      const keys = Array.from({ length: 30 }, () => crypto.randomUUID());
-      const traffic = { url: `http://${ip}:8080/quota`, keys, finalRequests: keys.length };
-      return (await release.send('/quota', traffic))[200] === keys.length;
-    });
-  }
-}
-
-/** Deletes all pods of the Redis Cluster at once, and waits until they are gone. */
-async function replaceRedisPods({ sandbox }: Release): Promise<void> {
-  const readUids = async (): Promise<string[]> => {
-    const script = `kubectl get pods -l app=redis -o jsonpath='{.items[*].metadata.uid}'`;
-    return (await sandbox.run(script)).split(' ');
-  };
-  const oldUids = await readUids();
-
-  // kubectl 1.34 can take a new pod of a StatefulSet for the deleted one, and then waits forever:
-  // https://github.com/kubernetes/kubernetes/issues/135562
-  await sandbox.run('kubectl delete pods -l app=redis --wait=false');
-  await waitUntil('the old pods of Redis are gone', async () => {
-    return (await readUids()).every((uid) => !oldUids.includes(uid));
-  });
-}
-
-/** Returns the lines of CLUSTER NODES, as `redis-0` sees them. */
-async function readRedisNodes({ sandbox }: Release): Promise<string[]> {
-  return (await sandbox.run('kubectl exec redis-0 -- redis-cli cluster nodes')).split('\n');
-}
-
-/** Waits until all pods of the Redis Cluster are ready, and have the latest template. */
-async function waitForRedisPods({ sandbox }: Release): Promise<void> {
-  await sandbox.run('kubectl rollout status statefulset/redis --timeout 5m');
-}
 
 export const CASES: readonly Case[] = [
   {
@@ -143,9 +93,7 @@ export const CASES: readonly Case[] = [
     async run(release) {
       const scaleOutAndIn = async (): Promise<void> => {
         await scale(release, 4);
-        await waitUntil('4 pods have traffic', async () => {
-          return (await release.countPodsWithTraffic()) === 4;
-        });
+        await waitForTraffic(release, 4);
         await scale(release, 2);
       };
 
@@ -159,11 +107,8 @@ export const CASES: readonly Case[] = [
   {
     name: 'the nodes of the Redis Cluster example',
     expected: 'they cover all slots',
-    async run({ sandbox }) {
-      if (!(await hasDefaultStorageClass(sandbox))) await createRedisVolumes(sandbox);
-
-      const output = await sandbox.run(REDIS.block('kubectl apply'));
-      assert.match(output, /All 16384 slots covered/);
+    async run(release) {
+      await startRedisCluster(release);
       return 'All 16384 slots covered';
     },
   },
@@ -236,17 +181,15 @@ export const CASES: readonly Case[] = [
     async run(release) {
       const { sandbox } = release;
       const failedId = await sandbox.run('kubectl exec redis-3 -- redis-cli cluster myid');
-      // An endless script freezes Redis, so that it cannot hand over or write its files again.
-      const loseVolume = `redis-cli config set busy-reply-threshold 600000
-        redis-cli eval 'while true do end' 0 >/dev/null 2>&1 &
-        sleep 1; rm -r /data/*`;
-      await sandbox.run('kubectl exec redis-3 -- sh -c "$1"', [loseVolume]);
+      await freezeRedis(release, 'redis-3');
+      await sandbox.run(`kubectl exec redis-3 -- sh -c 'rm -r /data/*'`);
       await sandbox.run('kubectl delete pod redis-3 --grace-period 1 --wait=false');
 
       await waitUntil('the empty node has joined, and the failed one has no slots', async () => {
         const nodes = await readRedisNodes(release);
-        const hasFailed = (node: string): boolean => / \S+,fail\b.*connected$/.test(node);
-        return nodes.some(hasFailed) && nodes.some((node) => / master .* connected$/.test(node));
+        return (
+          nodes.some(hasFailedOver) && nodes.some((node) => / master .* connected$/.test(node))
+        );
       });
       await sandbox.run('kubectl wait pod/redis-3 --for condition=Ready=false --timeout 1m');
 

@@ -9,22 +9,24 @@ export interface GuideValues {
     readonly routes: readonly object[];
     readonly limits: object;
     readonly redis?: object;
+    readonly [setting: string]: unknown;
   };
+  readonly [value: string]: unknown;
 }
 
 export class Guide {
-  readonly #name: string;
+  readonly #path: string;
   readonly #blocks: readonly string[];
 
-  constructor(name: string) {
-    this.#name = name;
-    this.#blocks = readPage(`docs/guides/${name}`).blocks.map(({ text }) => text);
+  constructor(path: string) {
+    this.#path = path;
+    this.#blocks = readPage(path).blocks.map(({ text }) => text);
   }
 
   /** Returns the first code block that contains `text`. Throws if there is none. */
   block(text: string): string {
     const found = this.#blocks.find((block) => block.includes(text));
-    assert.ok(found, `${this.#name} has no code block with "${text}"`);
+    assert.ok(found, `${this.#path} has no code block with "${text}"`);
     return found.trim();
   }
 
@@ -33,3 +35,6 @@ export class Guide {
     return parse(this.block('config:'));
   }
 }
+
+export const DEPLOY = new Guide('docs/guides/deploy-on-kubernetes.md');
+export const REDIS = new Guide('docs/guides/run-redis-cluster-on-kubernetes.md');
