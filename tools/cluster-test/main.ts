@@ -1,33 +1,58 @@
 /** `npm run test:cluster`: tests the chart and its guides with real pods. */
 import { parseArgs } from 'node:util';
+import { DURATION_HINT, parseDuration } from '../../src/base/units.ts';
 import { CASES } from './cases.ts';
+import { diagnose } from './diagnose.ts';
+import { messageOf, print } from './output.ts';
 import type { Image } from './release.ts';
-import { GATEWAYS, Release } from './release.ts';
+import { Release } from './release.ts';
 import { Sandbox } from './sandbox.ts';
+import type { SoakOptions } from './soak/soak.ts';
+import { Soak } from './soak/soak.ts';
+import { MIN_RATE } from './soak/traffic.ts';
+
+const DEFAULT_RATE = 200;
 
 const USAGE = `Usage: npm run test:cluster -- --context NAME [--image REPOSITORY:TAG]
+                               [--soak DURATION [--rate REQUESTS_PER_SECOND]]
 
 Installs the chart into a new namespace of the cluster NAME, and deletes that namespace afterwards.
 The current context is never the default: "kubectl config get-contexts" lists the names.
 It needs kubectl, Helm 4, curl, the free local ports 8080 and 9088, and the image (sluice:0.1.0) in
 the cluster. If the cluster has no default storage class, the test creates six PersistentVolumes,
-which are deleted with the namespace.`;
+which are deleted with the namespace.
 
-const DIAGNOSIS = `kubectl get pods,pvc
-  kubectl get events --field-selector type=Warning
-  kubectl logs ${GATEWAYS} --prefix --tail -1 | grep -v '"msg":"request"' | tail -40`;
+With --soak, such as "--soak 1h", it runs the README's setup under steady traffic (${DEFAULT_RATE} requests
+per second by default) through rollouts and failovers, instead of the short cases. It prints a
+report, keeps its logs in build/, and exits with 1 if a guarantee is broken. The events take about
+ten minutes, even if the duration is shorter. It also needs the program prometheus, which runs on
+this machine, so this machine must be able to reach the IP addresses of the pods.`;
 
-const messageOf = (error: unknown): string => (error instanceof Error ? error.message : `${error}`);
-const print = (line: string): void => void process.stdout.write(`${line}\n`);
+interface Setup {
+  readonly sandbox: Sandbox;
+  readonly image: Image;
+  readonly soak: SoakOptions | undefined;
+}
+
+function parseSoakOptions(duration: string, rate = `${DEFAULT_RATE}`): SoakOptions {
+  const durationMs = parseDuration(duration);
+  if (!durationMs) throw new Error(`--soak ${duration} is invalid: ${DURATION_HINT}.`);
+  if (!/^\d+$/.test(rate) || Number(rate) < MIN_RATE) {
+    throw new Error(`--rate ${rate} is invalid: use a whole number of at least ${MIN_RATE}.`);
+  }
+  return { durationMs, perSecond: Number(rate) };
+}
 
 /** Reads the command line and creates the namespace. Exits with 2 if either fails. */
-function prepare(): { sandbox: Sandbox; image: Image } {
+function prepare(): Setup {
   try {
     const { values } = parseArgs({
       options: {
         help: { type: 'boolean', short: 'h' },
         context: { type: 'string' },
         image: { type: 'string', default: 'sluice:0.1.0' },
+        soak: { type: 'string' },
+        rate: { type: 'string' },
       },
     });
     if (values.help) {
@@ -38,26 +63,35 @@ function prepare(): { sandbox: Sandbox; image: Image } {
     const [, repository, tag] = /^(.+):([^:/]+)$/.exec(values.image) ?? [];
     if (!values.context) throw new Error('--context is missing.');
     if (!repository || !tag) throw new Error(`--image ${values.image} has no tag.`);
-    return { sandbox: new Sandbox(values.context), image: { repository, tag } };
+    if (values.rate && !values.soak) throw new Error('--rate needs --soak.');
+    const soak = values.soak === undefined ? undefined : parseSoakOptions(values.soak, values.rate);
+    return { sandbox: new Sandbox(values.context), image: { repository, tag }, soak };
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\n\n${USAGE}\n`);
     process.exit(2);
   }
 }
 
-const { sandbox, image } = prepare();
+/** Runs the cases until one fails, and returns whether all have passed. */
+async function runCases(release: Release): Promise<boolean> {
+  for (const { name, expected, run } of CASES) {
+    print(`\n${name}\n  expected: ${expected}`);
+    try {
+      print(`  observed: ${await run(release)} (at ${Math.round(process.uptime())} s)`);
+    } catch (error) {
+      print(`  FAILED: ${messageOf(error)}\n\n${await diagnose(release.sandbox)}`);
+      return false;
+    }
+  }
+  print(`\nAll ${CASES.length} cases passed.`);
+  return true;
+}
+
+const { sandbox, image, soak } = prepare();
 process.on('exit', () => sandbox.remove());
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 print(`namespace ${sandbox.namespace}`);
 
 const release = new Release(sandbox, image);
-for (const { name, expected, run } of CASES) {
-  print(`\n${name}\n  expected: ${expected}`);
-  try {
-    print(`  observed: ${await run(release)} (at ${Math.round(process.uptime())} s)`);
-  } catch (error) {
-    print(`  FAILED: ${messageOf(error)}\n\n${await sandbox.run(DIAGNOSIS).catch(messageOf)}`);
-    process.exit(1);
-  }
-}
-print(`\nAll ${CASES.length} cases passed.`);
+const hasPassed = await (soak ? new Soak(release, soak).run() : runCases(release));
+process.exit(hasPassed ? 0 : 1);

@@ -37,14 +37,21 @@ export class Release {
     this.#image = image;
   }
 
-  /** Starts the service `orders`, for which the image of Sluice provides Node.js. */
-  async startUpstream(): Promise<void> {
+  /**
+   * Starts the service `orders`, for which the image of Sluice provides Node.js. Its pod requests
+   * `cpu` cores.
+   */
+  async startUpstream(cpu = 0): Promise<void> {
+    const overrides = {
+      spec: { containers: [{ name: 'orders', resources: { requests: { cpu } } }] },
+    };
     await this.sandbox.run(
       `until kubectl get serviceaccount default || ((SECONDS > 30)); do sleep 1; done
-       kubectl run orders --image "$1" --command -- node -e "$2"
+       kubectl run orders --image "$1" --override-type strategic --overrides "$3" \
+         --command -- node -e "$2"
        kubectl expose pod orders --port 3000
        kubectl wait pod/orders --for condition=Ready --timeout 2m`,
-      [`${this.#image.repository}:${this.#image.tag}`, UPSTREAM],
+      [`${this.#image.repository}:${this.#image.tag}`, UPSTREAM, JSON.stringify(overrides)],
     );
   }
 

@@ -1,0 +1,127 @@
+/** Puts each figure of a soak test next to the guarantee that it must meet. */
+import { sum } from '../../../src/admin/quantiles.ts';
+import type { CountedBy, Findings } from './judge.ts';
+import { boundOf } from './judge.ts';
+import type { Metrics, Outcomes } from './metrics.ts';
+
+export interface Check {
+  readonly figure: string;
+  readonly observed: string;
+  readonly guarantee: string;
+  readonly holds: boolean;
+}
+
+/** The sender needs a moment to start, so it can send slightly less than planned. */
+const MIN_SENT_PART = 0.98;
+
+function sumOutcomes(findings: readonly Findings[]): Outcomes {
+  return {
+    allowed: sum(findings.map(({ allowed }) => allowed)),
+    denied: sum(findings.map(({ denied }) => denied)),
+  };
+}
+
+/** Compares the window that came closest to its bound, or exceeded it the most. */
+function checkMost(
+  findings: readonly Findings[],
+  by: CountedBy,
+  when: string,
+  rule: string,
+): Check[] {
+  const excessOf = ({ period, most }: Findings): number => most[by] - boundOf(period, by);
+  const [worst] = findings.toSorted((a, b) => excessOf(b) - excessOf(a));
+  if (worst === undefined) return [];
+
+  return [
+    {
+      figure: `most that one ${by} got in a window, ${when}`,
+      observed: `${worst.most[by]} (${worst.period.name})`,
+      guarantee: `at most ${boundOf(worst.period, by)}: ${rule}`,
+      holds: excessOf(worst) <= 0,
+    },
+  ];
+}
+
+/** Returns the checks that need only the clients' log, which should have `planned` requests. */
+export function checkClients(findings: readonly Findings[], planned: number): Check[] {
+  const outages = findings.filter(({ period }) => period.instancesInOutage !== undefined);
+  const others = findings.filter(({ period }) => period.instancesInOutage === undefined);
+  const failed = sum(findings.map((each) => each.failed.length));
+  const { allowed, denied } = sumOutcomes(findings);
+  const countDenials = (some: readonly Findings[]): number => {
+    return sum(some.map(({ deniedWithinLimit }) => deniedWithinLimit.length));
+  };
+  const sent = allowed + denied + failed;
+  const outageRule = 'the limit, one share per instance, and one request';
+
+  return [
+    {
+      figure: 'requests sent',
+      observed: `${sent}`,
+      guarantee: `about ${Math.round(planned)}, or the run proves nothing`,
+      holds: sent > MIN_SENT_PART * planned,
+    },
+    {
+      figure: 'failed requests',
+      observed: `${failed} of ${sent}`,
+      guarantee: 'none: pods shut down gracefully, and keep serving if Redis fails',
+      holds: failed === 0,
+    },
+    ...checkMost(others, 'key', 'without an outage', 'the limit'),
+    ...checkMost(others, 'address', 'without an outage', 'the limit'),
+    ...checkMost(outages, 'key', 'with an outage', outageRule),
+    ...checkMost(outages, 'address', 'with an outage', outageRule),
+    {
+      figure: 'denials within the limits, without an outage',
+      observed: `${countDenials(others)}`,
+      guarantee: 'none, up to 97% of a limit',
+      holds: countDenials(others) === 0,
+    },
+    {
+      figure: 'denials within the limits, with an outage',
+      observed: `${countDenials(outages)}`,
+      guarantee: 'possible: each instance allows only its share',
+      holds: true,
+    },
+  ];
+}
+
+/** Checks that Prometheus has counted no more than the clients, and at most `mayMiss` less. */
+export function checkCounts(
+  when: string,
+  counted: Outcomes,
+  findings: readonly Findings[],
+  mayMiss: number,
+): Check {
+  const seen = sumOutcomes(findings);
+  const missing = [seen.allowed - counted.allowed, seen.denied - counted.denied];
+  // Sluice may have counted a request whose response did not arrive.
+  const failed = sum(findings.map((each) => each.failed.length));
+  return {
+    figure: `requests in Prometheus, ${when}`,
+    observed: `${counted.allowed} of ${seen.allowed} allowed, ${counted.denied} of ${seen.denied} denied`,
+    guarantee:
+      mayMiss === 0
+        ? 'the same as the clients saw'
+        : `at most ${mayMiss} fewer: a pod that ends loses its last scrape interval`,
+    holds: missing.every((count) => count >= -failed) && sum(missing) <= mayMiss,
+  };
+}
+
+export function checkPods({ crashes, firedAlerts, pendingAlerts }: Metrics): Check[] {
+  const list = (names: readonly string[]): string => names.join(', ') || 'none';
+  return [
+    {
+      figure: 'restarts, crashed workers and internal errors',
+      observed: `${crashes}`,
+      guarantee: "none, within the chart's memory limit",
+      holds: crashes === 0,
+    },
+    {
+      figure: 'alerts that fired',
+      observed: `${list(firedAlerts)} (pending: ${list(pendingAlerts)})`,
+      guarantee: 'none: a rollout or a short failover needs no operator',
+      holds: firedAlerts.length === 0,
+    },
+  ];
+}

@@ -1,0 +1,30 @@
+/** The clients of the soak test. Their rates are chosen for the two limits of the README. */
+import { sum } from '../../../src/admin/quantiles.ts';
+
+/** A group of clients that send their requests in rotation, at even intervals. */
+export interface Clients {
+  readonly name: string;
+  /** The rate of the whole group. */
+  readonly perSecond: number;
+  readonly keys: number;
+  readonly addresses: number;
+}
+
+const SPECIAL_CLIENTS: readonly Clients[] = [
+  // Each key sends 220% of its limit, so that it could also break the bound of an outage.
+  { name: 'above', perSecond: 66, keys: 3, addresses: 3 },
+  // Each key sends 95% of its limit. A sliding window must not deny a key up to 97%.
+  { name: 'close', perSecond: 28.5, keys: 3, addresses: 3 },
+  // One address makes up a key for each request, and sends 120% of the limit per address.
+  { name: 'made-up', perSecond: 60, keys: Number.MAX_SAFE_INTEGER, addresses: 1 },
+];
+
+/** Below this rate, most requests are near their limit, and SluiceLimitNearExhaustion fires. */
+export const MIN_RATE = 200;
+
+/** Returns clients that send `perSecond` requests together. */
+export function planClients(perSecond: number): Clients[] {
+  const remaining = perSecond - sum(SPECIAL_CLIENTS.map((clients) => clients.perSecond));
+  const ordinary = { name: 'ordinary', perSecond: remaining, keys: 10_000, addresses: 5000 };
+  return [...SPECIAL_CLIENTS, ordinary];
+}
