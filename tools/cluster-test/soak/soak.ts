@@ -1,5 +1,5 @@
 /**
- * Runs the recommended setup under steady traffic, and reports whether the guarantees have held.
+ * Runs the recommended setup under steady traffic, and compares the results with the guarantees.
  *
  * The first two thirds of the duration have rounds of events. The last third is a calm stretch with
  * the same pods, in which a leak would show, and in which Prometheus must count every request.
@@ -57,7 +57,7 @@ export class Soak {
   readonly #prometheus: Prometheus;
   readonly #fleet: Fleet;
   readonly #periods: MeasuredPeriod[] = [];
-  /** The messages of the steps that have failed. */
+  /** The message of each step that has failed, with the state of the pods at that time. */
   readonly #errors: string[] = [];
   #calm: { readonly startedAt: number; readonly countedBefore: Outcomes } | undefined;
 
@@ -103,7 +103,7 @@ export class Soak {
       formatMemory(metrics?.memory ?? []),
       formatChecks(checks),
       ...this.#errors.map((message) => `A step FAILED, so the run is incomplete: ${message}`),
-      hasPassed ? 'All guarantees have held.' : 'The soak test FAILED.',
+      hasPassed ? 'The soak test has passed.' : 'The soak test FAILED.',
     ];
     const report = sections.filter(Boolean).join('\n\n');
     print(`\n${report}`);
@@ -116,8 +116,9 @@ export class Soak {
     try {
       return await step();
     } catch (error) {
-      print(`FAILED: ${messageOf(error)}\n\n${await diagnose(this.#release.sandbox)}`);
-      this.#errors.push(messageOf(error));
+      const failure = `${messageOf(error)}\n\n${await diagnose(this.#release.sandbox)}`;
+      print(`FAILED: ${failure}`);
+      this.#errors.push(failure);
       return undefined;
     }
   }
