@@ -97,7 +97,7 @@ export class SentinelStore extends Store {
     await super[Symbol.asyncDispose]();
   }
 
-  /** Sentinels repair the replication themselves, so this only checks whether they are done. */
+  /** Checks whether the sentinels have repaired the replication, and helps them with a chain. */
   protected async repairStep(): Promise<boolean> {
     const views = await Promise.all(this.sentinels.map((each) => each.call(...ASK_FOR_PRIMARY)));
     const name = latestPrimary(views);
@@ -109,6 +109,8 @@ export class SentinelStore extends Store {
 
     const [first, second] = this.servers.filter((server) => server !== primary);
     assert.ok(first && second);
+    await Promise.all([first, second].map((replica) => this.#unchain(replica, primary)));
+
     const checks = await Promise.all([
       primary.text('INFO', 'replication').then((info) => info.includes('connected_slaves:2')),
       areInSync([first, second]),
@@ -123,6 +125,17 @@ export class SentinelStore extends Store {
       ['r1', second],
     ]);
     return true;
+  }
+
+  /**
+   * Lets a replica that follows the other replica follow the primary. After two hosts have swapped
+   * their addresses, the sentinels can leave such a chain in place.
+   */
+  async #unchain(replica: Server, primary: Server): Promise<void> {
+    const followed = /^master_host:(\S+)/m.exec(await replica.text('INFO', 'replication'))?.[1];
+    if (followed === undefined || this.#isNameOf(primary.host, followed)) return;
+
+    await replica.call('REPLICAOF', this.#announcedName(primary.host), REDIS_PORT);
   }
 
   #announcedName(host: Host): string {
