@@ -81,7 +81,7 @@ export class RedisPod implements AsyncDisposable {
     return redisCli(this.port, ['--no-auth-warning', '-a', PASSWORD, ...args]);
   }
 
-  /** Returns a field of `INFO replication`, or `undefined` if there is no such field. */
+  /** Returns a field of `INFO replication`, or `undefined` if the field is missing. */
   async replication(field: string): Promise<string | undefined> {
     const info = await this.cli('INFO', 'replication');
     return new RegExp(`^${field}:(.*)`, 'm').exec(info)?.[1];

@@ -1,4 +1,4 @@
-/** The steps that the cases and the soak test take in the cluster. */
+/** The operations on the cluster that the cases and the soak test share. */
 import assert from 'node:assert/strict';
 import { REDIS } from './guide.ts';
 import type { Release } from './release.ts';

@@ -28,7 +28,7 @@ export interface ScriptHost {
   append(key: string, suffix: string): Promise<unknown>;
 }
 
-/** The windows are so long that no counter expires in real time, which Redis uses for TTLs. */
+/** Redis measures TTLs in real time, and these windows do not end while the test runs. */
 const MINUTE_MS = 60_000;
 const WINDOWS = {
   short: { windowMs: 20 * MINUTE_MS },
