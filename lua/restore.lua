@@ -1,7 +1,8 @@
 --[[
 Charges units that an instance has allowed while this server was unavailable, even above the limit,
-and restores counters that the server has lost. A restore never lowers a counter, so a state that
-has ended, or is restored twice, has no effect. Nor have states and units from before a reset.
+and restores counters that the server has lost. A restore raises a counter to the count of a state,
+and never lowers it. So a state that has ended has no effect, and a state that is restored twice
+does not count twice. States and units from before a reset have no effect either.
 
 KEYS   the counters
 

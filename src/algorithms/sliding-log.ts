@@ -45,7 +45,7 @@ const LIMIT_PARTS = 36;
 const BUCKETS = 36;
 /**
  * A log is compacted when it has this many earlier entries. Charges alone close at most 36 entries
- * by their units and 36 by their time. Refunds and costs of 0 can leave more, which are small.
+ * by their units and 36 by their time. Refunds, restores and costs of 0 can leave more.
  */
 const FULL_ENTRIES = 108;
 /** The number of expired elements at the start of `entries` above which the array is replaced. */
@@ -237,6 +237,59 @@ export function trimmed(log: SlidingLog, units: number, newest: number): Sliding
   }
   if (unitsAtNewest > 0 || kept.length === 0) kept.push(newest, unitsAtNewest);
   return logOf(kept);
+}
+
+/**
+ * Raises the sum of a store's log to the sum of the log that an instance knows. The instance has
+ * seen only sums, so its times are estimates, and all stored units keep their own times.
+ *
+ * A store loses its latest writes first, so this goes back in time from the newest entry, and adds
+ * known units until the sums are equal. It skips as many known units as it has passed stored units,
+ * because these are probably the same requests. Here, 5 units are missing:
+ *
+ * ```text
+ *   time      10:01   10:02   10:03
+ *   stored       30               4
+ *   known                39
+ *   result       30       5       4
+ * ```
+ *
+ * @param windowStart entries of this time or an earlier time have expired, and are left out
+ */
+export function merged(stored: SlidingLog, known: SlidingLog, windowStart: number): SlidingLog {
+  const storedUnits = unitsByTime(stored, windowStart);
+  const knownUnits = unitsByTime(known, windowStart);
+  const newestFirst = [...new Set([...storedUnits.keys(), ...knownUnits.keys()])];
+  newestFirst.sort((a, b) => b - a);
+
+  const pairs: number[] = [];
+  let toAdd = Math.max(0, sumOf(knownUnits) - sumOf(storedUnits));
+  let toSkip = 0;
+  for (const time of newestFirst) {
+    const storedHere = storedUnits.get(time) ?? 0;
+    const knownHere = knownUnits.get(time) ?? 0;
+    const skipped = Math.min(knownHere, toSkip + storedHere);
+    const added = Math.min(knownHere - skipped, toAdd);
+    toSkip += storedHere - skipped;
+    toAdd -= added;
+    pairs.unshift(time, storedHere + added);
+  }
+  return logOf(pairs);
+}
+
+/** Returns the units of the entries that are later than `windowStart`. */
+function unitsByTime(log: SlidingLog, windowStart: number): Map<number, number> {
+  const pairs = pairsOf(log);
+  const byTime = new Map<number, number>();
+  for (let place = 0; place < pairs.length; place += 2) {
+    const time = timeAt(pairs, place);
+    if (time > windowStart) byTime.set(time, (byTime.get(time) ?? 0) + unitsAt(pairs, place));
+  }
+  return byTime;
+}
+
+function sumOf(byTime: ReadonlyMap<number, number>): number {
+  return byTime.values().reduce((sum, units) => sum + units, 0);
 }
 
 /** Returns the time of the entry with whose expiry at least `units` units have expired. */

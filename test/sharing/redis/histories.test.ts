@@ -322,3 +322,22 @@ describe('when Redis restarts without its data, and no instance stalls', () => {
     assert.ok(allowed <= clients * limit * 1.05, `${allowed} requests allowed`);
   });
 });
+
+describe('when a replica takes over without the last writes', () => {
+  it('a steady client within its limit is not denied after the recovery', async () => {
+    const failover = { at: 80_000, do: 'failover', node: 0, ms: 4_000, lag: 1_500 } as const;
+    const recoveredAt = failover.at + failover.ms + 3_000;
+    // The client uses 90% of its limit. The second instance first sees it shortly before the
+    // failover, and so learns the number of its earlier requests, but not their times.
+    const events: HistoryEvent[] = [failover];
+    for (let i = 0; i < 450; i++) {
+      const at = 2_000 + Math.round((i * 60_000) / 180);
+      events.push(request(at, at < 70_000 ? 0 : i % 2));
+    }
+    const { requests } = await play({ rate: '200/1m' }, events);
+
+    const later = requests.filter(({ sentAt }) => sentAt > recoveredAt);
+    assert.ok(later.length > 180);
+    assert.equal(later.filter((each) => !isAllowed(each)).length, 0);
+  });
+});

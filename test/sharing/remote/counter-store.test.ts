@@ -1,8 +1,10 @@
 /** What Redis and a leader both promise about resets and restores, in every algorithm. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
+import fc from 'fast-check';
+import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
+import type { SlidingWindowPolicy } from '../../../src/algorithms/sliding-window.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/extensions/peers/leaders/ledger.ts';
@@ -10,6 +12,7 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type { CheckReply, RestoreRequest } from '../../../src/sharing/remote/counter-store.ts';
 import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const MIDNIGHT = 20_000 * DAY_MS;
@@ -88,7 +91,9 @@ class Counter {
   }
 }
 
-for (const [name, storeAt] of Object.entries({ Redis: redisAt, 'a leader': ledgerAt })) {
+const STORES = { Redis: redisAt, 'a leader': ledgerAt };
+
+for (const [name, storeAt] of Object.entries(STORES)) {
   for (const policy of POLICIES) {
     describe(`${policy.algorithm} in ${name}`, () => {
       it('corrects only charges since the reset, also after later checks', async () => {
@@ -154,6 +159,105 @@ for (const [name, storeAt] of Object.entries({ Redis: redisAt, 'a leader': ledge
     });
   }
 }
+
+const SLIDING: SlidingWindowPolicy = { ...RATE, algorithm: 'sliding-window' };
+const MINUTE_MS = 60_000;
+
+/** Units by the minute of the day in which they were charged, oldest first. */
+type Charges = readonly (readonly [minute: number, units: number])[];
+
+/**
+ * Restores a sliding window that has the `stored` charges from a state with the `known` charges.
+ * Returns the charges that the counter has then, as the times of their expiry show.
+ */
+async function restoredCharges(
+  storeAt: (now: () => number) => Ledger | RedisStore,
+  stored: Charges,
+  known: Charges,
+): Promise<Charges> {
+  const counter = new Counter(storeAt, SLIDING);
+  const timeOf = (minute: number): number => MIDNIGHT + minute * MINUTE_MS;
+  for (const [minute, units] of stored) {
+    counter.now = timeOf(minute) - 1;
+    await counter.charge(units);
+  }
+
+  let state: WindowedState | undefined;
+  for (const [minute, units] of known) {
+    state = algorithmOf(SLIDING).decide(SLIDING, state, units, timeOf(minute)).next;
+  }
+  const minutes = [...new Set([...stored, ...known].map(([minute]) => minute))];
+  minutes.sort((a, b) => a - b);
+  counter.now = timeOf(Math.max(...minutes));
+  await counter.restore(counter.now, { state, maxRemaining: LIMIT - unitsOf(known) });
+
+  const charges: [number, number][] = [];
+  for (const minute of minutes) {
+    // Each reading takes a millisecond, so the units of this minute expire between the two.
+    counter.now = timeOf(minute) + DAY_MS - 2;
+    const before = await counter.used();
+    const after = await counter.used();
+    if (before > after) charges.push([minute, before - after]);
+  }
+  return charges;
+}
+
+function unitsOf(charges: Charges): number {
+  return charges.reduce((sum, [, units]) => sum + units, 0);
+}
+
+for (const [name, storeAt] of Object.entries(STORES)) {
+  describe(`the restore of a sliding window in ${name}`, () => {
+    const first = [10, 20] as const;
+    const second = [20, 30] as const;
+    const third = [30, 5] as const;
+
+    it('keeps the times of the units that the store has', async () => {
+      // The instance has learned of all 55 units from one reply.
+      const charges = await restoredCharges(storeAt, [first, second], [[30, 55]]);
+      assert.deepEqual(charges, [first, second, third]);
+    });
+
+    it('adds the newest known units, even if older times differ, too', async () => {
+      const charges = await restoredCharges(storeAt, [second], [first, [40, 35]]);
+      assert.deepEqual(charges, [second, [40, 25]]);
+    });
+
+    it('brings back lost units with their times, whichever units were lost', async () => {
+      const all = [first, second, third];
+      for (const stored of [[], [first], [second], [third], [first, third], [second, third]]) {
+        assert.deepEqual(await restoredCharges(storeAt, stored, all), all, String(stored));
+      }
+    });
+
+    it('reaches the known count even if the clock of the store was set back', async () => {
+      const counter = new Counter(storeAt, SLIDING);
+      await counter.charge(80);
+      counter.now += 0.9 * DAY_MS;
+      await counter.restore(counter.now + 0.2 * DAY_MS);
+      assert.equal(await counter.used(), 90);
+    });
+  });
+}
+
+it('Redis and a leader restore the same units, up to the higher of the two counts', async () => {
+  const charge = fc.tuple(fc.integer({ min: 1, max: 30 }), fc.integer({ min: 3, max: 10 }));
+  const charges = fc
+    .uniqueArray(charge, { selector: ([minute]) => minute, minLength: 1, maxLength: 10 })
+    .map((each) => each.toSorted(([a], [b]) => a - b));
+
+  await fc.assert(
+    fc.asyncProperty(charges, charges, async (stored, known) => {
+      const inRedis = await restoredCharges(redisAt, stored, known);
+      assert.deepEqual(await restoredCharges(ledgerAt, stored, known), inRedis);
+      assert.equal(unitsOf(inRedis), Math.max(unitsOf(stored), unitsOf(known)));
+
+      const byMinute = new Map(inRedis);
+      for (const [minute, units] of stored) assert.ok((byMinute.get(minute) ?? 0) >= units);
+    }),
+    { numRuns: randomRuns(100) },
+  );
+});
 
 it('a reset moves with its counter to another leader, and wins over an older copy', async () => {
   const [policy] = POLICIES;

@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict';
-import type { Policy } from '../../../algorithms/policy.ts';
+import type { Policy, WindowedPolicy, WindowedState } from '../../../algorithms/policy.ts';
 import { algorithmOf } from '../../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../../base/clock.ts';
 import { WireError } from '../../../base/errors.ts';
@@ -287,7 +287,7 @@ export class Ledger {
       algorithm.used(policy, state, now) > 0 &&
       algorithm.decide(policy, state, 0, now).remaining < ownRemaining;
 
-    const before = isRestored ? state : own;
+    const before = isRestored ? restoredState(policy, own, state, now) : own;
     const areUnitsReset = unitsAt < resetAt;
     const units = areUnitsReset ? 0 : request.units;
     const { remaining, resetMs, next } = algorithm.decide(policy, before, units, now, now);
@@ -473,6 +473,17 @@ export class Ledger {
 
 function isDecidedHere({ decidedInEpoch, partition }: StoredCounter): boolean {
   return decidedInEpoch === partition.epoch;
+}
+
+/** Returns the state of a counter after it is raised to the count that an instance knows. */
+function restoredState(
+  policy: WindowedPolicy,
+  own: WindowedState | undefined,
+  known: WindowedState,
+  now: number,
+): WindowedState {
+  if (own === undefined) return known;
+  return algorithmOf(policy).restore?.(policy, own, known, now) ?? known;
 }
 
 /**
