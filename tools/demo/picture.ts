@@ -1,6 +1,6 @@
 /**
  * `npm run demo:picture`: draws the pictures of the dashboard in `docs/images`. It runs the demo,
- * waits for its steady attack, and photographs the dashboard. This takes about three minutes.
+ * waits for its steady attack, and photographs the dashboard. This takes about four minutes.
  */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
@@ -42,8 +42,11 @@ const MARGIN = 14;
 const DEMO = fileURLToPath(new URL('./run.ts', import.meta.url));
 /** The demo prints this line when its steady attack begins. */
 const INVITATION = /^Open (\S+), click /;
-/** The dashboard shows the last minute, which must not include the outage of Redis. */
-const STEADY_SECONDS = 75;
+/**
+ * The dashboard shows the last minute, which must not include the outage of Redis. Nor should it
+ * include the pause about 100 seconds after the start, in which all instances shrink their heaps.
+ */
+const STEADY_SECONDS = 135;
 
 async function main(): Promise<void> {
   requireServer('redis-server');
@@ -119,7 +122,7 @@ async function waitForAttack(page: Page): Promise<void> {
 }
 
 new Command('demo:picture')
-  .description('Takes the pictures of the dashboard in docs/images, in about three minutes.')
+  .description('Takes the pictures of the dashboard in docs/images, in about four minutes.')
   .parse();
 
 await main();
