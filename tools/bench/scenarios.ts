@@ -57,10 +57,6 @@ const startSluiceWithHttp2Upstream: StartProxy = (setting) =>
 const startSluiceWithThreeRates: StartProxy = (setting) =>
   startSluice({ ...setting, moreRates: ['1000000/1s', '30000000/1m'] });
 
-/** On a Cluster, this is the setup that the README recommends. */
-const startSluiceWithTwoLimits: StartProxy = (setting) =>
-  startSluice({ ...setting, twoLimits: true });
-
 const hasTraefik = findServer('traefik') !== undefined;
 
 /**
@@ -75,7 +71,6 @@ const AT_BOTH_LOADS: Scenario['proxies'] = {
   'Sluice, Cluster': onCluster(startSluice),
   ...(hasTraefik ? { 'Traefik, Cluster': onCluster(startTraefik) } : {}),
   'Sluice, Cluster, 3 rates': onCluster(startSluiceWithThreeRates),
-  'Sluice, Cluster, 2 limits': onCluster(startSluiceWithTwoLimits),
 };
 
 /** The load of a proxy that is far from its capacity, with requests that arrive one by one. */
@@ -100,7 +95,6 @@ export const LATENCY_SCENARIO: Scenario = {
     'Sluice, in memory': (setting) => startSluice({ ...setting, counters: 'local' }),
     'Sluice, one Redis': startSluice,
     'Sluice, Redis Cluster': onCluster(startSluice),
-    'Sluice, Redis Cluster, 2 limits': onCluster(startSluiceWithTwoLimits),
     'Sluice, mesh': startSluiceInMesh,
   },
 };
