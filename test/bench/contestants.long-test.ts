@@ -1,6 +1,6 @@
 /** Checks that the proxies of the benchmark do the same work. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -8,6 +8,7 @@ import type { Running, Setting, StartProxy } from '../../tools/bench/contestant.
 import { startEnvoy } from '../../tools/bench/contestants/envoy.ts';
 import { startNginx, startUpstream } from '../../tools/bench/contestants/nginx.ts';
 import { onCluster } from '../../tools/bench/contestants/on-cluster.ts';
+import { buildImage, startShippedSluice } from '../../tools/bench/contestants/shipped-sluice.ts';
 import { startSluice } from '../../tools/bench/contestants/sluice.ts';
 import { startTraefik } from '../../tools/bench/contestants/traefik.ts';
 import { statusOf } from '../../tools/bench/process.ts';
@@ -18,7 +19,7 @@ import {
   formatTemplate,
 } from '../../tools/bench/request-shapes.ts';
 import { runLoad } from '../../tools/bench/run-load.ts';
-import { Connection } from '../support/clients/http.ts';
+import { Connection, formatRequest } from '../support/clients/http.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -125,16 +126,19 @@ for (const [name, start] of Object.entries({ Sluice: startSluice, Traefik: start
   });
 }
 
-test('with two limits, each client has two counters, and each node has some of both', async () => {
+test('as shipped, each client has two counters, and each node has some of both', async () => {
   const clients = 50;
   await using cluster = await startRedisCluster({ primaries: 3, replicas: 0 });
   await using cleanup = new AsyncDisposableStack();
-  const { dir, origin } = await startWithUpstream(cleanup, startSluice, {
+  const folder = cleanup.use(mkdtempDisposableSync(join(tmpdir(), 'sluice-bench-')));
+  const image = buildImage(join(import.meta.dirname, '../..'), folder.path);
+  const start: StartProxy = (setting) =>
+    startShippedSluice(setting, image, { workers: 1, memoryMib: 0 });
+  const { dir, origin } = await startWithUpstream(cleanup, start, {
     redisPort: 0,
     clusterPorts: cluster.nodes.map(({ port }) => port),
     counters: 'redis',
-    limit: 1_000_000,
-    twoLimits: true,
+    limit: 0,
   });
   const urls = Array.from({ length: clients }, (_, client) => `${origin}/?client-${client}`);
   const request = FORWARDED_BROWSER_REQUEST;
@@ -156,4 +160,26 @@ test('with two limits, each client has two counters, and each node has some of b
     const hasCounters = (await countersByNode(limit)).map(({ length }) => length > 0);
     assert.deepEqual(hasCounters, [true, true, true], limit);
   }
+});
+
+test('nginx enforces both limits of the README', async () => {
+  await using redis = await startRedis();
+  await using cleanup = new AsyncDisposableStack();
+  const setting = { redisPort: redis.port, counters: 'redis', limit: 0, twoLimits: true } as const;
+  const { port } = await startWithUpstream(cleanup, startNginx, setting);
+  await using connection = await Connection.open(port);
+  const assertLimit = async (limit: number, address: string, keyOf: (i: number) => string) => {
+    // The window slides during the test, so it may allow more than the limit.
+    for (let i = 0; i < 2 * limit; i++) {
+      const headers = { 'x-api-key': keyOf(i), 'x-forwarded-for': address };
+      connection.write(formatRequest({ port, headers }));
+      const { status } = await connection.readReply();
+      if (status === 429 && i >= limit) return;
+      assert.equal(status, 200);
+    }
+    assert.fail('no request was denied');
+  };
+
+  await assertLimit(600, '198.18.0.1', () => 'one-key');
+  await assertLimit(3_000, '198.18.0.2', (i) => `key-${i}`);
 });

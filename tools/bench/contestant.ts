@@ -18,10 +18,7 @@ export interface Setting {
   readonly limit: number;
   /** More rates for the limit of Sluice, such as `100/1m`. */
   readonly moreRates?: readonly string[];
-  /**
-   * Sluice has the two limits of the README: one by API key, and one by the IP address in
-   * `X-Forwarded-For`. Each allows `limit` requests per minute.
-   */
+  /** nginx has the limits of {@link README_RATES} in Redis, instead of `limit`. */
   readonly twoLimits?: boolean;
   /** Clients use HTTP/2. */
   readonly http2: boolean;
@@ -65,3 +62,6 @@ export type StartProxy = (setting: Setting) => Promise<Running>;
 
 /** The default window of limits. It is long, so that few runs include the end of a window. */
 export const WINDOW_SECONDS = 3_600;
+
+/** The requests per minute that the README allows for each API key and for each IP address. */
+export const README_RATES = { perKey: 600, perAddress: 3_000 };

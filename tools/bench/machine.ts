@@ -13,8 +13,8 @@ export function describeMachine(): string {
 }
 
 /** Returns the commit that is measured, or `unknown` outside of a clone. */
-export function describeCommit(): string {
+export function describeCommit(checkout = import.meta.dirname): string {
   const args = ['describe', '--always', '--dirty'];
-  const git = spawnSync('git', args, { cwd: import.meta.dirname, encoding: 'utf8' });
+  const git = spawnSync('git', args, { cwd: checkout, encoding: 'utf8' });
   return git.status === 0 ? git.stdout.trim() : 'unknown';
 }

@@ -82,7 +82,8 @@ async function warmUp(load: Load, connections: number): Promise<void> {
   if (load.rate !== undefined) await runLoad(load, STEADY_SECONDS);
 }
 
-function totalCpuMicroseconds(pids: readonly number[]): number {
+/** Returns the CPU time of these processes and their descendants so far. */
+export function totalCpuMicroseconds(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => sum + cpuMicroseconds(pid), 0);
 }
 

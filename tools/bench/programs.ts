@@ -1,4 +1,4 @@
-/** Installs proxies that Debian does not have, when a benchmark needs them for the first time. */
+/** Installs proxies and servers when a benchmark needs them for the first time. */
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,4 +18,20 @@ export function pythonPackage(name: string): string {
       },
     );
   return folder;
+}
+
+/** A comparison of Sluice with nginx + Lua needs only these servers. */
+export const LATENCY_SERVERS = [
+  'redis-server',
+  'redis-cli',
+  'nginx',
+  'nginx-lua',
+  'lua-nginx-redis',
+  'wrk',
+];
+
+/** Installs the servers that are missing. Takes the arguments of `install-servers.ts`. */
+export function installServers(servers: readonly string[]): void {
+  const script = join(import.meta.dirname, '../../test/support/servers/install-servers.ts');
+  execFileSync(process.execPath, [script, ...servers], { stdio: 'inherit' });
 }

@@ -13,6 +13,7 @@ import type { Report, Results } from './results.ts';
 import { LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import { SCENARIOS } from './scenarios.ts';
 import { publishSharings } from './sharing/published-sharings.ts';
+import { publishShipped } from './shipped/tables.ts';
 
 /** @throws Error if a round has failed, or if the run lacks the baseline of a scenario. */
 function readRun(file: string): Report[] {
@@ -49,13 +50,19 @@ const command = new Command('bench:publish')
   .argument('[files...]', 'JSON files of runs (default: the latest run)')
   .option('--sharing', 'publish a run of npm run bench -- --sharing')
   .option('--latency', 'publish a run of npm run bench -- --latency')
+  .option('--shipped', 'publish results of tools/bench/shipped.ts')
   .parse();
 const files = command.args;
-const { sharing, latency } = command.opts<{ sharing?: true; latency?: true }>();
+const { sharing, latency, shipped } = command.opts<{
+  sharing?: true;
+  latency?: true;
+  shipped?: true;
+}>();
 
 try {
   if (sharing) await publishSharings(files[0] ?? LATEST_RESULTS);
   else if (latency) publishAddedLatency(files[0] ?? LATEST_RESULTS);
+  else if (shipped) publishShipped(files);
   else publish(files.length > 0 ? files : [LATEST_RESULTS]);
   process.stdout.write('Published. Check the figures in the text of the pages and in README.md.\n');
 } catch (error) {

@@ -4,7 +4,6 @@
  * Prints a Markdown table to stdout and progress to stderr, and writes every sample to the JSON
  * file after each scenario.
  */
-import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -21,22 +20,12 @@ import { describeCommit, describeMachine } from './machine.ts';
 import type { Bench, Prepared } from './measure.ts';
 import { prepare } from './measure.ts';
 import { formatPlot } from './plot.ts';
+import { installServers, LATENCY_SERVERS } from './programs.ts';
 import type { Results, ScenarioResult } from './results.ts';
 import { formatTable, LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import type { Scenario } from './scenarios.ts';
 import { LATENCY_SCENARIO, SCENARIOS } from './scenarios.ts';
 import { measureSharings } from './sharing/measure-sharings.ts';
-
-const HERE = import.meta.dirname;
-/** `--latency` needs only these servers. */
-const LATENCY_SERVERS = [
-  'redis-server',
-  'redis-cli',
-  'nginx',
-  'nginx-lua',
-  'lua-nginx-redis',
-  'wrk',
-];
 
 const DEFAULT_ROUNDS = 3;
 /** A p99 varies much more between rounds than CPU time does. */
@@ -96,18 +85,6 @@ function chosen(): readonly Scenario[] {
     }),
   );
   return scenarios.filter(({ proxies }) => Object.keys(proxies).length > 0);
-}
-
-function install(): void {
-  const servers = options.latency ? LATENCY_SERVERS : ['--bench'];
-  const { status } = spawnSync(
-    process.execPath,
-    [join(HERE, '../../test/support/servers/install-servers.ts'), ...servers],
-    {
-      stdio: 'inherit',
-    },
-  );
-  if (status !== 0) throw new Error('the other proxies are not installed');
 }
 
 function say(line: string): void {
@@ -171,7 +148,7 @@ async function main(rounds: number): Promise<void> {
     throw new Error(
       `--only matches nothing; scenarios: ${SCENARIOS.map(({ id }) => id).join(', ')}`,
     );
-  install();
+  installServers(options.latency ? LATENCY_SERVERS : ['--bench']);
   if (!options.latency && findServer('traefik') === undefined) {
     say('Traefik is not installed, and is skipped.');
   }

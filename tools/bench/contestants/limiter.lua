@@ -24,15 +24,16 @@ function Limiter.new(options)
   }, Limiter)
 end
 
-function Limiter:ask(key)
+-- Takes the arguments of EVALSHA that follow the hash.
+function Limiter:ask(...)
   local connection = redis:new()
   connection:set_timeouts(1000, 1000, 1000)
   local ok, err = connection:connect("127.0.0.1", self.port, self.pool)
   if not ok then return nil, err end
   local answer
-  answer, err = connection:evalsha(self.sha, 1, key, self.limit, self.window_ms)
+  answer, err = connection:evalsha(self.sha, ...)
   if not answer and err and err:find("NOSCRIPT", 1, true) then
-    answer, err = connection:eval(self.source, 1, key, self.limit, self.window_ms)
+    answer, err = connection:eval(self.source, ...)
   end
   if not answer then
     connection:close()
@@ -42,10 +43,10 @@ function Limiter:ask(key)
   return answer
 end
 
-function Limiter:deny(seconds)
+function Limiter:deny(seconds, name)
   local header = ngx.header
   header["RateLimit-Policy"] = self.policy
-  header["RateLimit"] = '"per-key";a=0;w=' .. seconds
+  header["RateLimit"] = '"' .. (name or "per-key") .. '";a=0;w=' .. seconds
   header["Retry-After"] = seconds
   header["Content-Type"] = "application/problem+json"
   ngx.status = 429
@@ -58,7 +59,7 @@ function Limiter:check(key)
   local denials = ngx.shared.denials
   local denied_until = denials:get(key)
   if denied_until then return self:deny(math.ceil(denied_until - ngx.now())) end
-  local answer, err = self:ask("limit:" .. key)
+  local answer, err = self:ask(1, "limit:" .. key, self.limit, self.window_ms)
   if not answer then
     ngx.log(ngx.ERR, "redis: ", err)
     return ngx.exit(503)

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { freePort } from '../../../test/support/machine/free-port.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import type { Running, Setting, Upstream } from '../contestant.ts';
+import { README_RATES } from '../contestant.ts';
 import { PROBE_PATH, TLS } from '../negotiation.ts';
 import { startServer } from '../process.ts';
 
@@ -117,15 +118,18 @@ function limitReq(limit: number): string {
     limit_req zone=keys burst=${Math.min(limit, 10_000_000)} nodelay;`;
 }
 
-function lua({ redisPort, limit }: Setting): string {
+function lua({ redisPort, limit, twoLimits = false }: Setting): string {
   const folder = import.meta.dirname;
+  const { perKey, perAddress } = README_RATES;
+  const limits = twoLimits ? `limit = ${perKey}, per_address = ${perAddress}` : `limit = ${limit}`;
   return `
+    ${twoLimits ? 'set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For;' : ''}
     lua_package_path "${folder}/?.lua;/usr/share/lua/5.1/?.lua;;";
     lua_shared_dict denials 10m;
     init_by_lua_block {
-      limiter = require("limiter").new({
-        script = "${folder}/sliding-window.redis.lua",
-        port = ${redisPort}, limit = ${limit}, pool = 1024,
+      limiter = require("${twoLimits ? 'two-limits' : 'limiter'}").new({
+        script = "${folder}/${twoLimits ? 'two-limits' : 'sliding-window'}.redis.lua",
+        port = ${redisPort}, ${limits}, pool = 1024,
       })
     }`;
 }

@@ -13,7 +13,6 @@ export async function startSluice(setting: Setting): Promise<Running> {
     upstream,
     certificate,
     counters,
-    twoLimits = false,
     upstreamHttp2 = false,
     tls,
     accessLog = false,
@@ -42,7 +41,6 @@ export async function startSluice(setting: Setting): Promise<Running> {
           http2: upstreamHttp2,
         },
       },
-      ...(twoLimits ? { trustedProxies: ['127.0.0.1'] } : {}),
       routes: [{ upstream: 'backend', limits: Object.keys(limits) }],
       ...(counters === undefined ? {} : { limits }),
     },
@@ -60,16 +58,10 @@ export async function startSluice(setting: Setting): Promise<Running> {
 }
 
 /** Returns the section `limits` of the configuration. */
-function limitsOf({ counters, limit, moreRates = [], twoLimits = false, mesh }: Setting) {
+function limitsOf({ counters, limit, moreRates = [], mesh }: Setting) {
   if (counters === undefined) return {};
 
   const common = { onFailure: 'deny', ...(mesh && { sharing: 'mesh' }) };
-  if (twoLimits) {
-    return {
-      'per-key': { key: 'header:x-api-key|ip', rate: `${limit}/1m`, ...common },
-      'per-address': { key: 'ip', rate: `${limit}/1m`, ...common },
-    };
-  }
   const rate = [...moreRates, `${limit}/${WINDOW_SECONDS}s`];
   return { 'per-key': { key: 'header:x-api-key', rate, ...common } };
 }
@@ -82,6 +74,6 @@ function redisAddresses({ redisPort, clusterPorts }: Setting) {
 }
 
 /** Returns the start of a command line that redirects standard output and keeps the process ID. */
-function outputTo(file: string): string[] {
+export function outputTo(file: string): string[] {
   return ['/bin/sh', '-c', 'exec "$@" >> "$0"', file];
 }
