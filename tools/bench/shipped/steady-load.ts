@@ -19,8 +19,8 @@ export const CONNECTIONS = 64;
 export const KEYS = 10_000;
 /** `load.lua` has the same number. */
 const ADDRESSES = 5_000;
-/** How long the last responses may take. */
-const DRAIN_MS = 10_000;
+/** How long a server that has fallen behind may take to catch up at the end. */
+const DRAIN_MS = 60_000;
 /** Lets each worker of a server accept some of the connections. */
 const CONNECT_PAUSE_MS = 2;
 
@@ -95,8 +95,9 @@ class SteadyLoad {
         this.#startedAt[this.#started++] = now;
       }
       this.#send();
-      if (this.#finished === this.#plannedMs.length) done.resolve();
-      else if (now - start > deadlineMs) done.reject(new Error('some requests got no response'));
+      const missing = this.#plannedMs.length - this.#finished;
+      if (missing === 0) done.resolve();
+      else if (now - start > deadlineMs) done.reject(new Error(`${missing} responses are missing`));
     }, 1);
     await done.promise.finally(() => clearInterval(timer));
     return {
