@@ -1,11 +1,11 @@
 /** Ends a listener without losing the requests that are in flight or on their way. */
 import type { Server } from 'node:net';
+import type { ActiveList } from '../base/active-list.ts';
 import type { Clock } from '../base/clock.ts';
 import { sleep } from '../base/clock.ts';
 import type { ClientConnection } from '../http/connections/client-connection.ts';
 import { runGuarded } from '../http/guard.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
-import type { ActiveList } from './active-list.ts';
 import type { Exchange } from './exchange.ts';
 
 /** How often a shutdown checks whether all connections have ended. */

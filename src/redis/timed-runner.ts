@@ -57,12 +57,12 @@ export class TimedRunner implements ScriptRunner {
         this.#overdue.set(call, node);
         reject(new StoreError('SLUICE_STORE_TIMEOUT', 'no reply', { store: 'redis' }));
       };
+      const watched = this.#deadlines.add(onTimeout, this.#clock.monotonic() + this.#waitMs);
       const onEnd = (): void => {
-        this.#deadlines.remove(onTimeout);
+        this.#deadlines.remove(watched);
         this.#overdue.delete(call);
       };
 
-      this.#deadlines.add(onTimeout, this.#clock.monotonic() + this.#waitMs);
       call.then(onEnd, onEnd);
       call.then(resolve, reject);
     });

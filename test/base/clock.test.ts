@@ -24,8 +24,8 @@ const TIMEOUTS: Readonly<Record<string, StartCall>> = {
   },
   Deadlines(clock, late) {
     const deadlines = new Deadlines(clock, TIMEOUT_MS);
-    deadlines.add(late, clock.monotonic() + TIMEOUT_MS);
-    return () => void deadlines.remove(late);
+    const watched = deadlines.add(late, clock.monotonic() + TIMEOUT_MS);
+    return () => void deadlines.remove(watched);
   },
 };
 
@@ -91,3 +91,31 @@ for (const [name, start] of Object.entries(TIMEOUTS)) {
     });
   });
 }
+
+describe('Deadlines with several calls', () => {
+  it('ends calls at their own deadlines, and the oldest first', () => {
+    const clock = new VirtualClock();
+    const deadlines = new Deadlines(clock, TIMEOUT_MS);
+    const ended: string[] = [];
+    for (const [name, deadline] of Object.entries({ a: 200, b: 100, c: 200, d: 100 })) {
+      deadlines.add(() => ended.push(`${name} at ${clock.monotonic()}`), deadline);
+    }
+
+    clock.advance(TIMEOUT_MS);
+    assert.deepEqual(ended, ['b at 100', 'd at 100', 'a at 200', 'c at 200']);
+  });
+
+  it('removes a call only once, also during the timeout of another call', () => {
+    const clock = new VirtualClock();
+    const deadlines = new Deadlines(clock, TIMEOUT_MS);
+    const results: boolean[] = [];
+    const first = deadlines.add(() => {
+      results.push(deadlines.remove(second), deadlines.remove(second));
+    }, 100);
+    const second = deadlines.add(() => assert.fail('a removed call has timed out'), 100);
+    deadlines.add(() => results.push(deadlines.remove(first)), 100);
+
+    clock.advance(TIMEOUT_MS);
+    assert.deepEqual(results, [true, false, false]);
+  });
+});

@@ -1,5 +1,5 @@
 /** Gives the calls of a worker to its supervisor a deadline. */
-import type { Clock } from '../../base/clock.ts';
+import type { Clock, WatchedCall } from '../../base/clock.ts';
 import { Deadlines } from '../../base/clock.ts';
 import { StoreError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
@@ -60,16 +60,16 @@ export class SupervisorCalls {
         this.#log.failed(this.#timeout.message);
         reject(this.#timeout);
       };
-      this.#deadlines.add(onTimeout, clock.monotonic() + timeoutMs);
+      const watched = this.#deadlines.add(onTimeout, clock.monotonic() + timeoutMs);
 
       link.call<T>(name, ...args).then(
         (result) => {
-          const isInTime = this.#replied(onTimeout);
+          const isInTime = this.#replied(watched);
           if (isInTime) resolve(result);
           else onLate?.(result);
         },
         (error: unknown) => {
-          this.#replied(onTimeout);
+          this.#replied(watched);
           reject(error);
         },
       );
@@ -82,9 +82,9 @@ export class SupervisorCalls {
   }
 
   /** Records the reply to a call, and returns whether it has arrived in time. */
-  #replied(onTimeout: () => void): boolean {
+  #replied(watched: WatchedCall): boolean {
     this.#isSilent = false;
     this.#log.works();
-    return this.#deadlines.remove(onTimeout);
+    return this.#deadlines.remove(watched);
   }
 }

@@ -259,21 +259,21 @@ export class HitCounters {
 
     const reply = runner.run(this.#script, keys, args);
     const late = (): void => failed('timeout');
-    this.#deadlines.add(late, this.deadline(this.#timeoutMs));
+    const watched = this.#deadlines.add(late, this.deadline(this.#timeoutMs));
 
     const replied = (counts: unknown): void => {
       const ms = clock.monotonic() - sentAt;
       const averageMs = this.#replyMs ?? ms;
       this.#replyMs = (averageMs * (AVERAGED_REPLIES - 1) + ms) / AVERAGED_REPLIES;
       this.#log.works();
-      if (!this.#deadlines.remove(late)) return;
+      if (!this.#deadlines.remove(watched)) return;
       telemetry.storeRoundtrip(ms / 1_000, keys.length, runner.nodeOf(slot));
       resolve(counts as readonly number[]);
     };
 
     reply.then(replied, (error: StoreError) => {
       if (kindOf(error) === 'reply') this.#log.failed(reasonOf(explainForEnvoy(error)));
-      if (this.#deadlines.remove(late)) failed(kindOf(error));
+      if (this.#deadlines.remove(watched)) failed(kindOf(error));
     });
   }
 }
