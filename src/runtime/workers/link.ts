@@ -2,6 +2,7 @@
 import type { Clock } from '../../base/clock.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { codeOf, framesOf, reasonOf, SluiceError, StoreError } from '../../base/errors.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 
 /** All calls and results of one iteration of the event loop. */
 interface Message {
@@ -42,7 +43,7 @@ export class Link {
   readonly #send: Send;
   readonly #handlers: Handlers;
   readonly #onNotifyError: (error: unknown) => void;
-  readonly #pending = new Map<number, PromiseWithResolvers<unknown>>();
+  #pending = new TransientMap<number, PromiseWithResolvers<unknown>>();
   #lastId = 0;
   #calls: Call[] = [];
   #results: Result[] = [];
@@ -99,8 +100,8 @@ export class Link {
   /** Rejects all calls, because the other process has ended. */
   close(error: Error): void {
     this.#closed = error;
-    for (const { reject } of this.#pending.values()) reject(error);
-    this.#pending.clear();
+    this.#pending.each(({ reject }) => reject(error));
+    this.#pending = new TransientMap();
   }
 
   #run(id: number, name: string, args: readonly unknown[]): void {
