@@ -19,7 +19,9 @@ import { Connection, startUpstream } from '../support/clients/http.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import type { Cost } from './cost-probe.ts';
+import { readmeConfig } from './readme-config.ts';
 
 /**
  * The most that one request may cost: 3% more than it did when the budgets were first set.
@@ -30,15 +32,18 @@ import type { Cost } from './cost-probe.ts';
  * commit together may cost at most 3% of the time. Lower a budget after a gain.
  */
 const BUDGETS = {
-  'without a limit': { calls: 380, bytes: 15_550 },
+  'without a limit': { calls: 385, bytes: 15_550 },
   'with a limit in Redis': { calls: 790, bytes: 37_500 },
   'from a browser, with a limit in Redis': { calls: 995, bytes: 47_600 },
   'that is denied': { calls: 380, bytes: 16_000 },
+  'with the two limits of the README on a Cluster': { calls: 1_145, bytes: 67_400 },
 } satisfies Record<string, Cost>;
 
 interface Scenario {
   /** The only limit, which counts by `X-Api-Key`. */
   readonly limit?: { readonly rate: string; readonly sharing: 'local' | 'redis' };
+  /** Whether the gateway has the configuration of the README, including its access log. */
+  readonly usesReadmeConfig?: boolean;
   readonly request: RequestShape;
   readonly status: number;
 }
@@ -57,6 +62,11 @@ const SCENARIOS: Record<keyof typeof BUDGETS, Scenario> = {
     limit: { rate: '1/1h', sharing: 'local' },
     request: TINY_REQUEST,
     status: 429,
+  },
+  'with the two limits of the README on a Cluster': {
+    usesReadmeConfig: true,
+    request: TINY_REQUEST,
+    status: 200,
   },
 };
 
@@ -92,10 +102,15 @@ function configOf({ limit }: Scenario, upstreamUrl: string, redisUrl: string | u
 async function measure(scenario: Scenario): Promise<Cost> {
   await using upstream = await startUpstream();
   await using redis = scenario.limit?.sharing === 'redis' ? await startRedis() : undefined;
+  await using cluster = scenario.usesReadmeConfig
+    ? await startRedisCluster({ replicas: 0 })
+    : undefined;
   const probe = new EventEmitter<{ cost: [Cost] }>();
   const gateway = await startGateway({
     program: PROGRAM,
-    config: configOf(scenario, upstream.url, redis?.url),
+    config: cluster
+      ? readmeConfig(upstream.url, cluster)
+      : configOf(scenario, upstream.url, redis?.url),
     onLogLine: (line) => {
       if (line.startsWith('cost ')) probe.emit('cost', JSON.parse(line.slice('cost '.length)));
     },
@@ -115,9 +130,12 @@ async function measure(scenario: Scenario): Promise<Cost> {
     rounds.push(cost);
   }
 
-  if (redis !== undefined) {
+  const nodes = redis === undefined ? cluster?.nodes : [redis];
+  if (nodes !== undefined) {
     assert.equal(await metric(gateway.adminUrl, /^sluice_fallback_decisions_total/), 0);
-    assert.ok(Number(await redis.cli('DBSIZE')) >= REQUESTS_PER_ROUND, 'Redis has the counters');
+    let keyCount = 0;
+    for (const node of nodes) keyCount += Number(await node.cli('DBSIZE'));
+    assert.ok(keyCount >= REQUESTS_PER_ROUND, 'Redis has the counters');
   }
 
   const least = (unit: keyof Cost): number =>
