@@ -119,7 +119,10 @@ async function assertWithinBudget(
   gateway: Gateway,
   clients: readonly Send[],
 ): Promise<void> {
+  // The first requests create connections with their maps, which the probe then makes old.
+  await sendRound(clients);
   await takeGrowth(gateway);
+
   const rounds: number[] = [];
   for (let i = 0; i < MAX_ROUNDS && Math.min(...rounds) > MAX_BYTES_PER_REQUEST; i++) {
     await sendRound(clients);
