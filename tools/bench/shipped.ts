@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command } from 'commander';
 import { createCertificates } from '../../test/support/inputs/certificates.ts';
+import { noMemoryLimit } from '../../test/support/machine/memory-limit.ts';
 import { startRedis } from '../../test/support/servers/redis.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Setting, StartProxy } from './contestant.ts';
@@ -19,7 +20,6 @@ import type { Pod } from './contestants/shipped-sluice.ts';
 import { buildImage, startShippedSluice } from './contestants/shipped-sluice.ts';
 import { describeCommit, describeMachine } from './machine.ts';
 import { installServers, LATENCY_SERVERS } from './programs.ts';
-import { canLimitMemory } from './shipped/control-group.ts';
 import type { Figures } from './shipped/figures.ts';
 import type { Plan } from './shipped/measure-run.ts';
 import { measureRun } from './shipped/measure-run.ts';
@@ -122,7 +122,7 @@ async function runOnce(start: StartProxy, plan: Plan): Promise<Figures | undefin
 
 function emptyResults(): ShippedResults {
   const { workers, before, memory = workers * MIB_PER_WORKER } = options;
-  const lacksControlGroup = memory > 0 && !canLimitMemory(memory);
+  const lacksControlGroup = memory > 0 && noMemoryLimit !== undefined;
   if (lacksControlGroup) say('No control group is available, so Sluice has no memory limit.');
   return {
     machine: `${describeMachine()}, commit ${describeCommit()}`,

@@ -5,6 +5,7 @@
 import {
   accessSync,
   constants,
+  existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
@@ -28,7 +29,7 @@ interface Version {
 
 const VERSIONS: readonly Version[] = [
   {
-    parent: '/sys/fs/cgroup/memory',
+    parent: ownGroupInVersion1(),
     limit: 'memory.limit_in_bytes',
     peak: 'memory.max_usage_in_bytes',
   },
@@ -52,6 +53,16 @@ export function limitMemory(bytes: number): MemoryLimit {
     peak: () => Number(readFileSync(peak, 'utf8')),
     [Symbol.dispose]: () => rmdirSync(group),
   };
+}
+
+/** New groups go below the group of this process, so that the limits of that group still apply. */
+function ownGroupInVersion1(): string {
+  const mount = '/sys/fs/cgroup/memory';
+  if (!existsSync(mount)) return mount;
+
+  const [, path = ''] = /^\d+:memory:(.*)$/m.exec(readFileSync('/proc/self/cgroup', 'utf8')) ?? [];
+  // A container can have its own group mounted as the root.
+  return existsSync(join(mount, path)) ? join(mount, path) : mount;
 }
 
 function hasMemory({ parent, limit }: Version): boolean {

@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { startGateway } from '../../../test/support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../../../test/support/machine/child.ts';
+import { limitMemory } from '../../../test/support/machine/memory-limit.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { README_RATES } from '../contestant.ts';
-import { createControlGroup } from '../shipped/control-group.ts';
 import { outputTo } from './sluice.ts';
 
 /** V8 writes a line to the log for each full collection. Workers inherit these options. */
@@ -59,7 +59,7 @@ export async function startShippedSluice(
   const collector = spawnOwned('/bin/sh', copy, { stdio: 'ignore' });
   cleanup.defer(async () => void (await end(collector, 'SIGTERM')));
 
-  const memory = pod.memoryMib > 0 ? createControlGroup(pod.memoryMib) : undefined;
+  const memory = pod.memoryMib > 0 ? limitMemory(pod.memoryMib * 1024 ** 2) : undefined;
   // Workers can outlive a supervisor that was killed.
   cleanup.defer(async () => {
     await eventually('the control group is removed', () => {
