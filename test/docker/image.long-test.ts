@@ -25,6 +25,8 @@ import { request, startUpstream } from '../support/clients/http.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { copyLibraries } from '../support/machine/libraries.ts';
+import type { MemoryLimit } from '../support/machine/memory-limit.ts';
+import { limitMemory, noMemoryLimit } from '../support/machine/memory-limit.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -120,7 +122,7 @@ function layOutBuilder(root: string): void {
 
 /** Creates the part of gcr.io/distroless/cc that Node.js needs: shared libraries and a user. */
 function layOutRuntime(root: string): void {
-  for (const folder of ['etc', 'proc', 'dev', 'tmp', 'usr', 'usr/bin'])
+  for (const folder of ['etc', 'proc', 'sys', 'dev', 'tmp', 'usr', 'usr/bin'])
     mkdirSync(join(root, folder));
   symlinkSync('usr/bin', join(root, 'bin'));
   writeFileSync(
@@ -134,9 +136,15 @@ function layOutRuntime(root: string): void {
  * Runs `command` in the image's root filesystem, mounted read-only. The process receives signals
  * directly.
  */
-function start(root: string, { User, Env }: ImageConfig, command: readonly string[]): ChildProcess {
+function start(
+  root: string,
+  { User, Env }: ImageConfig,
+  command: readonly string[],
+  memory?: MemoryLimit,
+): ChildProcess {
   const script =
-    'mount --bind "$0" "$0"; mount --rbind /proc "$0/proc"; ' +
+    (memory === undefined ? '' : `echo $$ > ${memory.processes}; `) +
+    'mount --bind "$0" "$0"; mount --rbind /proc "$0/proc"; mount --rbind /sys "$0/sys"; ' +
     'mount --rbind /dev "$0/dev"; mount -o remount,bind,ro "$0"; ' +
     'user=$1; shift; exec chroot --userspec="$user" "$0" "$@"';
   return spawnOwned('unshare', ['--mount', 'sh', '-ec', script, root, User, ...command], {
@@ -221,6 +229,25 @@ describe('the image', {
       assert.match(output.stderr, /^sluice: "\$\{REDIS_URL\}" has an invalid value/);
     },
   );
+
+  it('restarts Node.js with a larger semi-space in a container of 512 MiB', {
+    skip: noMemoryLimit ?? false,
+  }, async () => {
+    using memory = limitMemory(512 * 1024 ** 2);
+    const args = ['run', '--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
+    const gateway = start(root, image, [...image.Entrypoint, ...args], memory);
+    try {
+      const output = outputOf(gateway);
+      await eventually('the gateway listens', () => {
+        assert.equal(gateway.exitCode, null, output.stderr);
+        return output.stderr.includes('listening on');
+      });
+      const environment = readFileSync(`/proc/${gateway.pid}/environ`, 'utf8');
+      assert.match(environment, /NODE_OPTIONS=--max-semi-space-size=8 /);
+    } finally {
+      await end(gateway, 'SIGKILL');
+    }
+  });
 
   it('enforces limits, reports its health, and shuts down gracefully', async () => {
     const slowRequest = Promise.withResolvers<void>();

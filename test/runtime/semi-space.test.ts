@@ -1,29 +1,25 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { semiSpaceOptions } from '../../src/runtime/semi-space.ts';
+import { semiSpaceMiB } from '../../src/runtime/semi-space.ts';
 
 const MIB = 1024 ** 2;
 
-describe('semiSpaceOptions', () => {
-  it('limits the semi-space where Node.js has chosen more than 16 MiB', () => {
-    for (const options of ['', '--max-old-space-size=512']) {
-      assert.deepEqual(semiSpaceOptions(32 * MIB, options), ['--max-semi-space-size=16']);
-    }
+describe('semiSpaceMiB', () => {
+  it('raises a small default to a 64th of the memory, rounded down to a power of two', () => {
+    const sizes = [256, 511, 512].map((memoryMiB) => semiSpaceMiB(1, memoryMiB * MIB));
+    assert.deepEqual(sizes, [4, 4, 8]);
   });
 
-  it('never raises a smaller default', () => {
-    assert.deepEqual(semiSpaceOptions(MIB, ''), []);
-    assert.deepEqual(semiSpaceOptions(16 * MIB, ''), []);
+  it('is at most 16 MiB', () => {
+    assert.equal(semiSpaceMiB(64, 16_384 * MIB), 16);
+    assert.equal(semiSpaceMiB(8, 2_048 * MIB), 16);
   });
 
-  for (const options of [
-    '--max-semi-space-size=64',
-    '--enable-source-maps --max_semi_space_size=4',
-    '--min-semi-space-size=32',
-    '--max-heap-size=200',
-  ]) {
-    it(`respects ${options}`, () => {
-      assert.deepEqual(semiSpaceOptions(64 * MIB, options), []);
-    });
-  }
+  it('lowers no other default', () => {
+    assert.equal(semiSpaceMiB(16, 341 * MIB), 16);
+  });
+
+  it('keeps the default of a process with less than 256 MiB', () => {
+    assert.equal(semiSpaceMiB(1, 255 * MIB), 1);
+  });
 });

@@ -64,8 +64,8 @@ const GREETING_HEAD_BYTES = 8;
 /** Sluice logs this message for an exception that it has caught, but did not expect. */
 const BUG_MESSAGE = 'unexpected error';
 
-/** The chart sets these flags for 512 MiB. A small young generation keeps little garbage. */
-const HEAP_FLAGS = '--max-old-space-size=256 --max-semi-space-size=1';
+/** The heap of the chart's pod, which has 512 MiB. Sluice sets the growth of the heap itself. */
+const HEAP_FLAGS = '--max-old-space-size=256 --max-semi-space-size=8';
 
 /** Makes a Sluice process smaller than usual. */
 export interface Capacity {
