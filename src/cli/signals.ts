@@ -2,7 +2,9 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { Clock } from '../base/clock.ts';
 
-type StopSignal = 'SIGTERM' | 'SIGINT';
+const STOP_SIGNALS = ['SIGTERM', 'SIGINT'] as const;
+
+type StopSignal = (typeof STOP_SIGNALS)[number];
 
 /** By convention, 128 plus the number of the signal. */
 export const EXIT_CODES: Readonly<Record<StopSignal, number>> = { SIGTERM: 143, SIGINT: 130 };
@@ -15,6 +17,22 @@ const SAME_SIGNAL_MS = 1_000;
 
 /** How soon the end of npm's shell is noticed. */
 const SHELL_CHECK_MS = 250;
+
+/**
+ * Lets SIGTERM and SIGINT end the process until {@link listenForSignals} takes over. That is the
+ * default, except for the first process of a container: the kernel drops the signals for which it
+ * has no listener, and the container would run until it is killed.
+ */
+export function exitOnEarlySignals(): void {
+  if (process.pid !== 1) return;
+
+  for (const signal of STOP_SIGNALS) process.on(signal, exitBySignal);
+}
+
+function exitBySignal(signal: StopSignal): never {
+  // biome-ignore lint/plugin: this replaces the default action of the signal
+  process.exit(EXIT_CODES[signal]);
+}
 
 /**
  * Listens until the process ends. `stop` resolves with the first signal, `stopNow` with another one
@@ -30,8 +48,11 @@ export function listenForSignals(clock: Clock, onHangup: () => void) {
     stop.resolve(signal);
     if (now - firstAt >= SAME_SIGNAL_MS) stopNow.resolve(signal);
   };
-  process.on('SIGTERM', onStop);
-  process.on('SIGINT', onStop);
+  for (const signal of STOP_SIGNALS) {
+    // In the opposite order, Node.js would drop a signal that it has not yet delivered.
+    process.on(signal, onStop);
+    process.off(signal, exitBySignal);
+  }
   process.on('SIGHUP', onHangup);
   const { ppid } = process;
   // `npx sluice` passes signals only to the shell that it has started, and some shells, such as
