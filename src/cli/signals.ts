@@ -49,7 +49,7 @@ export function listenForSignals(clock: Clock, onHangup: () => void) {
     if (now - firstAt >= SAME_SIGNAL_MS) stopNow.resolve(signal);
   };
   for (const signal of STOP_SIGNALS) {
-    // In the opposite order, Node.js would drop a signal that it has not yet delivered.
+    // The order matters: Node.js drops a pending signal when its last listener is removed.
     process.on(signal, onStop);
     process.off(signal, exitBySignal);
   }
