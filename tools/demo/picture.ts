@@ -43,8 +43,8 @@ const DEMO = fileURLToPath(new URL('./run.ts', import.meta.url));
 /** The demo prints this line when its steady attack begins. */
 const INVITATION = /^Open (\S+), click /;
 /**
- * The dashboard shows the last minute, which must not include the outage of Redis. Nor should it
- * include the pause about 100 seconds after the start, in which all instances shrink their heaps.
+ * The dashboard shows the last minute, which must not include the outage of Redis. The additional
+ * time lets the decision times of the new instances settle.
  */
 const STEADY_SECONDS = 135;
 
