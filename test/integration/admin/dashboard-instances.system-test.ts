@@ -14,7 +14,8 @@ import { startUpstream } from '../../support/clients/http.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { startPeerFleet, TOKEN } from '../peers/peers-fleet.ts';
 
-const AT = Date.UTC(2026, 10, 23, 18);
+/** The dashboard shows this time as "100 d 20 h ago", which is wider than its column on a phone. */
+const AT = Date.now() - (100 * 24 + 20) * 3_600_000;
 
 function report(n: number): PeersStatus {
   const states = ['alive', 'suspect', 'dead', 'gone'] as const;
