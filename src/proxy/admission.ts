@@ -26,16 +26,19 @@
  * A step calls the next step directly unless it has to wait, so a decision in memory needs no
  * promise. During a wait, a disconnect, a time limit or a shutdown can end the request, and the
  * exchange then aborts the admission. Each step therefore checks after its wait whether the
- * decision is still wanted.
+ * decision is still wanted. The steps that follow a wait for a token or a body also need the work
+ * budget of the client's address; see `runWithinBudget`.
  */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { Caller } from '../customers/callers.ts';
+import { runGuarded } from '../http/guard.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../limiter/deciding/request-decision.ts';
 import type { Outcome } from '../limiter/limit-set.ts';
+import type { ReadScheduler } from '../overload/read-scheduler.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { formatOf } from '../request/body/request-fields.ts';
 import type { AwaitedBodyContext, AwaitedBodyHandler, BodyParsing } from './awaited-body.ts';
@@ -52,6 +55,7 @@ import type { RoutingSnapshot } from './routing-snapshot.ts';
 export interface AdmissionContext extends AwaitedBodyContext, QueueWaitContext {
   /** The active configuration. A reload replaces it. */
   readonly snapshot: RoutingSnapshot;
+  readonly readScheduler: ReadScheduler;
 }
 
 /** Learns how an admission has ended. */
@@ -85,6 +89,8 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
   #matchedRoute: Route | undefined = undefined;
   /** What the decision is waiting for: the request body, or a limit that has a queue. */
   #wait: AwaitedBody | QueueWait | undefined = undefined;
+  /** For each step that has had to wait for a work budget, the function that abandons the wait. */
+  #abandonSteps: (() => void)[] | undefined = undefined;
   #decision: RequestDecision | undefined = undefined;
   #isAborted = false;
 
@@ -144,6 +150,7 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
   abort(): void {
     this.#isAborted = true;
     this.#abortWait();
+    if (this.#abandonSteps !== undefined) for (const abandon of this.#abandonSteps) abandon();
   }
 
   #abortWait(): void {
@@ -153,6 +160,33 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
     this.#wait = undefined;
     if (wait instanceof QueueWait) this.#report.recordQueueLeft(wait);
     wait.abort();
+  }
+
+  /**
+   * Runs a step that follows a wait, and charges its time to the address of the connection. If that
+   * address has used up its work budget, the step runs with a later budget. Never throws.
+   *
+   * The client controls when the waits for its tokens and bodies end. It could otherwise collect
+   * thousands of requests with expensive cookies, and have the rules evaluated for all of them in
+   * one iteration of the event loop.
+   *
+   * The step of an aborted request is dropped instead of waiting, because no connection counts the
+   * memory of such a request.
+   */
+  runWithinBudget(step: () => void): void {
+    const { clock, readScheduler } = this.#context;
+    const { client, user } = this.#downstream;
+    const run = (): void => {
+      const startedAt = clock.monotonic();
+      runGuarded(user, step);
+      readScheduler.chargeTime(client.address, clock.monotonic() - startedAt);
+    };
+
+    if (!readScheduler.mustWait(client.address)) run();
+    else if (!this.#isAborted) {
+      this.#abandonSteps ??= [];
+      this.#abandonSteps.push(readScheduler.wait(client.address, run));
+    }
   }
 
   // Step 4: identify
@@ -172,8 +206,9 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
 
   /** Waits until the token of the caller has been verified. */
   #awaitCaller(caller: Promise<Caller>, mayNeedBody: boolean): void {
-    const identified = (found: Caller): void => this.#identified(found, mayNeedBody);
-    this.#downstream.resumeAfterIdentification(caller, identified);
+    this.#downstream.resumeAfterIdentification(caller, (found) => {
+      this.runWithinBudget(() => this.#identified(found, mayNeedBody));
+    });
   }
 
   /** Continues with the detour "receive body" if limits need the body, or else decides. */

@@ -44,8 +44,10 @@ export interface BodyParsing {
   readonly format: BodyFormat;
 }
 
-/** Learns how the wait for a body has ended. */
+/** Runs the steps of the wait for a body, and learns how that wait has ended. */
 export interface AwaitedBodyHandler {
+  /** Runs a step immediately, or when the address of the connection has a new work budget. */
+  runWithinBudget(step: () => void): void;
   /** The fields are in `request.body`, unless an `error` says why they could not be read. */
   bodyRead(error: HttpError | undefined): void;
   /** A limit that does not need the body has denied the request. */
@@ -96,9 +98,9 @@ export class AwaitedBody implements BodyReader {
   start(body: RequestBody): void {
     // Most bodies are small and arrive in this iteration. Their requests need only one check.
     const checkEarly = (): void => {
-      if (this.#isAwaited()) this.#earlyCheck = this.#checkWithoutBody();
+      this.#earlyCheck = this.#checkWithoutBody();
     };
-    this.#context.clock.endOfIteration(() => runGuarded(this.#downstream.user, checkEarly));
+    this.#context.clock.endOfIteration(() => this.#runIfAwaited(checkEarly));
     body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
   }
 
@@ -122,26 +124,36 @@ export class AwaitedBody implements BodyReader {
     this.#movedAt = this.#context.nextTickAt;
   }
 
-  /** Reads a small body at once, and a large body in steps between other requests. */
+  /** Reads a small body in one step, and a large body in steps between other requests. */
   bodyBuffered(content: Buffer): void {
     if (this.#isAborted) return;
     if (this.#parsing === undefined) {
-      this.#end(undefined);
+      this.#runIfAwaited(() => this.#end(undefined));
       return;
     }
 
-    this.#steps = this.#readFields(content, this.#parsing);
-    if (content.length <= STEP_BYTES) runAtOnce(this.#steps);
-    else this.#context.bodySteps.add(this.#address, this.#steps);
+    const steps = this.#readFields(content, this.#parsing);
+    this.#steps = steps;
+    if (content.length <= STEP_BYTES) this.#runIfAwaited(() => runAtOnce(steps));
+    else this.#context.bodySteps.add(this.#address, steps);
   }
 
   /** Stops waiting for a body that has grown too large to be collected. */
   bodyStreams(): void {
     // The body of an aborted wait must not keep growing either.
     this.#downstream.body?.pause();
-    if (this.#isAborted) return;
 
-    this.#end(this.#parsing === undefined ? undefined : HTTP_ERRORS.bodyTooLarge);
+    const error = this.#parsing === undefined ? undefined : HTTP_ERRORS.bodyTooLarge;
+    this.#runIfAwaited(() => this.#end(error));
+  }
+
+  /** Runs a step within the work budget, unless the wait for the body has ended by then. */
+  #runIfAwaited(step: () => void): void {
+    if (!this.#isAwaited()) return;
+
+    this.#handler.runWithinBudget(() => {
+      if (this.#isAwaited()) step();
+    });
   }
 
   #isAwaited(): boolean {
@@ -182,6 +194,6 @@ export class AwaitedBody implements BodyReader {
     };
     // Two checks at the same time would count a denial twice.
     if (this.#earlyCheck === undefined) runGuarded(this.#downstream.user, decide);
-    else void this.#downstream.resumeAfter(this.#earlyCheck, decide);
+    else void this.#downstream.resumeAfter(this.#earlyCheck, () => this.#runIfAwaited(decide));
   }
 }

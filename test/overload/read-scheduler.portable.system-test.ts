@@ -3,8 +3,12 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
 import { ERROR } from '../../src/http/http2/frames.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
+import type { LimitSet } from '../../src/limiter/limit-set.ts';
+import type { Service } from '../../src/proxy/service.ts';
+import type { NeededBody } from '../../src/request/body/request-fields.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -34,6 +38,11 @@ import {
 const LONG_PATH = `/${'\xff'.repeat(4_000)}`;
 /** The most requests with {@link LONG_PATH} that one address may begin in an iteration. */
 const LONG_PATHS_PER_ITERATION = 12;
+/** The limits take {@link SLOW_MS} for this path, although its estimate is small. */
+const SLOW_PATH = '/slow';
+const SLOW_MS = 10;
+/** The most requests with {@link SLOW_PATH} that fit into the 25 ms of an address. */
+const SLOW_PATHS_PER_ITERATION = 3;
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 const CANCEL = uint32(8);
 
@@ -54,12 +63,16 @@ function http1(path: string): string {
   return `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
 }
 
+interface Options extends GatewayOptions {
+  readonly limitChanges?: Partial<LimitSet>;
+}
+
 /**
  * Starts a gateway that allows a PUT, never decides on a POST, and denies all other requests. After
  * `holdIteration`, only the test ends iterations and runs timers, so all input arrives in one
  * iteration.
  */
-async function start(t: TestContext, options: GatewayOptions = {}) {
+async function start(t: TestContext, { limitChanges, ...options }: Options = {}) {
   const { clock: stopped, skip } = stoppedClock();
   let tasks: (() => void)[] | undefined;
   let tick = (): void => {};
@@ -83,10 +96,15 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   const limits = limitSet(({ method, path }) => {
     if (path === '/visitor') visits++;
     else begun.push(path);
+    if (path === SLOW_PATH) skip(SLOW_MS);
     if (method === 'PUT') return UNLIMITED;
     return method === 'POST' ? new Promise(() => {}) : DENIED;
   });
-  const running = await startGateway(t, { clock, limits, ...options });
+  const running = await startGateway(t, {
+    clock,
+    limits: { ...limits, ...limitChanges },
+    ...options,
+  });
 
   let hasNewVisitor = false;
   const endOneIteration = (): number => {
@@ -140,7 +158,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
 type Target = Awaited<ReturnType<typeof start>>;
 
 /** The PROXY protocol gives clients their addresses, also where loopback has only one. */
-function startBehindProxy(t: TestContext, options: GatewayOptions = {}): Promise<Target> {
+function startBehindProxy(t: TestContext, options: Options = {}): Promise<Target> {
   const server = { ...options.server, proxyProtocol: true };
   return start(t, { ...options, server, trustedProxies: ['127.0.0.1'] });
 }
@@ -236,6 +254,177 @@ describe('one address begins a bounded number of requests in an iteration', () =
     assert.ok(refused() <= 100, `${refused()} headers in an iteration`);
     target.runFreely();
     await until(() => refused() === 300, 'all refusals');
+  });
+});
+
+describe('an address is charged with the time that its requests take', () => {
+  const REQUESTS = 12;
+  const BODY = '{}';
+  const NEEDED_BODY: NeededBody = { paths: ['user'], keyAndConditionPaths: [], isRequired: true };
+  const UPLOAD =
+    `PATCH ${SLOW_PATH} HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n` +
+    `Content-Length: ${BODY.length}\r\n\r\n`;
+
+  function openAll(target: Target): Promise<RawHttp2Client[]> {
+    return Promise.all(ids(REQUESTS).map(() => target.open()));
+  }
+
+  /** Asserts the bound in the current iteration and in the next, and that no request is lost. */
+  async function assertBounded(target: Target): Promise<void> {
+    await target.visit();
+    assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
+    assert.equal(target.endIteration(), SLOW_PATHS_PER_ITERATION);
+
+    target.runFreely();
+    const denials = (): number =>
+      target.events.filter(({ path, status }) => path === SLOW_PATH && status === 429).length;
+    await until(() => denials() === REQUESTS, 'all responses');
+  }
+
+  test('with HTTP/1.1', async (t) => {
+    const target = await startBehindProxy(t);
+    const clients = await openAll(target);
+
+    target.holdIteration();
+    for (const client of clients) client.send(http1(SLOW_PATH));
+
+    await assertBounded(target);
+  });
+
+  test('with HTTP/2', async (t) => {
+    const target = await startBehindProxy(t);
+    const client = await openHttp2(target);
+
+    target.holdIteration();
+    for (const id of ids(REQUESTS)) client.send(get(id, SLOW_PATH));
+
+    await assertBounded(target);
+  });
+
+  test('on the listener of a service, such as forward auth', async (t) => {
+    const target = await startBehindProxy(t);
+    let served = 0;
+    const service: Service = (_request, _client, respond) => {
+      served++;
+      target.skip(SLOW_MS);
+      respond(429, [], '');
+    };
+    const { port } = await target.gateway.serveAt({ host: '127.0.0.1', port: 0 }, service, 'test');
+    const client = await RawClient.open(t, port);
+
+    target.holdIteration();
+    client.send(http1('/').repeat(REQUESTS));
+    await until(() => served > 0, 'the first request');
+    await target.visit();
+
+    assert.equal(served, SLOW_PATHS_PER_ITERATION);
+    target.runFreely();
+    await until(() => responses(client) === REQUESTS, 'all responses');
+  });
+
+  const limitsThatAwaitBodies: Record<string, Partial<LimitSet>> = {
+    'a fair limit': { hasFair: true },
+    'a limit that reads the body': { body: NEEDED_BODY },
+  };
+  for (const [name, limitChanges] of Object.entries(limitsThatAwaitBodies)) {
+    test(`under ${name}, if each body arrives with its header`, async (t) => {
+      const target = await startBehindProxy(t, { limitChanges });
+      const clients = await openAll(target);
+
+      target.holdIteration();
+      for (const client of clients) client.send(UPLOAD + BODY);
+      await target.visit();
+
+      assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
+      target.runFreely();
+      await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+    });
+
+    test(`under ${name}, if all bodies arrive later and together`, async (t) => {
+      const target = await startBehindProxy(t, { limitChanges });
+      const clients = await openAll(target);
+      for (const client of clients) client.send(UPLOAD);
+      await target.visit();
+
+      target.holdIteration();
+      for (const client of clients) client.send(BODY);
+      await target.visit();
+      assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
+
+      target.endIteration();
+      await target.visit();
+      assert.equal(target.begun.length, 2 * SLOW_PATHS_PER_ITERATION);
+      target.runFreely();
+      await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+    });
+  }
+
+  test('for the checks that precede their bodies', async (t) => {
+    let checks = 0;
+    const deniesWithoutBody = async (): Promise<undefined> => {
+      checks++;
+      target.skip(SLOW_MS);
+    };
+    const target = await startBehindProxy(t, {
+      limitChanges: { hasFair: true, deniesWithoutBody },
+    });
+    const clients = await openAll(target);
+
+    target.holdIteration();
+    for (const client of clients) client.send(UPLOAD);
+    await target.visit();
+    target.endOneIteration();
+
+    assert.equal(checks, SLOW_PATHS_PER_ITERATION);
+    target.runFreely();
+    await until(() => checks === REQUESTS, 'all checks');
+  });
+
+  /** Sends requests, and ends the verification of all their tokens in the same iteration. */
+  async function verifyTogether(t: TestContext) {
+    const verification = Promise.withResolvers<typeof ANONYMOUS>();
+    const identify: LimitSet['identify'] = ({ path }) =>
+      path === SLOW_PATH ? verification.promise : ANONYMOUS;
+    const target = await startBehindProxy(t, { limitChanges: { identify } });
+    const client = await openHttp2(target);
+    for (const id of ids(REQUESTS)) client.send(get(id, SLOW_PATH));
+    await target.visit();
+
+    target.holdIteration();
+    verification.resolve(ANONYMOUS);
+    return { target, client };
+  }
+
+  test('after their tokens were verified', async (t) => {
+    const { target } = await verifyTogether(t);
+
+    await assertBounded(target);
+  });
+
+  test('and requests that wait for the budget are dropped when their client leaves', async (t) => {
+    const { target, client } = await verifyTogether(t);
+
+    client.socket.resetAndDestroy();
+    await until(() => target.events.some(({ status }) => status === 499), 'the disconnect');
+
+    assert.equal(target.endIteration(), 0);
+    assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
+  });
+
+  test('and a pause of the process delays it only until the next iteration', async (t) => {
+    const identify: LimitSet['identify'] = ({ path }) => {
+      if (path === '/pause') target.skip(5_000);
+      return ANONYMOUS;
+    };
+    const target = await startBehindProxy(t, { limitChanges: { identify } });
+    const client = await target.open();
+
+    target.holdIteration();
+    client.send(http1('/pause') + http1('/').repeat(100));
+    await target.visit();
+
+    assert.equal(target.begun.length, 1);
+    assert.equal(target.endIteration(), 100);
   });
 });
 

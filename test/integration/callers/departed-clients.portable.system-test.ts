@@ -10,7 +10,7 @@ import {
   PREFACE,
   uint32,
 } from '../../http/http2/raw-client.ts';
-import { RawClient } from '../../proxy/helpers.ts';
+import { RawClient, stoppedClock } from '../../proxy/helpers.ts';
 import { request } from '../../support/clients/http.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -47,7 +47,7 @@ for (const entry of ['the proxy', 'forward auth']) {
   for (const kind of ['valid', 'forged']) {
     test(`${entry} drops the check of a ${kind} token whose client has left`, async (t) => {
       await using issuer = await startIssuer();
-      await using app = await startAppWithForwardAuth({
+      const config = {
         jwt: issuer.jwt,
         log: { access: 1 },
         routes: [{ respond: { status: 200 }, limits: ['user', 'address'] }],
@@ -55,7 +55,9 @@ for (const entry of ['the proxy', 'forward auth']) {
           user: { key: 'jwt:sub|ip', rate: `${QUOTA}/1h` },
           address: { key: 'ip', rate: `${QUOTA}/1h` },
         },
-      });
+      };
+      // With a real clock, a slow machine could use up the work budget of the address.
+      await using app = await startAppWithForwardAuth(config, stoppedClock().clock);
       const port = entry === 'the proxy' ? app.port : app.forwardAuthPort;
       // The tokens differ, because a valid one needs no check once it is remembered.
       const signing = Array.from({ length: REQUESTS }, (_, i) => issuer.sign({ jti: `${i}` }));

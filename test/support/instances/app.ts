@@ -106,8 +106,11 @@ export interface ForwardAuthApp extends RunningApp {
 }
 
 /** Like {@link startApp}, but also listens for forward auth, on a free port. */
-export async function startAppWithForwardAuth(config: object): Promise<ForwardAuthApp> {
+export async function startAppWithForwardAuth(
+  config: object,
+  clock?: Clock,
+): Promise<ForwardAuthApp> {
   const forwardAuthPort = await freePort();
   const forwardAuth = { listen: `127.0.0.1:${forwardAuthPort}` };
-  return { ...(await startApp({ ...config, forwardAuth })), forwardAuthPort };
+  return { ...(await startApp({ ...config, forwardAuth }, clock)), forwardAuthPort };
 }
