@@ -150,6 +150,23 @@ async function assertExact(gateways: readonly TestGateway[], clock: StoppableClo
   for (const [name, n] of offered) assert.equal(allowedBy.get(name), Math.min(n, LIMIT), name);
 }
 
+/** Waits until each instance that has logged the outage of `node` has also logged its end. */
+async function untilLogged(
+  gateways: readonly TestGateway[],
+  node: string,
+  end: string,
+): Promise<void> {
+  await eventually('the logs say that the outage is over', () => {
+    const lastLines = gateways.flatMap(({ logs }) => {
+      const lines = logs.filter((line) => line.includes(`"node":"${node}"`));
+      return lines.findLast((line) => /circuit breaker|taken over/.test(line)) ?? [];
+    });
+    const isOpen = lastLines.some((line) => line.includes('circuit breaker open'));
+    assert.ok(lastLines.includes(end) && !isOpen, lastLines.join('\n'));
+    return true;
+  });
+}
+
 const FAILURES: readonly (readonly [name: string, fail: (redis: Redis) => Promise<unknown>])[] = [
   ['is killed', (redis) => redis.kill9()],
   ['hangs', async (redis) => redis.freeze()],
@@ -173,7 +190,12 @@ describe('a primary under the load of four instances', { concurrency: true }, ()
       };
       const outcome = await runLoadDuringFailure(gateways, () => fail(primary), allowFailover);
       assertLimitsHold(t, outcome);
-      assert.notEqual((await cluster.primaryOf(redisKey('during0'))).port, primary.port);
+      const { port } = await cluster.primaryOf(redisKey('during0'));
+      assert.notEqual(port, primary.port);
+
+      const node = `127.0.0.1:${primary.port}`;
+      const fields = JSON.stringify({ node, successor: `127.0.0.1:${port}` });
+      await untilLogged(gateways, node, `redis: another node has taken over ${fields}`);
     });
 
     it(`behind sentinels ${name}: limits hold meanwhile; exact counting resumes`, async (t) => {
@@ -193,6 +215,9 @@ describe('a primary under the load of four instances', { concurrency: true }, ()
       const outcome = await runLoadDuringFailure(gateways, () => fail(primary), allowFailover);
       assertLimitsHold(t, outcome);
       assert.notEqual((await sentinel.primary()).port, primary.port);
+
+      const node = sentinel.name;
+      await untilLogged(gateways, node, `redis: circuit breaker closed {"node":"${node}"}`);
     });
   }
 });

@@ -183,6 +183,57 @@ describe('the nodes of a cluster', () => {
   });
 });
 
+describe('the log of a takeover', () => {
+  function setupNodes(owners: readonly string[]) {
+    const cluster = new FakeCluster();
+    cluster.owners = owners;
+    const lines: object[] = [];
+    const nodes = new StoreNodes({
+      clock: new VirtualClock(),
+      store: new RedisStore(cluster, redisKeys('test')),
+      timeoutMs: TIMEOUT_MS,
+      telemetry: silentTelemetry,
+      logger: { ...silentLogger, info: (fields) => void lines.push(fields) },
+    });
+    const moveSlots = (...newOwners: string[]): void => {
+      cluster.owners = newOwners;
+      nodes.named('b');
+    };
+    return { nodes, lines, moveSlots };
+  }
+
+  it('names the successor once, even if no check has used the failed node', () => {
+    const { nodes, lines, moveSlots } = setupNodes(['a', 'b']);
+    nodes.named('b')?.assumeDown();
+    moveSlots('a', 'c');
+    moveSlots('a', 'c');
+    assert.deepEqual(lines, [{ node: 'b', successor: 'c' }]);
+  });
+
+  it('does not name a node that got a slot in an earlier resharding', () => {
+    const { nodes, lines, moveSlots } = setupNodes(['b', 'b']);
+    const node = nodes.nodeOf(0);
+    moveSlots('a', 'b');
+    node?.assumeDown();
+    moveSlots('a', 'c');
+    assert.deepEqual(lines, [{ node: 'b', successor: 'c' }]);
+  });
+
+  it('is left out if no node serves the slot', () => {
+    const { nodes, lines, moveSlots } = setupNodes(['a', 'b']);
+    nodes.nodeOf(1)?.assumeDown();
+    moveSlots('a');
+    assert.deepEqual(lines, []);
+  });
+
+  it('is left out if the node has not failed', () => {
+    const { nodes, lines, moveSlots } = setupNodes(['a', 'b']);
+    nodes.nodeOf(1);
+    moveSlots('a', 'c');
+    assert.deepEqual(lines, []);
+  });
+});
+
 describe('an unexpected error while a reply is processed', () => {
   it('affects neither the process nor the decisions of the batch', async () => {
     const clock = new VirtualClock();
