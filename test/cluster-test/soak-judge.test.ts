@@ -1,9 +1,10 @@
 /** The judge of the soak test blames Sluice for what is certainly wrong, and for nothing else. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { checkClients, checkCounts } from '../../tools/cluster-test/soak/checks.ts';
+import { checkClients, checkCounts, checkRecovery } from '../../tools/cluster-test/soak/checks.ts';
 import type { LoggedRequest, Period } from '../../tools/cluster-test/soak/judge.ts';
 import { boundOf, judge } from '../../tools/cluster-test/soak/judge.ts';
+import { findIncreases } from '../../tools/cluster-test/soak/metrics.ts';
 
 const WINDOW_MS = 60_000;
 const LIMITS = { key: 100, address: 500 };
@@ -96,6 +97,39 @@ describe('a denial', () => {
   it('is reported, but breaks no guarantee, during an outage', () => {
     assert.equal(judge(deny(0), [OUTAGE], WINDOW_MS)[0]?.deniedWithinLimit.length, 1);
     assert.deepEqual(findBroken([deny(0)], [OUTAGE]), []);
+  });
+});
+
+describe('a denial after an outage', () => {
+  /** `counts` are the fallback decisions so far, at 0, 5, 10 seconds and so on. */
+  function holds(requests: LoggedRequest[], counts: number[], clockAheadMs = 0): boolean {
+    const values = counts.map((count, i) => [5 * i, `${count}`] as const);
+    const findings = judge(requests, [{ ...OUTAGE, clockAheadMs }], WINDOW_MS);
+    return checkRecovery(findings, findIncreases({ values })).holds;
+  }
+  const UNTIL_10_SECONDS = [0, 9, 10, 10, 10, 10, 10, 10];
+
+  it('may come up to five seconds after the last fallback decision', () => {
+    assert.equal(holds([...deny(1000), ...deny(15_000)], UNTIL_10_SECONDS), true);
+    assert.equal(holds(deny(15_001), UNTIL_10_SECONDS), false);
+  });
+
+  it('may come later if the client has used its limit', () => {
+    assert.equal(holds([...send(100, 0), ...deny(20_000)], UNTIL_10_SECONDS), true);
+  });
+
+  it('is not excused by a later fallback decision, or without any', () => {
+    assert.equal(holds(deny(20_000), [...UNTIL_10_SECONDS, 11]), false);
+    assert.equal(holds(deny(1000), [0, 0, 0]), false);
+  });
+
+  it('is excused by fallback decisions before the first scrape of a pod', () => {
+    assert.equal(holds(deny(0), [3, 3]), true);
+  });
+
+  it('is judged on the clock of Prometheus', () => {
+    assert.equal(holds(deny(75_000), UNTIL_10_SECONDS, 60_000), true);
+    assert.equal(holds(deny(75_001), UNTIL_10_SECONDS, 60_000), false);
   });
 });
 

@@ -1,8 +1,8 @@
 /** Puts each figure of a soak test next to the guarantee that it must meet. */
 import { sum } from '../../../src/admin/quantiles.ts';
-import type { CountedBy, Findings } from './judge.ts';
+import type { CountedBy, Findings, Period } from './judge.ts';
 import { boundOf } from './judge.ts';
-import type { Metrics, Outcomes } from './metrics.ts';
+import type { Metrics, Outcomes, TimeSpan } from './metrics.ts';
 
 export interface Check {
   readonly figure: string;
@@ -13,6 +13,8 @@ export interface Check {
 
 /** The sender needs a moment to start, so it can send slightly less than planned. */
 const MIN_SENT_PART = 0.98;
+/** A client within its limits may be denied for this long after a fallback decision. */
+const GRACE_MS = 5000;
 
 function sumOutcomes(findings: readonly Findings[]): Outcomes {
   return {
@@ -84,6 +86,34 @@ export function checkClients(findings: readonly Findings[], planned: number): Ch
       holds: true,
     },
   ];
+}
+
+/**
+ * Checks that the denials of an outage end with its fallback decisions. A denial is compared with
+ * the fallbacks around it, so that a later timeout does not excuse it. The grace period also
+ * applies before each span, because the offset between the clocks is only an estimate.
+ */
+export function checkRecovery(
+  findings: readonly Findings<Period & { readonly clockAheadMs: number }>[],
+  fallbacks: readonly TimeSpan[],
+): Check {
+  const outages = findings.filter(({ period }) => period.instancesInOutage !== undefined);
+  const late = outages.flatMap(({ period, deniedWithinLimit }) =>
+    deniedWithinLimit.filter(({ sentAt, receivedAt }) => {
+      const earliest = sentAt - period.clockAheadMs - GRACE_MS;
+      const latest = receivedAt - period.clockAheadMs + GRACE_MS;
+      return !fallbacks.some(({ from, to }) => to >= earliest && from <= latest);
+    }),
+  );
+
+  const last = late.at(-1);
+  const example = last ? ` (last: ${last.key} at ${new Date(last.sentAt).toISOString()})` : '';
+  return {
+    figure: 'denials within the limits, after an outage',
+    observed: `${late.length}${example}`,
+    guarantee: `none more than ${GRACE_MS / 1000} seconds after the last fallback decision`,
+    holds: late.length === 0,
+  };
 }
 
 /** Checks that Prometheus has counted no more than the clients, and at most `mayMiss` less. */

@@ -1,7 +1,8 @@
 /** Reads from Prometheus what the report of a soak test needs. */
 import assert from 'node:assert/strict';
 import { ROUTE, WINDOW_MS } from './fleet.ts';
-import type { Prometheus } from './prometheus.ts';
+import type { Prometheus, Series } from './prometheus.ts';
+import { SCRAPE_SECONDS } from './prometheus.ts';
 
 export interface Outcomes {
   readonly allowed: number;
@@ -22,8 +23,16 @@ export interface PodMemory {
   readonly peak: number;
 }
 
+/** A span of time in Unix milliseconds, on this machine's clock. */
+export interface TimeSpan {
+  readonly from: number;
+  readonly to: number;
+}
+
 export interface Metrics {
   readonly counted: Outcomes;
+  /** The scrape intervals in which a pod has made fallback decisions. */
+  readonly fallbacks: readonly TimeSpan[];
   readonly memory: readonly PodMemory[];
   readonly endedPods: number;
   /** Restarts of containers, unexpected exits of workers, and internal errors. */
@@ -38,6 +47,15 @@ export async function readOutcomes(prometheus: Prometheus): Promise<Outcomes> {
     return prometheus.total(`sluice_requests_total{route="${ROUTE}",outcome="${outcome}"}`);
   };
   return { allowed: await count('allowed'), denied: await count('denied') };
+}
+
+/** Returns the intervals between two scrapes in which a counter has increased. */
+export function findIncreases({ values }: Pick<Series, 'values'>): TimeSpan[] {
+  return values.flatMap(([seconds, count], index) => {
+    const [secondsBefore, countBefore] = values[index - 1] ?? [seconds - SCRAPE_SECONDS, '0'];
+    const hasIncreased = Number(count) > Number(countBefore);
+    return hasIncreased ? [{ from: secondsBefore * 1000, to: seconds * 1000 }] : [];
+  });
 }
 
 async function readMemory(prometheus: Prometheus, calmStartedAt: number): Promise<PodMemory[]> {
@@ -82,9 +100,11 @@ export async function readMetrics(prometheus: Prometheus, calmStartedAt: number)
   let crashes = await prometheus.total('sluice_worker_exits_total');
   crashes += await prometheus.total('sluice_internal_errors_total');
   for (const { restarts } of prometheus.pods.values()) crashes += restarts;
+  const fallbacks = await prometheus.query('sluice_fallback_decisions_total[1y]');
 
   return {
     counted: await readOutcomes(prometheus),
+    fallbacks: fallbacks.flatMap(findIncreases),
     memory: await readMemory(prometheus, calmStartedAt),
     endedPods: prometheus.pods.size - (await prometheus.query('up == 1')).length,
     crashes,

@@ -7,6 +7,8 @@ import type { PodMemory } from './metrics.ts';
 
 /** A period, with what was measured while it lasted. */
 export interface MeasuredPeriod extends Period {
+  /** How far the clock of the clients is ahead of this machine's clock. */
+  readonly clockAheadMs: number;
   /** These are missing if the test could not finish the period. */
   measured?: { readonly seconds: number; readonly idleShare: number; readonly fallbacks: number };
 }

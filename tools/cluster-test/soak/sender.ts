@@ -2,6 +2,9 @@
  * Plays a trusted proxy with many clients, until the standard input closes. It sends each request
  * when it is due, however slow the responses are, and never retries. It prints each request as a
  * line of JSON. It is passed to `node -e`, so it imports only types from the project.
+ *
+ * A request of a group with one connection waits for the previous response. Its `sentAt` is the
+ * time at which it began to wait.
  */
 import { lookup } from 'node:dns/promises';
 import { createWriteStream } from 'node:fs';
@@ -19,11 +22,15 @@ const url = new URL(process.argv[1] ?? '');
 // A lookup for each connection would make a burst of new connections wait for DNS.
 const { address: hostname } = await lookup(url.hostname);
 const groups: Clients[] = JSON.parse(process.argv[2] ?? '');
-const agent = new Agent({ keepAlive: true, scheduling: 'fifo' });
+const pool = new Agent({ keepAlive: true, scheduling: 'fifo' });
+const senders = groups.map((clients) => ({
+  ...clients,
+  agent: clients.hasOneConnection ? new Agent({ keepAlive: true, maxSockets: 1 }) : pool,
+}));
 // `process.stdout` would block the sender while the pipe is full.
 const log = createWriteStream('', { fd: 1 });
 
-function send(key: string, address: string): void {
+function send(agent: Agent, key: string, address: string): void {
   const sentAt = Date.now();
   const headers = { 'x-api-key': key, 'x-forwarded-for': address };
   const outcome = new Promise<string>((resolve) => {
@@ -44,12 +51,13 @@ function send(key: string, address: string): void {
 const sent = groups.map(() => 0);
 
 function sendDueRequests(seconds: number): void {
-  for (const [group, { name, perSecond, keys, addresses }] of groups.entries()) {
+  for (const [group, { name, perSecond, keys, addresses, agent }] of senders.entries()) {
     const due = Math.floor(seconds * perSecond);
     for (let number = sent[group] ?? 0; number < due; number++) {
       const host = number % addresses;
       // These addresses of 100.64.0.0/10 appear only in the header.
       send(
+        agent,
         `${name}-${number % keys}`,
         `100.${100 + group}.${Math.floor(host / 256)}.${host % 256}`,
       );

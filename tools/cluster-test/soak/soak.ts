@@ -17,7 +17,7 @@ import { messageOf, print } from '../output.ts';
 import type { Release } from '../release.ts';
 import { ROOT } from '../sandbox.ts';
 import type { Check } from './checks.ts';
-import { checkClients, checkCounts, checkPods } from './checks.ts';
+import { checkClients, checkCounts, checkPods, checkRecovery } from './checks.ts';
 import type { Rules } from './fleet.ts';
 import { Fleet, ROUTE, WINDOW_MS } from './fleet.ts';
 import type { Findings, LoggedRequest } from './judge.ts';
@@ -169,7 +169,14 @@ export class Soak {
     const countFallbacks = () => this.#prometheus.total('sluice_fallback_decisions_total');
     // The clock of the clients can differ from the clock of this machine.
     const startedAt = Number(await sandbox.run(`kubectl exec orders -- node -p 'Date.now()'`));
-    const period: MeasuredPeriod = { name, startedAt, ...this.#fleet.rules, ...rules };
+    const clockAheadMs = startedAt - Date.now();
+    const period: MeasuredPeriod = {
+      name,
+      startedAt,
+      clockAheadMs,
+      ...this.#fleet.rules,
+      ...rules,
+    };
     this.#periods.push(period);
     writeFileSync(join(this.#folder, 'periods.json'), JSON.stringify(this.#periods));
     print(`${new Date(startedAt).toISOString()} ${name}`);
@@ -213,7 +220,8 @@ export class Soak {
     const checks = checkClients(findings, seconds * perSecond);
     if (metrics === undefined) return checks;
 
-    const { counted, endedPods } = metrics;
+    const { counted, endedPods, fallbacks } = metrics;
+    checks.push(checkRecovery(findings, fallbacks));
     // At worst, all traffic went to the pod that ended.
     const mayMiss = endedPods * SCRAPE_SECONDS * perSecond;
     checks.push(checkCounts('whole run', counted, findings, mayMiss));

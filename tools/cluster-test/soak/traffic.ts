@@ -8,13 +8,17 @@ export interface Clients {
   readonly perSecond: number;
   readonly keys: number;
   readonly addresses: number;
+  /** Whether the group has one keep-alive connection of its own, instead of the shared pool. */
+  readonly hasOneConnection?: boolean;
 }
 
 const SPECIAL_CLIENTS: readonly Clients[] = [
   // Each key sends 220% of its limit, so that it could also break the bound of an outage.
   { name: 'above', perSecond: 66, keys: 3, addresses: 3 },
   // Each key sends 95% of its limit. A sliding window must not deny a key up to 97%.
-  { name: 'close', perSecond: 28.5, keys: 3, addresses: 3 },
+  { name: 'close', perSecond: 19, keys: 2, addresses: 2 },
+  // This key also sends 95%, but reaches only one process, and so gets one share in an outage.
+  { name: 'one-connection', perSecond: 9.5, keys: 1, addresses: 1, hasOneConnection: true },
   // One address makes up a key for each request, and sends 120% of the limit per address.
   { name: 'made-up', perSecond: 60, keys: Number.MAX_SAFE_INTEGER, addresses: 1 },
 ];
