@@ -15,6 +15,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
+import { SluiceError } from '../../src/base/errors.ts';
 import { describeFolder, FileWatcher } from '../../src/base/file-watcher.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
@@ -265,4 +266,25 @@ test('new, changed and removed files of a folder are detected, also behind links
   renameSync(join(root, 'next'), file);
   await watcher.look();
   assert.equal(changes, before + 1);
+});
+
+test('repeats a change that has failed for lack of open files, but no other failure', async (t) => {
+  const { file } = await watched(t);
+  const reasons = ['EMFILE: too many open files', 'line 1 is invalid'];
+  let calls = 0;
+  const watcher = new FileWatcher({
+    file,
+    subject: 'address file',
+    text: 'an older content',
+    clock: systemClock,
+    logger: silentLogger,
+    errors: errorLogOf(silentLogger),
+    onChange: () => {
+      throw new SluiceError('SLUICE_CONFIG_INVALID', `cannot use ${file}: ${reasons[calls++]}`);
+    },
+  });
+  t.after(() => watcher.close());
+
+  for (let i = 0; i < 3; i++) await watcher.look();
+  assert.equal(calls, 2);
 });

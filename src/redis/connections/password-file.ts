@@ -1,6 +1,7 @@
 /** Reads and watches `redis.passwordFile`. */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/clock.ts';
+import { isOutOfFiles } from '../../base/errors.ts';
 import { FileWatcher } from '../../base/file-watcher.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { unreadableReason } from '../../config/pem-files.ts';
@@ -36,6 +37,7 @@ export class PasswordFile {
       const password = readFileSync(this.path, 'utf8').replace(/[\r\n]+$/, '');
       return password.trim() === '' ? { error: `${name} is empty` } : { password };
     } catch (error) {
+      if (isOutOfFiles(error)) this.#watcher.forgetContent();
       return { error: `${name} cannot be read: ${unreadableReason(error)}` };
     }
   }
