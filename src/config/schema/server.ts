@@ -57,7 +57,8 @@ export const serverSettings = section(
       { min: 1, default: 10_000 },
       'Maximum number of client connections. At the maximum, a new connection replaces ' +
         'the connection that has been idle longest. With `workers`, set it to two to three times ' +
-        'the expected number.',
+        'the expected number. On Linux, each process lowers its maximum to half of its limit of ' +
+        'open files if necessary.',
     ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
@@ -67,9 +68,8 @@ export const serverSettings = section(
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
       'Maximum number of WebSockets and event streams that can be open at the same time. ' +
-        'Additional streams get a 503. Default: three quarters of `maxConnections`, or fewer if ' +
-        'the open file limit is too low for that many. With `workers`, set it to two to three ' +
-        'times the expected number.',
+        'Additional streams get a 503. Default: three quarters of `maxConnections`. With ' +
+        '`workers`, set it to two to three times the expected number.',
     ),
     maxStreamsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },

@@ -9,11 +9,6 @@ import type { StreamRefusal } from '../../http/upstream-client.ts';
 
 /** By default, streams leave a quarter of the client connections to ordinary requests. */
 const SHARE_OF_CONNECTIONS = 3 / 4;
-/** The connection of the client, and the connection to the server. */
-const FILES_PER_STREAM = 2;
-/** By default, streams leave this many open files to the rest, or a quarter of a small limit. */
-const RESERVED_FILES = 1_024;
-const MAX_RESERVED_SHARE = 1 / 4;
 /**
  * By default, a client gets another stream while it has less than this share of the free ones.
  * One client, such as an office behind NAT, can then have a fifth of all streams. This only delays
@@ -28,19 +23,13 @@ type StreamSettings = Pick<ServerConfig, 'maxConnections' | 'maxStreams' | 'maxS
 export class StreamLimits {
   readonly #max: number;
   readonly #maxPerClient: number | undefined;
-  /** Whether the limit of open files has determined `#max`. */
-  readonly #isShortOfFiles: boolean;
   readonly #countByClient = new Map<string, number>();
   #count = 0;
 
-  /** @param maxOpenFiles the number of files that the process may have open, if it is known */
-  constructor(settings: StreamSettings, maxOpenFiles = Number.POSITIVE_INFINITY) {
-    const reservedFiles = Math.min(RESERVED_FILES, maxOpenFiles * MAX_RESERVED_SHARE);
-    const byFiles = Math.floor((maxOpenFiles - reservedFiles) / FILES_PER_STREAM);
+  constructor(settings: StreamSettings) {
     const byConnections = Math.ceil(settings.maxConnections * SHARE_OF_CONNECTIONS);
-    this.#max = settings.maxStreams ?? Math.min(byConnections, byFiles);
+    this.#max = settings.maxStreams ?? byConnections;
     this.#maxPerClient = settings.maxStreamsPerClient;
-    this.#isShortOfFiles = settings.maxStreams === undefined && byFiles < byConnections;
   }
 
   /** Counts a new stream of a client. At a limit, it counts nothing and returns the reason. */
@@ -70,7 +59,7 @@ export class StreamLimits {
 
   #reachedLimit(ofClient: number): StreamRefusal['code'] | undefined {
     const free = this.#max - this.#count;
-    if (free <= 0) return this.#isShortOfFiles ? 'stream_files' : 'stream_limit';
+    if (free <= 0) return 'stream_limit';
 
     const hasRoom =
       this.#maxPerClient === undefined

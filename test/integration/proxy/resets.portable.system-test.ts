@@ -13,6 +13,8 @@ it('serves no request without a sender, and logs no warning about it', async () 
   await using gateway = await startGateway({
     config: {
       workers: 1,
+      // The default causes a warning on a machine with a low limit of open files.
+      server: { maxConnections: 100 },
       forwardAuth: { listen: `127.0.0.1:${authPort}` },
       limits: { all: { key: 'global', rate: '1/1h' } },
       routes: [{ respond: { status: 204 }, limits: ['all'] }],
