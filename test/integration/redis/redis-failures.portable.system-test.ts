@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
@@ -163,6 +164,27 @@ describe('Redis responds but cannot count', () => {
 });
 
 describe('Redis fails and recovers', () => {
+  it('gives a client no new quota when Redis is full for a second time', async () => {
+    await using redis = await startRedis();
+    await using upstream = await startUpstream();
+    await using gateway = await startApp(config(redis.url, upstream.url, { rate: '5/30m' }));
+    const send = () => request({ port: gateway.port });
+
+    async function allowedWhileFull(): Promise<number> {
+      await redis.cli('CONFIG', 'SET', 'maxmemory', '1');
+      let allowed = 0;
+      for (let i = 0; i < 10; i++) if ((await send()).status === 200) allowed += 1;
+      await redis.cli('CONFIG', 'SET', 'maxmemory', '0');
+      return allowed;
+    }
+
+    assert.equal(await allowedWhileFull(), 5);
+    await eventually('Redis decides again', async () => (await send()).status === 200);
+    // An instance ends its fallbacks within a second, which nothing shows from outside.
+    await setTimeout(1_500);
+    assert.equal(await allowedWhileFull(), 0);
+  });
+
   it('logs the failure and the recovery once each', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();

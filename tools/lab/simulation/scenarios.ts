@@ -13,6 +13,7 @@ import { checkHungLeader, drawHungLeader } from './hung-leader-scenario.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
+import { checkRelapses, drawRelapses } from './relapses-scenario.ts';
 import { checkShares, drawShares, drawSharesWithDenials } from './shares-scenario.ts';
 import { checkSteadyClient, withOnlySteadyClient, withSteadyClient } from './steady-client.ts';
 import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
@@ -42,6 +43,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...andSteadyClientAlone({ name: 'refunds', draw: drawRefunds, check: checkRefunds }),
   ...andSteadyClientAlone({ name: 'shares', draw: drawShares, check: checkShares }),
   { name: 'shares', draw: drawSharesWithDenials, check: checkShares },
+  { name: 'relapses', draw: drawRelapses, check: checkRelapses },
   joinedBySteadyClient({ name: 'data', draw: drawData, check: checkData }),
   joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
   joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),

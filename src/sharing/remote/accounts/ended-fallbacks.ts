@@ -3,25 +3,25 @@
  * store is unavailable, each instance decides alone, within its share of what a counter has left.
  * Such a period is a fallback.
  */
-import type { WindowedState } from '../../../algorithms/policy.ts';
 import type { Clock } from '../../../base/clock.ts';
 import type { Account } from './account.ts';
+import type { Fallback } from './fallback.ts';
 
-/** What remains of a fallback after the store has received all its units. */
-export interface EndedFallback {
-  /** The number of the fallback. */
-  readonly id: number;
-  /** Each unit of the fallback was charged this many times. */
-  readonly instances: number;
-  state: WindowedState;
+/** A fallback that has nothing left to send to the store. */
+interface EndedFallback {
+  fallback: Fallback;
   /** The monotonic time from which a failure counts as a new outage. */
   readonly expiresAt: number;
 }
 
 /**
- * One reply does not prove that an outage is over: while a network partition heals, a leader can
- * reply, and stop leading a moment later. The next fallback then continues the ended fallback,
- * because the instance would otherwise get a second share in the same outage.
+ * One reply does not prove that an outage is over. A full Redis accepts a few writes whenever some
+ * counters expire. While a network partition heals, a leader can reply, and stop leading a moment
+ * later. The next fallback then continues the ended fallback, because the instance would otherwise
+ * get a second share in the same outage.
+ *
+ * Single timeouts neither begin nor prolong an outage. Otherwise, one timeout per minute would use
+ * up a share over time, although the store has counted every request.
  */
 export class EndedFallbacks {
   readonly #clock: Clock;
@@ -40,16 +40,22 @@ export class EndedFallbacks {
     const { fallback } = account;
     if (fallback?.state === undefined || this.#keepMs === 0) return;
 
-    const { id, instances, state } = fallback;
+    if (!fallback.isOutage) {
+      const ended = this.#entries.get(account);
+      if (ended !== undefined) ended.fallback = fallback;
+      return;
+    }
+
     const expiresAt = this.#clock.monotonic() + this.#keepMs;
     this.#entries.delete(account);
-    this.#entries.set(account, { id, instances, state, expiresAt });
+    this.#entries.set(account, { fallback, expiresAt });
   }
 
-  /** Returns the fallback of the account that has ended recently, if there is one. */
-  get(account: Account): EndedFallback | undefined {
+  /** Returns the fallback of the account that has ended recently, unless a reset has voided it. */
+  get(account: Account): Fallback | undefined {
     const ended = this.#entries.get(account);
-    return ended !== undefined && ended.expiresAt > this.#clock.monotonic() ? ended : undefined;
+    if (ended === undefined || ended.expiresAt <= this.#clock.monotonic()) return undefined;
+    return ended.fallback.resetTime === account.reset.time ? ended.fallback : undefined;
   }
 
   /** Forgets the ended fallback of the account. */

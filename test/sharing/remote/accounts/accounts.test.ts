@@ -1,6 +1,7 @@
 /** What an instance decides without a call to Redis. The shipped scripts run in virtual time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { queryObjects } from 'node:v8';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { sleep } from '../../../../src/base/clock.ts';
 import { StoreError } from '../../../../src/base/errors.ts';
@@ -13,6 +14,7 @@ import { slidingPolicy } from '../../../../src/limiter/bans/ban.ts';
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
+import { Account } from '../../../../src/sharing/remote/accounts/account.ts';
 import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Decision, Reservation } from '../../../../src/sharing/strategy.ts';
 import { RedisData } from '../../../../tools/lab/simulation/redis-data.ts';
@@ -34,6 +36,8 @@ class Scene {
   swallowed: RegExp | undefined;
   /** Matches the scripts whose calls Redis refuses after 20 ms, without running them. */
   refused: RegExp | undefined;
+  /** The maximum number of accounts of each instance. */
+  maxKeys = 1_000_000;
   uncertainCharges = 0;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
@@ -73,6 +77,7 @@ class Scene {
       instance: `i${seed}`,
       liveInstances: () => live,
       timeoutMs: 50,
+      maxKeys: this.maxKeys,
       telemetry: {
         ...silentTelemetry,
         uncertainCharges: (_reason, count) => {
@@ -537,7 +542,7 @@ describe('while Redis is down', () => {
       assert.equal(await allowed(scene, strategy, c), 2);
     });
 
-    it('ends with one call when Redis is back, and the next outage has a new share', async () => {
+    it('ends with one call when Redis is back, and a relapse continues the share', async () => {
       const { scene, strategy, c } = await afterFirstRequest();
       scene.isDown = false;
       await scene.pass(3 * PAUSE_MS);
@@ -545,8 +550,138 @@ describe('while Redis is down', () => {
       assert.equal((await strategy.peek(c)).remaining, 12);
 
       scene.isDown = true;
-      assert.equal(await allowed(scene, strategy, c), 4);
+      assert.equal(await allowed(scene, strategy, c), 3);
     });
+  });
+
+  describe('again and again, the share of an instance', () => {
+    const SHARE = 10;
+    const RECOVERY_MS = 3_000;
+
+    /** One of four instances, and a counter whose window outlasts each test. */
+    async function flapping() {
+      const scene = new Scene();
+      const strategy = await scene.start(4);
+      const c = check({ algorithm: 'sliding-window', limit: 4 * SHARE, windowMs: 10 * MINUTE });
+
+      async function recover(ms = RECOVERY_MS): Promise<void> {
+        scene.isDown = false;
+        await scene.pass(ms);
+      }
+
+      return {
+        scene,
+        strategy,
+        c,
+        recover,
+        /** Returns how many requests pass in a failure, after which Redis works for `pauseMs`. */
+        async allowedInFailure(pauseMs = RECOVERY_MS): Promise<number> {
+          scene.isDown = true;
+          const count = await allowed(scene, strategy, c);
+          await recover(pauseMs);
+          return count;
+        },
+        /** Returns whether a request passes whose reply is late. Redis then works for `pauseMs`. */
+        async passesTimeout(pauseMs = RECOVERY_MS): Promise<boolean> {
+          scene.delayMs = 60;
+          const late = await scene.reserve(strategy, c);
+          assert.equal(late.decisions[0]?.by, 'local');
+          scene.delayMs = 0;
+          await scene.reserve(strategy, check(WINDOW));
+          await scene.pass(pauseMs);
+          return late.allowed;
+        },
+        /** Reserves units, and returns a function that refunds them. */
+        async reserve(cost: number): Promise<() => void> {
+          const [decision] = (await scene.reserve(strategy, { ...c, cost })).decisions;
+          assert.ok(decision?.allowed);
+          return () => strategy.settle({ ...c, cost }, decision, 0);
+        },
+      };
+    }
+
+    it('is renewed only after a minute without a failure', async () => {
+      const { allowedInFailure } = await flapping();
+      assert.equal(await allowedInFailure(55_000), SHARE);
+      assert.equal(await allowedInFailure(55_000), 0);
+      assert.equal(await allowedInFailure(65_000), 0);
+      assert.equal(await allowedInFailure(), SHARE);
+    });
+
+    it('is not used up by single timeouts', async () => {
+      const { passesTimeout } = await flapping();
+      for (let i = 0; i < 3 * SHARE; i++) assert.ok(await passesTimeout(), `timeout ${i}`);
+    });
+
+    it('applies to single timeouts for a minute, which they do not prolong', async () => {
+      const { allowedInFailure, passesTimeout } = await flapping();
+      await allowedInFailure(40_000);
+      assert.equal(await passesTimeout(25_000), false);
+      assert.equal(await passesTimeout(), true);
+    });
+
+    it('includes a single timeout between two failures', async () => {
+      const { scene, reserve, recover, allowedInFailure, passesTimeout } = await flapping();
+      scene.isDown = true;
+      await reserve(4);
+      await recover();
+      assert.ok(await passesTimeout());
+      assert.equal(await allowedInFailure(), SHARE - 5);
+    });
+
+    it('includes timeouts that open the circuit breaker', async () => {
+      const { scene, strategy, c, recover, allowedInFailure } = await flapping();
+      scene.delayMs = 60;
+      for (let i = 0; i < 3; i++) await scene.reserve(strategy, c);
+      scene.delayMs = 0;
+      await recover();
+      assert.equal(await allowedInFailure(), SHARE - 3);
+    });
+
+    it('is renewed by a reset whose news arrives after a newer reply, but only once', async () => {
+      const { scene, strategy, c, reserve, allowedInFailure } = await flapping();
+      await allowedInFailure();
+      const reset = { counter: c.counter, at: scene.clock.now() };
+      await scene.pass(10);
+      await reserve(4);
+      strategy.forget(reset);
+      assert.equal(await allowedInFailure(), SHARE - 1);
+      strategy.forget(reset);
+      assert.equal(await allowedInFailure(), 0);
+    });
+
+    it('gets the refunds of the requests that it has counted', async () => {
+      const { scene, reserve, allowedInFailure } = await flapping();
+      const refundFromRedis = await reserve(8);
+      scene.isDown = true;
+      const refundFromShare = await reserve(3);
+      assert.equal(await allowedInFailure(), 5);
+      refundFromRedis();
+      refundFromShare();
+      assert.equal(await allowedInFailure(), 5);
+    });
+
+    it('gets no refund of a request between two failures', async () => {
+      const { reserve, allowedInFailure } = await flapping();
+      await allowedInFailure();
+      const refund = await reserve(20);
+      refund();
+      assert.equal(await allowedInFailure(), 0);
+    });
+
+    for (const cost of [8, 32]) {
+      it(`is not renewed if ${cost} units from Redis are refunded in a relapse`, async () => {
+        const { scene, reserve, recover, allowedInFailure } = await flapping();
+        scene.isDown = true;
+        await reserve(5);
+        await recover();
+        const refund = await reserve(cost);
+        scene.isDown = true;
+        await reserve(1);
+        refund();
+        assert.equal(await allowedInFailure(), SHARE - 6);
+      });
+    }
   });
 
   it('a denial asks for a retry in a few seconds, unless the whole quota is spent', async () => {
@@ -875,6 +1010,40 @@ describe('a reservation that was allowed without Redis', () => {
     scene.isDown = true;
     assert.equal((await reserve(1)).remaining, 499);
   });
+});
+
+describe('an account that is evicted after an outage', () => {
+  const KEYS = 50;
+  // The restores are sent after 1,000 ms, and their replies take 40 ms.
+  const MOMENTS = { 'during its restore': 1_010, 'after its restore': 3_000 };
+
+  for (const [when, ms] of Object.entries(MOMENTS)) {
+    it(`leaves the heap if that happens ${when}`, async () => {
+      const scene = new Scene();
+      scene.maxKeys = KEYS;
+      const strategy = await scene.start();
+      async function floodInOutage(): Promise<void> {
+        scene.isDown = true;
+        const checks = Array.from({ length: KEYS }, () => check(WINDOW));
+        const reserved = strategy.reserve(checks);
+        await scene.pass(0);
+        await reserved;
+        scene.isDown = false;
+      }
+
+      await floodInOutage();
+      const before = queryObjects(Account, { format: 'count' });
+      scene.delayMs = 40;
+      await scene.pass(ms);
+      assert.deepEqual(scene.calls, ['restore']);
+      await floodInOutage();
+      await scene.pass(3_000);
+
+      const growth = queryObjects(Account, { format: 'count' }) - before;
+      assert.ok(growth <= 0, `${growth} evicted accounts are still in memory`);
+      await strategy.close();
+    });
+  }
 });
 
 describe('a missing counter', () => {
