@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { fitToOpenFiles } from '../../src/runtime/max-open-files.ts';
-import { SERVER } from '../proxy/helpers.ts';
+import { fitToOpenFiles, fitUpstreamToOpenFiles } from '../../src/runtime/max-open-files.ts';
+import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 
 /** Returns the maximums for all clients and for one client, with 10,000 configured connections. */
 function fit(files: number | undefined, maxConnectionsPerClient = 2_500): number[] {
@@ -23,4 +23,19 @@ test('a small maximum per client stays, and a large maximum keeps its share', ()
   assert.deepEqual(fit(1_024, 100), [512, 100]);
   assert.deepEqual(fit(1_024, 1_000), [512, 128]);
   assert.deepEqual(fit(1_024, 10_000), [512, 512]);
+});
+
+test('an upstream gets a maximum per client only with few files and no maximum of its own', () => {
+  const [upstream] = snapshotOf({
+    servers: ['http://127.0.0.1:1', 'http://127.0.0.1:2'],
+  }).upstreams;
+  assert.ok(upstream);
+  const perClient = (files: number | undefined, settings = {}) =>
+    fitUpstreamToOpenFiles({ ...upstream, ...settings }, files).maxConnectionsPerClient;
+
+  assert.equal(perClient(1_024), 128);
+  assert.equal(perClient(1_024, { maxConnectionsPerClient: 300 }), 300);
+  assert.equal(perClient(1_024, { maxConnections: 100 }), undefined);
+  assert.equal(perClient(20_000), undefined);
+  assert.equal(perClient(undefined), undefined);
 });
