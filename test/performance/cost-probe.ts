@@ -7,6 +7,7 @@ import { GCProfiler, getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
+import { ReadScheduler } from '../../src/overload/read-scheduler.ts';
 
 export interface Cost {
   /** Calls of the functions of Sluice and its dependencies, without those of Node.js. */
@@ -58,6 +59,11 @@ if (isMainThread) {
   // Periodic tasks are not part of a request. Some run every 20 or 50 ms, so on a slow machine they
   // would add to every round, including the cheapest.
   systemClock.every = () => ({ cancel() {} });
+  // Without optimizing compilers, the machine decides whether an ordinary request counts as slow.
+  const { chargeTime } = ReadScheduler.prototype;
+  ReadScheduler.prototype.chargeTime = function (address) {
+    chargeTime.call(this, address, 0);
+  };
 
   session.connect();
   await session.post('Profiler.enable');

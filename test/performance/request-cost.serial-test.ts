@@ -32,10 +32,10 @@ import { readmeConfig } from './readme-config.ts';
  * commit together may cost at most 3% of the time. Lower a budget after a gain.
  */
 const BUDGETS = {
-  'without a limit': { calls: 385, bytes: 15_550 },
+  'without a limit': { calls: 388, bytes: 15_650 },
   'with a limit in Redis': { calls: 790, bytes: 37_500 },
   'from a browser, with a limit in Redis': { calls: 995, bytes: 47_600 },
-  'that is denied': { calls: 380, bytes: 16_000 },
+  'that is denied': { calls: 383, bytes: 16_100 },
   'with the two limits of the README on a Cluster': { calls: 1_145, bytes: 67_400 },
 } satisfies Record<string, Cost>;
 
