@@ -27,7 +27,7 @@
  * promise. During a wait, a disconnect, a time limit or a shutdown can end the request, and the
  * exchange then aborts the admission. Each step therefore checks after its wait whether the
  * decision is still wanted. The steps that follow a wait for a token or a body also need the work
- * budget of the client's address; see `runWithinBudget`.
+ * budget of the client's address; see `runWhenBudgetAllows`.
  */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
@@ -171,9 +171,9 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
    * one iteration of the event loop.
    *
    * The step of an aborted request is dropped instead of waiting, because no connection counts the
-   * memory of such a request.
+   * memory of such a request. Like a request that was never read, it counts toward no limit.
    */
-  runWithinBudget(step: () => void): void {
+  runWhenBudgetAllows(step: () => void): void {
     const { clock, readScheduler } = this.#context;
     const { client, user } = this.#downstream;
     const run = (): void => {
@@ -207,7 +207,7 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
   /** Waits until the token of the caller has been verified. */
   #awaitCaller(caller: Promise<Caller>, mayNeedBody: boolean): void {
     this.#downstream.resumeAfterIdentification(caller, (found) => {
-      this.runWithinBudget(() => this.#identified(found, mayNeedBody));
+      this.runWhenBudgetAllows(() => this.#identified(found, mayNeedBody));
     });
   }
 

@@ -47,7 +47,7 @@ export interface BodyParsing {
 /** Runs the steps of the wait for a body, and learns how that wait has ended. */
 export interface AwaitedBodyHandler {
   /** Runs a step immediately, or when the address of the connection has a new work budget. */
-  runWithinBudget(step: () => void): void;
+  runWhenBudgetAllows(step: () => void): void;
   /** The fields are in `request.body`, unless an `error` says why they could not be read. */
   bodyRead(error: HttpError | undefined): void;
   /** A limit that does not need the body has denied the request. */
@@ -151,7 +151,7 @@ export class AwaitedBody implements BodyReader {
   #runIfAwaited(step: () => void): void {
     if (!this.#isAwaited()) return;
 
-    this.#handler.runWithinBudget(() => {
+    this.#handler.runWhenBudgetAllows(() => {
       if (this.#isAwaited()) step();
     });
   }

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { fitToOpenFiles, fitUpstreamToOpenFiles } from '../../src/runtime/max-open-files.ts';
+import { fitServerToOpenFiles, fitUpstreamToOpenFiles } from '../../src/runtime/max-open-files.ts';
 import { SERVER, snapshotOf } from '../proxy/helpers.ts';
 
 /** Returns the maximums for all clients and for one client, with 10,000 configured connections. */
 function fit(files: number | undefined, maxConnectionsPerClient = 2_500): number[] {
   const configured = { ...SERVER, maxConnections: 10_000, maxConnectionsPerClient };
-  const server = fitToOpenFiles(configured, files);
+  const server = fitServerToOpenFiles(configured, files);
   return [server.maxConnections, server.maxConnectionsPerClient];
 }
 

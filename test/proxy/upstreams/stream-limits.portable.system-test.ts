@@ -8,7 +8,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { fitToOpenFiles } from '../../../src/runtime/max-open-files.ts';
+import { fitServerToOpenFiles } from '../../../src/runtime/max-open-files.ts';
 import type { GatewayOptions } from '../helpers.ts';
 import {
   RawClient,
@@ -229,9 +229,9 @@ describe('the default limits', () => {
   }
 
   test('leave client connections and open files to ordinary requests', () => {
-    const withManyFiles = fill(new StreamLimits(fitToOpenFiles(settings, 1_048_576)), String);
+    const withManyFiles = fill(new StreamLimits(fitServerToOpenFiles(settings, 1_048_576)), String);
     assert.deepEqual(withManyFiles, { count: 7_500, code: 'stream_limit' });
-    const withFewFiles = fill(new StreamLimits(fitToOpenFiles(settings, 4_096)), String);
+    const withFewFiles = fill(new StreamLimits(fitServerToOpenFiles(settings, 4_096)), String);
     assert.deepEqual(withFewFiles, { count: 1_536, code: 'stream_limit' });
   });
 

@@ -20,8 +20,8 @@ interface EndedFallback {
  * later. The next fallback then continues the ended fallback, because the instance would otherwise
  * get a second share in the same outage.
  *
- * Single timeouts neither begin nor prolong an outage. Otherwise, one timeout per minute would use
- * up a share over time, although the store has counted every request.
+ * With Redis, single timeouts neither begin nor prolong an outage. Otherwise, one timeout per
+ * minute would use up a share over time, although Redis has counted every request.
  */
 export class EndedFallbacks {
   readonly #clock: Clock;
@@ -35,7 +35,10 @@ export class EndedFallbacks {
     this.#keepMs = keepMs;
   }
 
-  /** Remembers the current fallback of the account, if it has any units. */
+  /**
+   * Remembers the current fallback of the account, if it has any units. A fallback that is no
+   * outage only replaces one that is already remembered, and keeps the time at which that expires.
+   */
   add(account: Account): void {
     const { fallback } = account;
     if (fallback?.state === undefined || this.#keepMs === 0) return;
