@@ -70,12 +70,6 @@ describe('a key', () => {
       keys: {
         peek: async (_limit, key) => (seen.push(key) > 0 ? [counter] : undefined),
         reset: async (_limit, key) => seen.push(key) > 0,
-        remainingBanMs: async () => 0,
-        endBan: async () => false,
-        endBans: async () => [],
-        quotaOf: () => undefined,
-        planOrOverrideOf: () => undefined,
-        isDenied: () => false,
       },
     });
     const text = fc
@@ -110,12 +104,6 @@ describe('a key', () => {
       keys: {
         peek: async () => undefined,
         reset: async () => undefined,
-        remainingBanMs: async () => 0,
-        endBan: async () => false,
-        endBans: async () => [],
-        quotaOf: () => undefined,
-        planOrOverrideOf: () => undefined,
-        isDenied: () => false,
       },
     });
     const near = await running.call({ path: '/v1/limits/per-clint/keys/a' });
@@ -134,12 +122,6 @@ describe('a key', () => {
       keys: {
         peek: failing,
         reset: failing,
-        remainingBanMs: async () => 0,
-        endBan: async () => false,
-        endBans: async () => [],
-        quotaOf: () => undefined,
-        planOrOverrideOf: () => undefined,
-        isDenied: () => false,
       },
     });
     for (const method of ['GET', 'DELETE']) {

@@ -116,7 +116,7 @@ export function banRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ params: { limit, key }, query, by }) => {
       const options = { exact: query.exact === 'true' };
-      const wasBanned = await orUnavailable(deps.keys.endBan(limit, key, options));
+      const wasBanned = await orUnavailable(deps.keys().endBan(limit, key, options));
       if (wasBanned === undefined) throw new ProblemError(unknownLimit(limit, deps));
       // The log leaves out the key, which may be a credential.
       if (wasBanned) deps.logger.info({ by, limit }, 'ban ended');
@@ -158,12 +158,12 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
     async ({ params: { limit, key }, query }) => {
       const options = { exact: query.exact === 'true' };
       const customers = customersOf(deps.config());
-      const counters = await orUnavailable(deps.keys.peek(limit, key, customers, options));
+      const counters = await orUnavailable(deps.keys().peek(limit, key, customers, options));
       if (counters === undefined) throw new ProblemError(unknownLimit(limit, deps));
 
       const id = deps.recordId(limit, key);
       const override = id && deps.records.read(id);
-      const bannedMs = await orUnavailable(deps.keys.remainingBanMs(limit, key, options));
+      const bannedMs = await orUnavailable(deps.keys().remainingBanMs(limit, key, options));
       return {
         limit,
         key,
@@ -199,7 +199,7 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
     },
     async ({ params: { limit, key }, query, by }) => {
       const options = { exact: query.exact === 'true' };
-      const existed = await orUnavailable(deps.keys.reset(limit, key, options));
+      const existed = await orUnavailable(deps.keys().reset(limit, key, options));
       if (existed === undefined) throw new ProblemError(unknownLimit(limit, deps));
       // Without the key, which may be a credential.
       deps.logger.info({ by, limit, existed }, 'key reset');
@@ -357,8 +357,8 @@ async function withState(explained: ExplainedLimit, { keys, config }: AdminDeps)
 
   try {
     const [quota, bannedMs] = await Promise.all([
-      applies ? keys.peek(limit, key, customersOf(config()), { exact: true }) : undefined,
-      keys.remainingBanMs(limit, key, { exact: true }),
+      applies ? keys().peek(limit, key, customersOf(config()), { exact: true }) : undefined,
+      keys().remainingBanMs(limit, key, { exact: true }),
     ]);
     return { ...explained, ...(quota && { quota }), ...(bannedMs > 0 && { bannedMs }) };
   } catch (error) {
