@@ -5,10 +5,11 @@ import { StoreError } from '../../base/errors.ts';
 import type { Logger } from '../../base/logger.ts';
 import { OutageLog } from '../../base/logger.ts';
 import type { Link } from './link.ts';
+import type { SupervisorApi } from './protocol.ts';
 
 /** The settings and dependencies of {@link SupervisorCalls}. */
 export interface SupervisorCallsOptions {
-  readonly link: Link;
+  readonly link: Link<SupervisorApi>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The maximum time that a call waits for its result, in milliseconds. */
@@ -50,7 +51,11 @@ export class SupervisorCalls {
    * @param onLate receives a result that arrives after the timeout
    * @throws StoreError SLUICE_STORE_TIMEOUT if the supervisor is silent; it may still run the call
    */
-  call<T>(name: string, args: readonly unknown[], onLate?: (result: T) => void): Promise<T> {
+  call<Name extends keyof SupervisorApi>(
+    name: Name,
+    args: Parameters<SupervisorApi[Name]>,
+    onLate?: (result: ReturnType<SupervisorApi[Name]>) => void,
+  ): Promise<ReturnType<SupervisorApi[Name]>> {
     if (this.#isSilent) return Promise.reject(this.#timeout);
     const { link, clock, timeoutMs } = this.#options;
 
@@ -62,7 +67,7 @@ export class SupervisorCalls {
       };
       const watched = this.#deadlines.add(onTimeout, clock.monotonic() + timeoutMs);
 
-      link.call<T>(name, ...args).then(
+      link.call(name, ...args).then(
         (result) => {
           const isInTime = this.#replied(watched);
           if (isInTime) resolve(result);
@@ -77,7 +82,10 @@ export class SupervisorCalls {
   }
 
   /** Calls a function of the supervisor without waiting. It is also sent to a silent supervisor. */
-  notify(name: string, ...args: readonly unknown[]): void {
+  notify<Name extends keyof SupervisorApi>(
+    name: Name,
+    ...args: Parameters<SupervisorApi[Name]>
+  ): void {
     this.#options.link.notify(name, ...args);
   }
 

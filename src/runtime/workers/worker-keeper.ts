@@ -13,7 +13,7 @@ import type { Clock } from '../../base/clock.ts';
 import { sleep } from '../../base/clock.ts';
 import { reasonOf } from '../../base/errors.ts';
 import type { Address } from '../../config/config.ts';
-import type { SentConfig } from './worker.ts';
+import type { SentConfig } from './protocol.ts';
 import type { WorkerExit, WorkerProcess } from './worker-process.ts';
 import { workerError } from './worker-process.ts';
 

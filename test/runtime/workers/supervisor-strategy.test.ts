@@ -6,8 +6,9 @@ import { framesOf, isBug, SluiceError, StoreError } from '../../../src/base/erro
 import { silentLogger } from '../../../src/base/logger.ts';
 import type { SharingName } from '../../../src/base/vocabulary/sharings.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
-import type { Handlers } from '../../../src/runtime/workers/link.ts';
+import type { Api } from '../../../src/runtime/workers/link.ts';
 import { Link } from '../../../src/runtime/workers/link.ts';
+import type { SupervisorApi } from '../../../src/runtime/workers/protocol.ts';
 import { SupervisorCalls } from '../../../src/runtime/workers/supervisor-calls.ts';
 import {
   StrategyServer,
@@ -19,17 +20,17 @@ import { decideWithoutCounters, NOT_COUNTED, UNAVAILABLE } from '../../../src/sh
 import { check, strategyConformance } from '../../conformance/strategy.ts';
 
 /** Connects a worker and its supervisor as a pipe does. */
-function connect(
-  handlers: Handlers,
+function connect<Remote extends Api>(
+  handlers: Remote | Api,
   onNotifyError: (error: unknown) => void = assert.ifError,
-): { readonly worker: Link; readonly messages: () => number } {
+): { readonly worker: Link<Remote>; readonly messages: () => number } {
   let messages = 0;
-  const pass = (to: () => Link) => (message: object) => {
+  const pass = (to: () => Pick<Link<Api>, 'receive'>) => (message: object) => {
     messages++;
     const text = JSON.stringify(message);
     setImmediate(() => to().receive(JSON.parse(text)));
   };
-  const worker: Link = new Link(
+  const worker: Link<Remote> = new Link(
     systemClock,
     pass(() => supervisor),
     {},
@@ -44,7 +45,7 @@ function connect(
   return { worker, messages: () => messages };
 }
 
-function strategyOn(link: Link): SupervisorStrategy {
+function strategyOn(link: Link<SupervisorApi>): SupervisorStrategy {
   const options = { link, clock: systemClock, logger: silentLogger, timeoutMs: 60_000 };
   return new SupervisorStrategy('local', new SupervisorCalls(options));
 }
@@ -54,7 +55,7 @@ function share(strategy: Strategy): {
   readonly server: StrategyServer;
 } {
   const server = new StrategyServer(new Map<SharingName, Strategy>([['local', strategy]]));
-  return { strategy: strategyOn(connect(server.handlers).worker), server };
+  return { strategy: strategyOn(connect<SupervisorApi>(server.handlers).worker), server };
 }
 
 const SLIDING = {
@@ -140,7 +141,7 @@ describe('a strategy of the supervisor', () => {
   });
 
   it('rejects when the supervisor has ended, so that the limiter decides', async () => {
-    const { worker } = connect({});
+    const { worker } = connect<SupervisorApi>({});
     worker.close(new Error('exited'));
     await assert.rejects(strategyOn(worker).reserve([check(SLIDING)]), /exited/);
   });
@@ -167,8 +168,10 @@ describe('a strategy of the supervisor', () => {
     });
     const { server } = share(remote);
     const c = check({ algorithm: 'concurrency', limit: 1, permitTtlMs: 30_000 });
-    server.handlers['policy']?.('local', 0, c.policy);
-    const pending = server.handlers['reserve']?.('local', [[c.counter, 0, 1, false, 'local']]);
+    await server.handlers.policy('local', 0, c.policy);
+    const pending = server.handlers.reserve('local', [
+      [c.counter, 0, 1, false, 'local', null, null],
+    ]);
     server.close();
     reply.resolve();
     await pending;
@@ -182,6 +185,11 @@ describe('a link between processes', () => {
     const results = await Promise.all([1, 2, 3].map((number) => worker.call('double', number)));
     assert.deepEqual(results, [2, 4, 6]);
     assert.equal(messages(), 2);
+  });
+
+  it('rejects a call that has no handler', async () => {
+    const { worker } = connect<SupervisorApi>({});
+    await assert.rejects(worker.call('loaded'), /the call loaded has no handler/);
   });
 
   it('passes errors on', async () => {
