@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import type { LimitConfig } from '../../src/config/config.ts';
+import { ANONYMOUS } from '../../src/customers/callers.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { bench, concurrency, facts, field, limit } from './setup.ts';
@@ -38,6 +39,19 @@ describe('with the local strategy', () => {
     ]);
     for (let i = 0; i < 10; i++) await set.decide(facts());
     assert.match(field((await set.decide(facts())).headers, 'RateLimit') ?? '', /^"wide";a=98;/);
+  });
+
+  it('an upload is charged once if quota becomes free during its early check', async () => {
+    const { set, clock } = real([limit({ rates: [{ count: 3, windowMs: 60_000 }] })]);
+    for (let i = 0; i < 3; i++) await set.decide(facts());
+    assert.equal((await set.deniesWithoutBody(facts(), ANONYMOUS))?.response?.status, 429);
+
+    // The estimate finds a full counter, which expires before the real check.
+    const early = set.deniesWithoutBody(facts(), ANONYMOUS);
+    clock.advance(120_000);
+    assert.equal(await early, undefined);
+
+    assert.match(field((await set.decide(facts())).headers, 'RateLimit') ?? '', /;a=2;/);
   });
 
   it('requests in progress hold permits, and release them', async () => {

@@ -287,6 +287,19 @@ describe('permits', () => {
     assert.ok(await acquire(other, c));
   });
 
+  it('extend the TTL of their key, and never shorten it', async () => {
+    const hourMs = 3_600_000;
+    await using instance = await instanceOn(redis);
+    const { counter } = check(PERMIT);
+    const hoursOfKey: number[] = [];
+    for (const hours of [1, 3, 2]) {
+      const policy: Policy = { algorithm: 'concurrency', limit: 3, permitTtlMs: hours * hourMs };
+      await reserveIn(instance, check(policy, { counter }));
+      hoursOfKey.push(Math.round(Number(await redis.cli('PTTL', redisKey(counter))) / hourMs));
+    }
+    assert.deepEqual(hoursOfKey, [1, 3, 3]);
+  });
+
   it('are registered again after Redis has restarted without data', async () => {
     await using own = await startRedis();
     await using instance = await instanceOn(own);

@@ -1,6 +1,6 @@
 /**
- * The times at which permits are renewed. The clock is virtual, because a busy machine can pause a
- * process for longer than a short `leaseTime`, and then its permits rightly expire.
+ * When permits are renewed, and how many a fallback grants. The clock is virtual, because a busy
+ * machine can pause a process for longer than a short `leaseTime`, and then its permits expire.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -60,3 +60,24 @@ for (const permitTtlMs of [MIN_PERMIT_TTL_MS, 30_000]) {
     });
   });
 }
+
+describe('the share of one of three instances in an outage', () => {
+  function countAllowed(max: number): number {
+    const clock = new VirtualClock();
+    const queue = { renew: () => undefined, release: () => undefined };
+    const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 3 });
+    const policy = { algorithm: 'concurrency', limit: max, permitTtlMs: 30_000 } as const;
+    const request = check(policy, { onFailure: 'local' });
+
+    const decisions = Array.from({ length: max }, () => permits.decideFallback(request));
+    return decisions.filter(({ allowed }) => allowed).length;
+  }
+
+  it('is rounded down, so that all instances together stay within max', () => {
+    assert.deepEqual([9, 10, 11, 12].map(countAllowed), [3, 3, 3, 4]);
+  });
+
+  it('is at least one permit', () => {
+    assert.equal(countAllowed(2), 1);
+  });
+});

@@ -34,6 +34,8 @@ class Scene {
   readonly health: Record<NodeName, 'up' | 'down' | 'hung'> = { a: 'up', b: 'up' };
   /** Redis runs the next call of this script, but the connection breaks before the reply. */
   losesReplyTo: string | undefined;
+  /** Whether Redis runs calls, but their replies never arrive. */
+  withholdsReplies = false;
   /** The number of uncertain charges in the metric, by reason. */
   readonly uncertain: Record<string, number> = {};
   /** The numbers in each warning about uncertain charges. */
@@ -91,6 +93,7 @@ class Scene {
         }
 
         const reply = this.#data.run(script, keys, args);
+        if (this.withholdsReplies) return new Promise((_, reject) => this.#hungCalls.push(reject));
         if (script.name !== this.losesReplyTo) return reply;
         this.losesReplyTo = undefined;
         throw CLOSED;
@@ -176,6 +179,29 @@ describe('a request that one limit denies in an outage', () => {
       Object.assign(scene.health, { a: 'up', b: 'up' });
       await scene.pass(5_000);
       assert.equal(await scene.charged(quota), 1);
+    });
+  }
+});
+
+describe('a check that has timed out', () => {
+  for (const onFailure of ['local', 'allow', 'deny'] as const) {
+    it(`releases the permit that Redis has granted, with onFailure: ${onFailure}`, async () => {
+      const scene = await Scene.start();
+      const policy: Policy = { algorithm: 'concurrency', limit: LIMIT, permitTtlMs: HOUR };
+      const client = check(policy, { onFailure });
+
+      scene.withholdsReplies = true;
+      const reserved = scene.reserve(client);
+      await scene.pass(1);
+      scene.withholdsReplies = false;
+      assert.equal(await scene.charged(client), 1);
+
+      const { allowed, failure } = await reserved;
+      assert.ok(failure instanceof StoreError);
+      assert.equal(failure.code, 'SLUICE_STORE_TIMEOUT');
+      await scene.pass(5_000);
+      // A request that the fallback allows holds a permit of its own.
+      assert.equal(await scene.charged(client), allowed ? 1 : 0);
     });
   }
 });
