@@ -14,4 +14,4 @@ limits:
     overrides:
       - { key: office, unlimited: true }
       - { key: 10.0.0.0/33, unlimited: true }
-      - { key: ip=10.0.0.1, deny: true }
+      - { key: ip=10.0.0.*, deny: true }

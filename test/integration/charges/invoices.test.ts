@@ -26,6 +26,7 @@ const KEYS = {
   later: 'cookie:api_key|header:authorization',
   shared: 'header:authorization|header:x-api-key',
   combined: ['header:authorization', 'method'],
+  tagged: ['cookie:session|header:authorization', 'header:host'],
 };
 /** The first day of a customer's months, which differs from that of the limits. */
 const OWN_FIRST_DAY = MID_MONTH.firstDay + 1;
@@ -91,7 +92,8 @@ describe('a key in Authorization, without plans or customers', () => {
 
     for (const limit of Object.keys(KEYS)) {
       const { key, from } = await rowOf(limit, 'ACME', 4);
-      assert.equal(key.split(',')[0], hashText('k1'), limit);
+      const tag = limit === 'tagged' ? 'header:authorization=' : '';
+      assert.equal(key.split(',')[0], tag + hashText('k1'), limit);
       assert.match(from, new RegExp(`-0?${OWN_FIRST_DAY}T00:00`), limit);
     }
   });
