@@ -44,7 +44,8 @@ const SAME_EPOCH = 4;
 /** The flags of a bucket are lower than this. */
 const BUCKET_FLAGS = 8;
 
-const MAX_NAME = 200;
+/** The longest name of a counter. See `Check.counter`. */
+const MAX_NAME = 700;
 const MAX_KEEP = 61;
 /**
  * Maximum difference between two indices that is encoded as a difference. Its zigzag encoding is
@@ -60,7 +61,7 @@ const NO_BUCKET: BucketId = { counter: '', bucketMs: 0, bucketCount: 0, epoch: 0
  * counts of a bucket may be distributed over several. Omits origins without counts, and rounds ages
  * to milliseconds.
  *
- * @param maxPayload 700 or more, so that any record fits
+ * @param maxPayload 1,050 or more, so that any record fits
  */
 export function encodeCounters(message: CounterMessage, maxPayload: number): Uint8Array[] {
   const packer = new CounterEncoder(message, maxPayload);
@@ -319,8 +320,7 @@ function readBucket(
   const flags = from.byte();
   let { counter, bucketMs, bucketCount, epoch } = before;
   if ((flags & SAME_COUNTER) === 0) counter = readName(from, counter);
-  if (counter.length < 1 || counter.length > MAX_NAME)
-    throw new WireError('has a counter name of invalid length');
+  if (counter === '') throw new WireError('has a counter name of invalid length');
   if ((flags & SAME_SHAPE) === 0) {
     bucketMs = from.number();
     bucketCount = from.byte();
@@ -341,15 +341,19 @@ function readBucket(
  */
 function writeName(out: Writer, name: string, before: string): void {
   const shared = sharedLength(name, before);
-  out.byte(shared);
-  out.shortText(shared === 0 ? name : name.slice(shared));
+  out.number(shared);
+  out.number(name.length - shared);
+  out.characters(shared === 0 ? name : name.slice(shared));
 }
 
 /** @throws WireError */
 function readName(from: Reader, before: string): string {
-  const shared = from.byte();
+  const shared = from.number();
   if (shared > before.length) throw new WireError('has an invalid shared prefix');
-  const rest = from.text();
+
+  const length = from.number();
+  if (shared + length > MAX_NAME) throw new WireError('has a name of invalid length');
+  const rest = from.characters(length);
   return shared === 0 ? rest : before.slice(0, shared) + rest;
 }
 

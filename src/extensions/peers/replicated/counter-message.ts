@@ -6,7 +6,7 @@ import type { Peer } from '../peer.ts';
 
 /** Identifies one bucket of one counter. */
 export interface BucketId {
-  /** 1 to 200 characters of printable ASCII without spaces. */
+  /** 1 to 700 characters of printable ASCII without spaces. */
   readonly counter: string;
   /** Length of a bucket, milliseconds, 1 or more. */
   readonly bucketMs: number;

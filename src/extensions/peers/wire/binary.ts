@@ -73,7 +73,13 @@ export class Writer {
   /** Writes an ASCII text of at most 255 characters, preceded by its length. */
   shortText(text: string): void {
     if (!this.#reserve(1 + text.length)) return;
-    this.#bytes[this.#length++] = text.length;
+    this.byte(text.length);
+    this.characters(text);
+  }
+
+  /** Writes an ASCII text without its length. */
+  characters(text: string): void {
+    if (!this.#reserve(text.length)) return;
     // Faster than a native call for short strings.
     for (let i = 0; i < text.length; i++) this.#bytes[this.#length++] = text.charCodeAt(i);
   }
@@ -174,7 +180,11 @@ export class Reader {
    * @throws WireError for other characters
    */
   text(): string {
-    const length = this.byte();
+    return this.characters(this.byte());
+  }
+
+  /** Reads a text as {@link text} does, if its length is already known. */
+  characters(length: number): string {
     if (length > this.left) throw new WireError('ends too early');
 
     const end = this.#at + length;

@@ -94,7 +94,7 @@ describe('a summary sent to another instance', () => {
       messageWith({ requested: [0, [['\u001b[2J', 1, 0]]] }),
       messageWith({ requested: [0, [['', 1, 0]]] }),
       messageWith({ denied: [0, [['k', 1, 0, 1, ['\u001b[2J']]]] }),
-      messageWith({ requested: [0, [['k'.repeat(129), 1, 0]]] }),
+      messageWith({ requested: [0, [['k'.repeat(513), 1, 0]]] }),
       messageWith({ requested: [0, Array.from({ length: 101 }, (_, i) => [`k${i}`, 1, 0])] }),
     ];
     for (const text of bad) assert.equal(readTop(text), undefined, text);

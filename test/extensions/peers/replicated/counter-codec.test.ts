@@ -183,7 +183,8 @@ describe('an invalid counter message', () => {
     ['a number of 2^53', [1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10], /2\^53/],
     ['a number with leading zeros', [1, 0x80, 0], /leading zeros/],
     ['more origins than bytes', [1, 0xff, 0xff, 0x03, 0, 1, 65, 0, 0], /too early/],
-    ['a text that is longer than the payload', [1, 1, 0, 200, 65, 66], /too early/],
+    ['a text that is longer than the payload', [1, 1, 0, 100, 65, 66], /too early/],
+    ['a name of 701 characters', [1, 0, 0, 0, 0xbd, 5], /name of invalid length/],
     ['an origin without an address', [1, 1, 0, 0, 0, 0], /without an address/],
     ['a space in a name', [1, 0, 0, 0, 1, 32, 1, 1, 0], /printable/],
     ['a name with a missing prefix', [1, 0, 0, 5, 1, 65], /shared prefix/],
@@ -234,7 +235,7 @@ describe('an invalid counter message', () => {
           back.records.reduce((sum, { counts }) => sum + counts.length, 0) * 2 <= bytes.length,
         );
         for (const { counter, bucketCount, index } of back.records) {
-          assert.match(counter, /^[\x21-\x7e]{1,200}$/);
+          assert.match(counter, /^[\x21-\x7e]{1,700}$/);
           assert.ok(
             bucketCount >= 1 && bucketCount <= 61 && Number.isSafeInteger(index) && index >= 0,
           );
