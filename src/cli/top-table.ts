@@ -63,6 +63,8 @@ const DOLLAR = 100 * CENT;
 const BAR = 16;
 /** The last character of a bar, by the number of eighths that it fills. */
 const EIGHTHS = ['', '▏', '▎', '▍', '▌', '▋', '▊', '▉'];
+/** Matches a named source before a value, such as `jwt:sub` in `jwt:sub=42`. */
+const SOURCE = /[^,= ]+:[^,= ]+(?==)/;
 
 interface Row {
   readonly key: string;
@@ -90,20 +92,28 @@ export function topLines(
   const busiest = hasCosts ? top.used : top.requested;
 
   const most = Math.max(1, busiest[0]?.count ?? 0);
-  const bar = (count = 0): string => (columns === undefined ? '' : `${barOf(count / most)} `);
   const usedCell = isMoney ? moneyCell : cell;
   const isShadow = limit.mode === 'shadow';
   const deniedHeading = isShadow ? '  would throttle' : 'throttled'.padStart(COLUMN);
   const deniedCell = (denied: number): string => cell(denied).padStart(deniedHeading.length);
   const banMark = isShadow ? '  would be banned' : '  banned';
+  const width = COLUMN + deniedHeading.length;
+  const room = (columns ?? Number.POSITIVE_INFINITY) - width - '  '.length;
+
+  // Operators copy keys, so the bars make room for a key with its source.
+  const hasBars =
+    columns !== undefined &&
+    [...busiest, ...top.denied, ...(top.upstreamMs ?? [])].every(
+      (entry) => !SOURCE.test(entry.key) || titleOf(entry).length < room - BAR,
+    );
+  const bar = (count = 0): string => (hasBars ? `${barOf(count / most)} ` : '');
   const lineOf = ({ key, checked, denied, isBanned }: Row): string => {
-    const title = `${printable(key)}${isBanned ? banMark : ''}`;
+    const title = `${printable(withShortSource(key, room))}${isBanned ? banMark : ''}`;
     return `${usedCell(checked)}${deniedCell(denied)}  ${bar(checked)}${title}`;
   };
 
   // Each ranking gets half of the lines, and the second one needs a line for its heading.
-  const width = COLUMN + deniedHeading.length;
-  const times = timeLines(top, Math.floor((rows - 1) / 2), width, columns !== undefined);
+  const times = timeLines(top, Math.floor((rows - 1) / 2), width, room, hasBars);
   const lines = rowsOf(busiest, top.denied)
     .slice(0, rows - times.length)
     .map(lineOf);
@@ -117,11 +127,13 @@ export function topLines(
 /**
  * Returns a heading and at most `rows` keys with the most upstream time, or no lines at all.
  * @param width the width of the column of times, in characters
+ * @param room the width that remains for bars and keys
  */
 function timeLines(
   { upstreamMs = [] }: Top,
   rows: number,
   width: number,
+  room: number,
   hasBars: boolean,
 ): string[] {
   const [first] = upstreamMs;
@@ -129,7 +141,7 @@ function timeLines(
 
   const line = (time: string, ms: number, key: string): string => {
     const bar = hasBars ? `${barOf(ms / first.count)} ` : '';
-    return `${time.padStart(width)}  ${bar}${printable(key)}`;
+    return `${time.padStart(width)}  ${bar}${printable(withShortSource(key, room))}`;
   };
   const keys = upstreamMs.slice(0, rows);
   return [
@@ -143,6 +155,13 @@ function timeText(ms: number): string {
   if (ms < 1_000) return `${ms} ms`;
   const digits = { minimumFractionDigits: 1, maximumFractionDigits: 1 };
   return `${(ms / 1_000).toLocaleString('en-GB', digits)} s`;
+}
+
+/** Removes the start of a source that would push the value of a key off the screen. */
+function withShortSource(title: string, room: number): string {
+  const [key = ''] = title.split(' ');
+  const excess = key.length - room;
+  return excess > 0 ? title.replace(SOURCE, (source) => `…${source.slice(excess + 1)}`) : title;
 }
 
 /** Lists the busiest keys, followed by the throttled keys that are not among them. */

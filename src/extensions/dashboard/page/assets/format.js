@@ -209,11 +209,15 @@ export function clientName(client) {
 }
 
 /**
- * Returns the name or the ID of a key, with short hashes.
+ * Returns the name or the ID of a key, with short hashes. In a narrow column, a source would hide
+ * the value, so a hash has no source, and a claim whose name is a URL keeps only the last segment.
  * @param {ClientNames} client
  */
 function shortKey({ key, name = key }) {
-  return name.replace(/^ip=/, '').replaceAll(/sha256=([\w-]{8})[\w-]+/g, '$1…');
+  return name
+    .replace(/^ip=/, '')
+    .replaceAll(/(?:[^,=]+=)?sha256=([\w-]{8})[\w-]+/g, '$1…')
+    .replaceAll(/jwt[:@][^,=]*\/([^,=]+)=([^,]+)/g, '$2 ($1)');
 }
 
 /**
