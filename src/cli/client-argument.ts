@@ -1,6 +1,8 @@
 /** Reads the argument that names a client in `sluice block`, `unblock` and `quota`. */
 
 import type { ClientPattern } from '../config/config.ts';
+import { INVALID_HASH } from '../config/copied-keys.ts';
+import { SEVERAL_PARTS } from '../config/key-sources.ts';
 import { readClientOrId } from '../customers/client-id.ts';
 import { HASHED } from '../request/keys/key-hash.ts';
 import { usageError } from './program.ts';
@@ -42,10 +44,8 @@ export function clientOf(typed: string): ClientPattern {
   const text = withoutBanMark(typed);
   const hash = FROM_HASH.exec(text)?.[0];
   if (hash !== undefined && !HASHED.test(hash)) {
-    throw usageError(
-      'a hash is sha256= followed by exactly 22 characters (leave out labels and other parts ' +
-        'of the key, and write the source first, such as header:x-api-key=sha256=…)',
-    );
+    const { message, hint } = /,\S/.test(text) ? SEVERAL_PARTS : INVALID_HASH;
+    throw usageError(`${message} (${hint})`);
   }
 
   if (LABEL.test(text) && !USER_AGENT.test(text)) {
@@ -57,7 +57,11 @@ export function clientOf(typed: string): ClientPattern {
 
   const client = readClientOrId(text);
   if ('value' in client) return client.value;
-  if (LIKE_ADDRESS.test(text)) throw usageError(`${client.error.message} (${client.error.hint})`);
+
+  const { message, hint } = client.error;
+  if (LIKE_ADDRESS.test(text) || message === SEVERAL_PARTS.message) {
+    throw usageError(`${message} (${hint})`);
+  }
 
   const example = text === hash ? `header:x-api-key=${hash}` : 'header:x-tenant=acme or jwt:sub=42';
   throw usageError(

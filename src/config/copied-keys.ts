@@ -1,0 +1,57 @@
+/**
+ * Recognizes keys that an operator has copied from the dashboard or a log, but that name no client:
+ * keys with several parts, and shortened hashes. A block or an exemption would take such a key for
+ * one value, which no client ever sends.
+ */
+import type { ClientPattern, KeySource } from './key-sources.ts';
+import { formatSource, SEVERAL_PARTS } from './key-sources.ts';
+import type { ListingError } from './user-agent-patterns.ts';
+import { isUserAgentPattern } from './user-agent-patterns.ts';
+
+/** The sources of each part of a limit's key. */
+type Key = readonly (readonly KeySource[])[];
+
+const WHOLE_HASH = /^sha256=[\w-]{22}$/;
+/** Matches the start of a hash, or the short form in which the dashboard shows a hash. */
+const ANY_HASH = /(?:^|[,=])(?:sha256=|[\w-]{8}…)/;
+/** Matches several parts in the notation of keys, which is printable ASCII without spaces. */
+const JOINED_PARTS = /^(?=.*,)[!-~…]+$/;
+
+/** The error for a hash that is shortened, or has other text around it. */
+export const INVALID_HASH: ListingError = {
+  message: 'a hash is sha256= followed by exactly 22 characters',
+  hint:
+    'copy the whole hash, leave out labels and other parts of the key, and write the source ' +
+    'once, such as header:x-api-key=sha256=…',
+};
+
+/**
+ * Returns why a block or an exemption of this client would have no effect, or `undefined` if
+ * nothing is wrong. A key that is hashed as a whole looks like any other hash, and passes.
+ */
+export function copiedKeyErrorOf(
+  client: ClientPattern,
+  limits: Iterable<{ readonly key: Key }>,
+): ListingError | undefined {
+  const { value } = client;
+  if (WHOLE_HASH.test(value) || isUserAgentPattern(client)) return undefined;
+
+  const hasParts = JOINED_PARTS.test(value);
+  if (ANY_HASH.test(value)) return hasParts ? SEVERAL_PARTS : INVALID_HASH;
+  if (!hasParts || !Array.from(limits).some(({ key }) => fitsKey(client, key))) return undefined;
+
+  const hint = `${SEVERAL_PARTS.hint}, or write %2C for a comma that belongs to the value`;
+  return { ...SEVERAL_PARTS, hint };
+}
+
+/** Returns whether a key has the client's source, and could have produced the client's value. */
+function fitsKey({ source, value }: ClientPattern, key: Key): boolean {
+  const sources = key.flat().map(formatSource);
+  const parts = value.split(',');
+  if (parts.length !== key.length || !sources.includes(formatSource(source))) return false;
+
+  // In a key, `=` only follows a source. A subject such as `CN=shop,O=Acme` is therefore one value.
+  return parts.every(
+    (part) => !part.includes('=') || sources.some((each) => part.startsWith(`${each}=`)),
+  );
+}
