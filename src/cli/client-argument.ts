@@ -66,6 +66,7 @@ export function clientOf(typed: string): ClientPattern {
   const example = text === hash ? `header:x-api-key=${hash}` : 'header:x-tenant=acme or jwt:sub=42';
   throw usageError(
     'a client is an address, an address block, or one value with its source (sluice top ' +
-      `shows the source after "by"; write source=value, such as ${example})`,
+      'shows the source after "by"; a key without a prefix is from the first source; ' +
+      `write source=value, such as ${example})`,
   );
 }

@@ -14,6 +14,7 @@ type Key = readonly (readonly KeySource[])[];
 const WHOLE_HASH = /^sha256=[\w-]{22}$/;
 /** Matches the start of a hash, or the short form in which the dashboard shows a hash. */
 const ANY_HASH = /(?:^|[,=])(?:sha256=|[\w-]{8}…)/;
+const SHORTENED_HASH = /(?:^|=)(?:sha256=[\w-]{0,21}…?|[\w-]{8}…)$/;
 /** Matches several parts in the notation of keys, which is printable ASCII without spaces. */
 const JOINED_PARTS = /^(?=.*,)[!-~…]+$/;
 
@@ -42,6 +43,12 @@ export function copiedKeyErrorOf(
 
   const hint = `${SEVERAL_PARTS.hint}, or write %2C for a comma that belongs to the value`;
   return { ...SEVERAL_PARTS, hint };
+}
+
+/** Returns whether a part of a key has a hash that is cut short. A part with `*` is a pattern. */
+export function hasShortenedHash(key: string): boolean {
+  const exactParts = key.split(',').filter((part) => !part.includes('*'));
+  return exactParts.some((part) => SHORTENED_HASH.test(part));
 }
 
 /** Returns whether a key has the client's source, and could have produced the client's value. */

@@ -48,6 +48,31 @@ async function read({ adminPort: port }: RunningApp, path: string) {
   return JSON.parse((await request({ port, path })).text());
 }
 
+it('an override is refused with a shortened hash, or with an IP address without ip=', async () => {
+  const api = { key: 'header:x-tenant|header:x-api-key|ip', rate: '100/1h' };
+  await using app = await startApp({ ...CONFIG, limits: { api } });
+  const mistakes = [
+    [`header:x-api-key=${HASH.slice(0, -1)}`, /exactly 22 characters/],
+    [SHORT_HASH, /exactly 22 characters/],
+    ['192.0.2.7', /needs the prefix ip=/],
+  ] as const;
+
+  for (const [key, reason] of mistakes) {
+    const reply = await request({
+      port: app.adminPort,
+      method: 'PUT',
+      path: `/v1/limits/api/overrides/${encodeURIComponent(key)}`,
+      headers: { 'content-type': 'application/json' },
+      body: '{"unlimited":true}',
+    });
+    assert.match(reply.text(), reason);
+
+    const limits = { api: { ...api, overrides: [{ key, unlimited: true }] } };
+    const result = validateConfig({ ...CONFIG, limits }, '');
+    assert.match(JSON.stringify('errors' in result && result.errors), reason);
+  }
+});
+
 describe('a key with several parts, or a shortened hash', () => {
   it('is refused by the configuration, the admin API and sluice block', async () => {
     await using app = await startApp(CONFIG);
