@@ -25,7 +25,10 @@ import type { SentTop } from './fleet-top.ts';
 const FORMAT_VERSION = 2;
 /** Bounds of a message. Keys that are cut off raise the floor. */
 const MAX_KEYS = 100;
-/** An ID has up to 64 characters, plus two sources of up to 200 characters each. */
+/**
+ * An ID has up to 64 characters, which hold at most two hashes. Each hash can follow a source of
+ * up to 200 characters.
+ */
 const MAX_KEY_LENGTH = 512;
 const MAX_NAME_LENGTH = 768;
 /** A message of this size still fits into 64 KiB together with its envelope. */
