@@ -7,7 +7,7 @@ import { GCProfiler, getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { ReadScheduler } from '../../src/overload/read-scheduler.ts';
+import { ignoreRequestTimes } from '../support/instances/ignore-request-times.ts';
 
 export interface Cost {
   /** Calls of the functions of Sluice and its dependencies, without those of Node.js. */
@@ -15,6 +15,9 @@ export interface Cost {
   /** Bytes allocated on the JavaScript heap, also by Node.js, and including garbage. */
   readonly bytes: number;
 }
+
+/** The calls of this probe and its helpers do not count. */
+const TESTS_URL = new URL('..', import.meta.url).href;
 
 const session = new Session();
 const collections = new GCProfiler();
@@ -38,7 +41,7 @@ function stopCountingBytes(): number {
 async function takeCalls(): Promise<number> {
   const { result } = await session.post('Profiler.takePreciseCoverage');
   return result
-    .filter(({ url }) => url.startsWith('file:') && url !== import.meta.url)
+    .filter(({ url }) => url.startsWith('file:') && !url.startsWith(TESTS_URL))
     .flatMap(({ functions }) => functions)
     .reduce((sum, { ranges }) => sum + (ranges[0]?.count ?? 0), 0);
 }
@@ -60,10 +63,7 @@ if (isMainThread) {
   // would add to every round, including the cheapest.
   systemClock.every = () => ({ cancel() {} });
   // Without optimizing compilers, the machine decides whether an ordinary request counts as slow.
-  const { chargeTime } = ReadScheduler.prototype;
-  ReadScheduler.prototype.chargeTime = function (address) {
-    chargeTime.call(this, address, 0);
-  };
+  ignoreRequestTimes();
 
   session.connect();
   await session.post('Profiler.enable');

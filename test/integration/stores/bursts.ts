@@ -3,6 +3,10 @@ import type { ServerResponse } from 'node:http';
 import type { Upstream } from '../../support/clients/http.ts';
 import { Connection, formatRequest, startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
+import { ignoreRequestTimes } from '../../support/instances/ignore-request-times.ts';
+
+// A pause of the process must not spread a burst over several iterations of the event loop.
+ignoreRequestTimes();
 
 export interface BurstRequest {
   readonly method?: string;
