@@ -14,6 +14,7 @@ type Key = readonly (readonly KeySource[])[];
 const WHOLE_HASH = /^sha256=[\w-]{22}$/;
 /** Matches the start of a hash, or the short form in which the dashboard shows a hash. */
 const ANY_HASH = /(?:^|[,=])(?:sha256=|[\w-]{8}…)/;
+/** Matches a part that ends with too few digits of a hash, or with the dashboard's short form. */
 const SHORTENED_HASH = /(?:^|=)(?:sha256=[\w-]{0,21}…?|[\w-]{8}…)$/;
 /** Matches several parts in the notation of keys, which is printable ASCII without spaces. */
 const JOINED_PARTS = /^(?=.*,)[!-~…]+$/;
