@@ -1,9 +1,18 @@
 {{/*
+The name label of the hook pods. An anti-affinity for "one pod per node" usually selects the name of the instances, and
+would keep hook pods with that name off every node that runs an instance.
+*/}}
+{{- define "sluice.hookName" -}}
+{{- include "sluice.name" . }}-hook
+{{- end }}
+
+{{/*
 Labels of a pod that runs to its end: dict "root" $ "component" "check". The sidecar of a service mesh would keep it from
 finishing. The chart's own labels win, or a service could select the pod.
 */}}
 {{- define "sluice.hookLabels" -}}
-{{- toYaml (merge (include "sluice.labels" . | fromYaml) .root.Values.hooks.labels (dict "sidecar.istio.io/inject" "false")) -}}
+{{- $own := set (include "sluice.labels" . | fromYaml) "app.kubernetes.io/name" (include "sluice.hookName" .root) -}}
+{{- toYaml (merge $own .root.Values.hooks.labels (dict "sidecar.istio.io/inject" "false")) -}}
 {{- end }}
 
 {{/* Annotations of such a pod, except for those that make it a hook. */}}
@@ -12,6 +21,17 @@ finishing. The chart's own labels win, or a service could select the pod.
 {{- if hasPrefix "helm.sh/hook" $name -}}{{- fail (printf "hooks.annotations.%s: the chart sets it; remove it" $name) -}}{{- end -}}
 {{- end -}}
 {{- toYaml (merge (dict) .Values.hooks.annotations (dict "linkerd.io/inject" "disabled")) -}}
+{{- end }}
+
+{{/* What the specs of the hook pods have in common. They run on the same kind of node as the instances, next to any pod. */}}
+{{- define "sluice.hookPodSpec" -}}
+restartPolicy: Never
+{{ include "sluice.podSpec" . }}
+{{- with (.Values.affinity).nodeAffinity }}
+affinity:
+  nodeAffinity:
+    {{- toYaml . | nindent 4 }}
+{{- end }}
 {{- end }}
 
 {{/*

@@ -27,8 +27,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-failed
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  restartPolicy: Never
-  {{- include "sluice.podSpec" . | nindent 2 }}
+  {{- include "sluice.hookPodSpec" . | nindent 2 }}
   containers:
     - name: responds
       {{- include "sluice.container" . | nindent 6 }}
