@@ -13,11 +13,11 @@ redis:
     - rediss://10.0.0.5:6379
     - rediss://10.0.0.6:6379
   # docs/guides/make-redis-highly-available.md has the ACL rule for this user.
-  username: team-orders
+  username: shop
   password: "${SLUICE_REDIS_PASSWORD}"
   # The host name in the nodes' certificates. For a private certificate authority, add ca: /etc/sluice/redis-ca.pem
   tls: { servername: redis.internal }
-  keyPrefix: team-orders
+  keyPrefix: shop
   timeout: 30ms
 
 upstreams:

@@ -4,16 +4,21 @@ import { readPage } from './markdown.ts';
 
 type ServerKind = 'single' | 'sentinel' | 'cluster';
 
-const GUIDES = ['docs/guides/set-up-redis.md', 'docs/guides/make-redis-highly-available.md'];
+const GUIDES = [
+  'docs/guides/set-up-redis.md',
+  'docs/guides/make-redis-highly-available.md',
+  'docs/guides/use-redis-sentinel.md',
+];
 
 /**
- * Returns the `ACL SETUSER` command for this kind of server. Throws unless the guides have exactly
- * one such command.
+ * Returns the `ACL SETUSER` command for this kind of server. A `user` line of a configuration file
+ * is converted to that command. Throws unless the guides have exactly one such user.
  */
 export function readAclRule(kind: ServerKind): string {
   const [rule, ...others] = GUIDES.flatMap((path) => readPage(path).blocks)
-    .map(({ text }) => text.trim())
-    .filter((text) => text.startsWith('ACL SETUSER') && serverKindOf(text) === kind);
+    .flatMap(({ text }) => text.trim().split('\n'))
+    .map((line) => line.replace(/^user /, 'ACL SETUSER '))
+    .filter((line) => line.startsWith('ACL SETUSER') && serverKindOf(line) === kind);
 
   assert.ok(rule !== undefined && others.length === 0, `expected one ACL rule for: ${kind}`);
   return rule;

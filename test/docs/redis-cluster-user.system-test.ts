@@ -24,10 +24,10 @@ describe('the cluster user in the guide to Redis', () => {
   it('may do checks, resharding and a failover, but may not use other keys', async () => {
     await using cluster = await startRedisCluster({ empty: 1 });
     // The test gateways use a different prefix.
-    const words = rule.replace('~team-orders:*', '~team:*').split(' ');
+    const words = rule.replace('~shop:*', '~team:*').split(' ');
     assert.ok(words.length > 20);
     for (const node of cluster.nodes) await node.cli(...words);
-    const access = { username: 'team-orders', password: 's3cret', tls: undefined };
+    const access = { username: 'shop', password: 's3cret', tls: undefined };
     await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 1_000, access });
     const policy = forever(1_000);
     const all = async (): Promise<boolean> => {
@@ -44,7 +44,7 @@ describe('the cluster user in the guide to Redis', () => {
     for (const node of cluster.nodes)
       if (node !== primary) assert.equal(await node.cli('ACL', 'LOG'), '');
     await assert.rejects(async () => {
-      const other = await empty.cli('ACL', 'DRYRUN', 'team-orders', 'GET', 'other:c:x');
+      const other = await empty.cli('ACL', 'DRYRUN', 'shop', 'GET', 'other:c:x');
       if (other !== 'OK') throw new Error(other);
     }, /no permissions/);
   });

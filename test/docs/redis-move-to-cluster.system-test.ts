@@ -15,10 +15,9 @@ import { requireServer } from '../support/servers/servers.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { readPage, readSections } from './markdown.ts';
+import { readPage } from './markdown.ts';
 
-const GUIDE = 'docs/guides/make-redis-highly-available.md';
-const SECTION = 'Back up and move to a cluster';
+const GUIDE = 'docs/guides/back-up-and-move-redis.md';
 
 const OLD_PASSWORD = 'old-secret';
 const NEW_PASSWORD = 'new-secret';
@@ -37,11 +36,10 @@ interface Surroundings {
   readonly gateway?: Gateway;
 }
 
-/** Runs the block of the section that contains `word`. Rejects if its command fails. */
+/** Runs the block of the guide that contains `word`. Rejects if its command fails. */
 async function runBlock(word: string, surroundings: Surroundings): Promise<void> {
   const { directory, source, clusterNode, gateway } = surroundings;
-  const section = readSections(GUIDE).find(({ title }) => title === SECTION);
-  const block = section?.blocks.find(({ text }) => text.includes(word));
+  const block = readPage(GUIDE).blocks.find(({ text }) => text.includes(word));
   assert.ok(block, `the guide has no command with "${word}"`);
 
   const script = block.text

@@ -12,7 +12,7 @@ import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { readPage } from './markdown.ts';
 
-const guide = readPage('docs/guides/make-redis-highly-available.md');
+const guide = readPage('docs/guides/use-redis-sentinel.md');
 
 /** Returns the settings for a file in the guide, each as a list of words. */
 function settingsOf(file: string): string[][] {

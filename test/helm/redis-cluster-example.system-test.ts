@@ -8,11 +8,15 @@ import { readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { describe, it } from 'node:test';
 import { parseAllDocuments } from 'yaml';
+import { readRecipe } from '../docs/markdown.ts';
+import { readAclRule } from '../docs/redis-acl-rule.ts';
+import { freePort } from '../support/machine/free-port.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
+import { RedisPod } from './redis-pod.ts';
 
 const EXAMPLE = new URL('../../helm/examples/redis-cluster.yaml', import.meta.url);
 const objects = parseAllDocuments(readFileSync(EXAMPLE, 'utf8')).map((each) => each.toJS());
@@ -36,6 +40,21 @@ const roleOf = async (node: Redis): Promise<string | undefined> =>
   (await node.cli('ROLE')).split('\n')[0];
 
 describe('the Redis Cluster example', () => {
+  it('starts a node with the settings and the user of the guide', async () => {
+    const settings = readRecipe('Cluster', 'docs/guides/make-redis-highly-available.md', 'text');
+    for (const line of settings.split('\n')) {
+      if (/^(#|requirepass|masterauth|user) /.test(line)) continue;
+      assert.ok(scripts['redis.conf'].includes(line), `the example lacks "${line}"`);
+    }
+
+    await using pod = new RedisPod(await freePort(), []);
+    await pod.start('::1');
+    const userOfExample = await pod.cli('ACL', 'GETUSER', 'shop');
+    await pod.cli('ACL', 'DELUSER', 'shop');
+    await pod.cli(...readAclRule('cluster').split(' '));
+    assert.equal(userOfExample, await pod.cli('ACL', 'GETUSER', 'shop'));
+  });
+
   it('hands a primary over to its replica, once the replica is in sync', async () => {
     await using cluster = await startRedisCluster({ primaries: 1, nodeTimeoutMs: PATIENCE_MS });
     const [primary, replica] = cluster.nodes;

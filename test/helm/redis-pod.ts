@@ -19,6 +19,8 @@ const files: { 'redis.conf': string; 'start.sh': string } = parseAllDocuments(
   .find(({ kind }) => kind === 'ConfigMap').data;
 
 const PASSWORD = 'secret';
+/** The password of Sluice's user, which is the placeholder in the guide. */
+const USER_PASSWORD = 's3cret';
 
 /**
  * Adapts the script to a test. Instead of sleeping, its loop reports to the test on file descriptor
@@ -58,6 +60,7 @@ export class RedisPod implements AsyncDisposable {
         PORT: String(this.port),
         REDISCLI_AUTH: PASSWORD,
         REDIS_CLI: requireServer('redis-cli'),
+        REDIS_PASSWORD: USER_PASSWORD,
         REDIS_SERVER: requireServer('redis-server'),
       },
       stdio: ['ignore', 'ignore', 'inherit', 'pipe'],

@@ -55,7 +55,7 @@ describe('two teams on one cluster', () => {
   before(async () => {
     cluster = await startRedisCluster({ replicas: 0 });
     for (const node of cluster.nodes) {
-      for (const team of TEAMS) await node.cli(...rule.replaceAll('team-orders', team).split(' '));
+      for (const team of TEAMS) await node.cli(...rule.replaceAll('shop', team).split(' '));
     }
     upstream = await startUpstream();
     gateways = await Promise.all(

@@ -53,7 +53,9 @@ export abstract class Store implements AsyncDisposable {
     this.world = world;
     this.hosts = Array.from({ length: hostCount }, (_, index) => world.addHost(`redis-${index}`));
     this.#aclFile = join(world.directory, 'users.acl');
-    this.#permissions = readAclRule(aclRule).replace(/^.* >\S+ /, '');
+    this.#permissions = readAclRule(aclRule)
+      .replace(/^.* >\S+ /, '')
+      .replace(/~\S+/, `~${KEY_PREFIX}:*`);
     this.#writeAclFile();
   }
 
