@@ -1,6 +1,7 @@
 /**
  * Sends the same requests to a real nginx or Traefik and to Sluice, each with its configuration
  * from the guide to migrating. The tests slow all rates down, so that only the bursts pass.
+ * Kong does not run here, so its expected counts come from its documentation.
  */
 import assert from 'node:assert/strict';
 import { mkdtempSync, writeFileSync } from 'node:fs';
@@ -48,11 +49,18 @@ function startSluice(recipe: string): Promise<RunningApp> {
   });
 }
 
+/** Starts Sluice with the routes and limits of a recipe, whose windows become days. */
+function startRoutes(recipe: string): Promise<RunningApp> {
+  const slow = recipe.replaceAll(/\/1[sm]\b/g, '/1d').replaceAll('/1h', '/2d');
+  const { routes, limits } = parse(slow) as { routes: object[]; limits: object };
+  return startApp({ upstreams: { app: { servers: [application.url] } }, routes, limits });
+}
+
 /** Starts nginx with directives that end in a `location`, and with the lowest rate that it has. */
 function startSlowNginx(directives: string): Promise<Nginx> {
   const http = directives
     .replace(/rate=\w+\/\w/, 'rate=1r/m')
-    .replace('http://search', application.url)
+    .replaceAll('http://search', application.url)
     .replace(/^location.*/m, 'server { listen 80; $& }');
   return startNginx(http);
 }
@@ -87,19 +95,22 @@ async function startTraefik(middleware: string): Promise<Proxy> {
   return { ...server, port };
 }
 
-/** Returns, for one host after the other, how many requests pass before the first 429. */
-async function measureBursts({ port }: Proxy): Promise<number[]> {
-  const bursts: number[] = [];
-  for (const host of HOSTS) {
-    let passed = 0;
-    while (passed < MAX_REQUESTS) {
-      const { status } = await request({ port, path: '/search/', headers: { Host: host } });
-      if (status === 429) break;
-      assert.equal(status, 200);
-      passed++;
-    }
-    bursts.push(passed);
+/** Returns how many requests pass before the first 429. */
+async function measureBurst({ port }: Proxy, path: string, host = 'example.com'): Promise<number> {
+  let passed = 0;
+  while (passed < MAX_REQUESTS) {
+    const { status } = await request({ port, path, headers: { Host: host } });
+    if (status === 429) break;
+    assert.equal(status, 200);
+    passed++;
   }
+  return passed;
+}
+
+/** Returns, for one host after the other, how many requests pass before the first 429. */
+async function measureBursts(proxy: Proxy): Promise<number[]> {
+  const bursts: number[] = [];
+  for (const host of HOSTS) bursts.push(await measureBurst(proxy, '/search/', host));
   return bursts;
 }
 
@@ -124,6 +135,33 @@ describe('a limit that is translated from nginx', () => {
     await using sluice = await startSluice(withBurstOfOne(translated));
     assert.deepEqual(await measureBursts(nginx), [1, 0]);
     assert.deepEqual(await measureBursts(sluice), [1, 0]);
+  });
+
+  it('has two counters where one zone has two bursts', async () => {
+    const login =
+      'location /login/ { limit_req zone=one burst=5 nodelay; proxy_pass http://search; }';
+    await using nginx = await startSlowNginx(original.replace(/^location/m, `${login} $&`));
+    await using sluice = await startRoutes(
+      readRecipe('One zone with two bursts', GUIDE, 'yaml partial'),
+    );
+
+    assert.equal(await measureBurst(nginx, '/search/'), 21);
+    assert.equal(await measureBurst(nginx, '/login/'), 0);
+    assert.equal(await measureBurst(sluice, '/search/'), 21);
+    assert.equal(await measureBurst(sluice, '/login/'), 6);
+  });
+});
+
+describe('a limit that is translated from Kong', () => {
+  it('counts each route separately, with all paths that start with its prefix', async () => {
+    await using sluice = await startRoutes(
+      readRecipe('Plugins on routes and services', GUIDE, 'yaml partial'),
+    );
+
+    assert.equal(await measureBurst(sluice, '/orders'), 10);
+    assert.equal(await measureBurst(sluice, '/users/7'), 10);
+    assert.equal(await measureBurst(sluice, '/orders/7'), 0);
+    assert.equal(await measureBurst(sluice, '/orders-archive'), 0);
   });
 });
 
