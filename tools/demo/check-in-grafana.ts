@@ -32,13 +32,13 @@ async function main(): Promise<boolean> {
     return false;
   }
 
-  const defaults = readOptions([]);
-  assert.ok(defaults !== 'help');
+  const options = readOptions(['--check']);
+  assert.ok(options !== 'help');
   const neverStop = new AbortController().signal;
-  await using stack = await startStack(defaults.ports, neverStop);
+  await using stack = await startStack(options, neverStop);
   assert.ok(stack.prometheus !== undefined);
 
-  await using traffic = new Traffic(stack, defaults.perSecond, neverStop);
+  await using traffic = new Traffic(stack, options.perSecond, neverStop);
   return await Promise.race([checkBoards(stack.prometheus), traffic.attackForever()]);
 }
 

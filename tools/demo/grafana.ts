@@ -11,6 +11,7 @@ import { respondsOk, startReadyServer } from '../../test/support/servers/ready-s
 import { findServer } from '../../test/support/servers/servers.ts';
 import type { Ports } from './ports.ts';
 import { GRAFANA_PORT, usualOrFreePort } from './ports.ts';
+import { SCRAPE_EVERY_MS } from './stack.ts';
 
 const DASHBOARDS = fileURLToPath(new URL('../../helm/sluice/dashboards', import.meta.url));
 const READY_WITHIN_MS = 60_000;
@@ -122,7 +123,7 @@ function provision(dir: string, prometheusUrl: string): void {
           access: 'proxy',
           url: prometheusUrl,
           isDefault: true,
-          jsonData: { timeInterval: '1s' },
+          jsonData: { timeInterval: `${SCRAPE_EVERY_MS / 1_000}s` },
         },
       ],
     },

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
-import { constants, hostname, setPriority } from 'node:os';
+import { hostname } from 'node:os';
 import { stdout } from 'node:process';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -52,12 +52,12 @@ async function main(): Promise<void> {
   requireServer('redis-server');
   const demo = spawnOwned(process.execPath, [DEMO], { stdio: ['ignore', 'pipe', 'inherit'] });
   try {
-    // The browser inherits this priority. Otherwise, loading a page would delay the instances.
-    setPriority(constants.priority.PRIORITY_LOW);
-    await using browser = await startBrowser();
     const url = await dashboardOfSteadyAttack(demo);
     await sleep(STEADY_SECONDS * 1_000);
-    for (const picture of PICTURES) await photograph(browser, url, picture);
+    // The browser starts afterwards, because it delays the instances enough to raise their p99.
+    const snapshot = await readSnapshot(url);
+    await using browser = await startBrowser();
+    for (const picture of PICTURES) await photograph(browser, url, snapshot, picture);
   } finally {
     await end(demo, 'SIGTERM');
   }
@@ -75,13 +75,19 @@ async function dashboardOfSteadyAttack(demo: ChildProcess): Promise<string> {
   throw new Error('the demo has ended before its steady attack');
 }
 
-/** Saves a picture of the dashboard at `url`. Fails if the dashboard reports a problem. */
-async function photograph(browser: Browser, url: string, picture: Picture): Promise<void> {
+/** Saves a picture of the dashboard with the data of `snapshot`. Fails if it reports a problem. */
+async function photograph(
+  browser: Browser,
+  url: string,
+  snapshot: string,
+  picture: Picture,
+): Promise<void> {
   const { file, colorScheme, width, isCropped } = picture;
   const viewport = { width, height: WINDOW_HEIGHT };
   await using dashboard = await openPage(browser, url, { viewport, colorScheme });
   const { page } = dashboard;
-  await hideHostName(page);
+  await page.route(/\/v1\/snapshot/, (route) => route.fulfill({ body: snapshot }));
+  await page.reload();
   await waitForAttack(page);
 
   const image = isCropped ? await topOfOverview(page, width) : await page.screenshot();
@@ -100,18 +106,13 @@ async function topOfOverview(page: Page, width: number): Promise<Buffer> {
   return page.screenshot({ clip });
 }
 
-/** The pictures are published, so they must not name the machine that took them. */
-async function hideHostName(page: Page): Promise<void> {
-  await page.route('**/*', async (route) => {
-    if (route.request().resourceType() !== 'fetch') return route.continue();
-
-    const response = await route.fetch();
-    const body = (await response.text())
-      .replaceAll(`"${hostname()}"`, '"shop"')
-      .replaceAll(`"${hostname()} #`, '"shop #');
-    return route.fulfill({ response, body });
-  });
-  await page.reload();
+/** Returns the data of the dashboard as JSON, without the name of this machine. */
+async function readSnapshot(url: string): Promise<string> {
+  const response = await fetch(new URL('/v1/snapshot?fleet=true', url));
+  assert.equal(response.status, 200);
+  return (await response.text())
+    .replaceAll(`"${hostname()}"`, '"shop"')
+    .replaceAll(`"${hostname()} #`, '"shop #');
 }
 
 async function waitForAttack(page: Page): Promise<void> {

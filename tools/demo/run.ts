@@ -83,7 +83,7 @@ async function runDemo(options: DemoOptions, stop: AbortSignal): Promise<number>
   const screen = new Screen(stdout);
   screen.print('Starting a shop behind three instances of Sluice. Ctrl-C stops everything.', '');
 
-  await using stack = await startStack(options.ports, stop);
+  await using stack = await startStack(options, stop);
   stop.throwIfAborted();
   await using grafana = await startGrafanaIfPossible(stack, options.ports);
   stop.throwIfAborted();

@@ -15,6 +15,7 @@ import { eventually } from '../../test/support/time/eventually.ts';
 import { CUSTOMERS, GREEDY_CLIENT, SECOND_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';
 import { startFailure } from './failures.ts';
+import type { DemoOptions } from './options.ts';
 import type { Ports } from './ports.ts';
 import { FIRST_ADMIN_PORT, FIRST_GATEWAY_PORT, PROMETHEUS_PORT, usualOrFreePort } from './ports.ts';
 import type { DemoRedis } from './redis.ts';
@@ -32,7 +33,10 @@ export const SERVERS: readonly ServerName[] = [
 ];
 
 const RULES = fileURLToPath(new URL('../../helm/sluice/rules/sluice.rules.yaml', import.meta.url));
-const SCRAPE_EVERY_MS = 1_000;
+/** Scrapes and rule evaluations take CPU time from the instances, which shows in their p99. */
+export const SCRAPE_EVERY_MS = 5_000;
+/** A check of the dashboards needs its data soon, and shows no decision times. */
+const SCRAPE_IN_CHECK_EVERY_MS = 1_000;
 const POLL_EVERY_MS = 200;
 const ALIVE_PEERS = /^sluice_peers\{state="alive"\}/;
 const MAX_START_ATTEMPTS = 3;
@@ -52,11 +56,11 @@ export interface Stack extends AsyncDisposable {
  * Resolves when everything runs. If a server other than Redis cannot start, or `stop` is aborted,
  * stops all servers and rejects.
  */
-export async function startStack(ports: Ports, stop: AbortSignal): Promise<Stack> {
+export async function startStack(options: DemoOptions, stop: AbortSignal): Promise<Stack> {
   for (let attempt = 1; ; attempt++) {
     const startedAt = performance.now();
     try {
-      return await startServers(ports, stop);
+      return await startServers(options, stop);
     } catch (error) {
       // Another program can take a port after it was found free.
       const hasLostPort = /in use|EADDRINUSE/.test(String(error));
@@ -66,7 +70,7 @@ export async function startStack(ports: Ports, stop: AbortSignal): Promise<Stack
   }
 }
 
-async function startServers(ports: Ports, stop: AbortSignal): Promise<Stack> {
+async function startServers(options: DemoOptions, stop: AbortSignal): Promise<Stack> {
   await using started = new AsyncDisposableStack();
   const application = started.use(await startApplication());
   const redis = await startDemoRedis(stop);
@@ -79,7 +83,7 @@ async function startServers(ports: Ports, stop: AbortSignal): Promise<Stack> {
 
   const decisionTimes = new DecisionTimes();
   const onLogLine = (line: string): void => decisionTimes.addLogLine(line);
-  const configs = await instanceConfigs(ports, application.url, stores);
+  const configs = await instanceConfigs(options.ports, application.url, stores);
   stop.throwIfAborted();
   const starts = configs.map(async (config) => {
     return started.use(await startGateway({ config, onLogLine }));
@@ -88,7 +92,7 @@ async function startServers(ports: Ports, stop: AbortSignal): Promise<Stack> {
   await Promise.allSettled(starts);
   const instances = await Promise.all(starts);
 
-  const prometheus = started.use(await startScraping(instances, ports));
+  const prometheus = started.use(await startScraping(instances, options));
   const haveMet = () => doAllReport(instances, ALIVE_PEERS, INSTANCE_COUNT - 1);
   await eventually('the instances find each other', haveMet, {
     every: POLL_EVERY_MS,
@@ -149,12 +153,12 @@ async function instanceConfigs(ports: Ports, application: string, stores: Stores
   return configs;
 }
 
-async function startScraping(instances: readonly Gateway[], ports: Ports) {
+async function startScraping(instances: readonly Gateway[], { ports, check }: DemoOptions) {
   if (!isInstalled('prometheus')) return undefined;
   return startPrometheus({
     targets: instances.map(({ adminPort }) => loopback(adminPort)),
     rules: [RULES],
-    everyMs: SCRAPE_EVERY_MS,
+    everyMs: check ? SCRAPE_IN_CHECK_EVERY_MS : SCRAPE_EVERY_MS,
     port: ports.prometheus ?? (await usualOrFreePort(PROMETHEUS_PORT, ports)),
   });
 }
