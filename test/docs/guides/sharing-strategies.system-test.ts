@@ -13,7 +13,7 @@ import { startPrometheus } from '../../support/servers/prometheus.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import { ROOT, readPage, readRecipe } from '../markdown.ts';
+import { codeOf, ROOT, readPage, readRecipe } from '../markdown.ts';
 import { configOf } from './guide.ts';
 
 const GUIDE = 'docs/guides/compare-sharing-strategies.md';
@@ -60,6 +60,20 @@ function readGuideQueries(): string[] {
   const blocks = readPage(GUIDE).blocks.filter(({ info }) => info === 'promql');
   return blocks.map(({ text }) => text);
 }
+
+describe(`the example result in ${GUIDE}`, () => {
+  it('has every strategy, with an excess of four times its missed denials', () => {
+    const { rows } = readPage(GUIDE);
+    assert.deepEqual(rows.map(([name]) => codeOf(name)).sort(), [...STRATEGIES, 'local'].sort());
+
+    for (const [name, missed = '', excess = ''] of rows) {
+      // Prometheus extrapolates rates by up to one scrape, which is 3% of the run.
+      const expected = Number.parseFloat(excess) / 4;
+      const tolerance = 0.03 * Math.abs(expected) + 0.2;
+      assert.ok(Math.abs(Number.parseFloat(missed) - expected) <= tolerance, name);
+    }
+  });
+});
 
 describe(GUIDE, () => {
   const resources = new AsyncDisposableStack();
