@@ -45,6 +45,8 @@ export class ClientConnection implements Guard {
   readonly expiresAt: number;
   /** Input waits unread, because the address has used up its work budget. */
   awaitsBudget = false;
+  /** The length of the PROXY header that was read from `socket`, or 0. */
+  proxyHeaderBytes = 0;
   /** The TCP or Unix socket, which is the same as `socket` unless the connection uses TLS. */
   readonly #transport: Socket;
   /** Whether Sluice has closed the connection because of a bug, so the client is not to blame. */
@@ -89,6 +91,14 @@ export class ClientConnection implements Guard {
    */
   get idleSince(): number | undefined {
     return this.idle && this.socket.writableLength === 0 ? this.protocol?.idleSince : undefined;
+  }
+
+  /**
+   * Whether anything but a complete PROXY header has arrived on `socket`. Load balancers and
+   * browsers open spare connections that they may never use, which is not an error.
+   */
+  get hasInput(): boolean {
+    return this.socket.bytesRead > this.proxyHeaderBytes;
   }
 
   /** Whether the peer is a trusted proxy or calls a service, and so acts for many clients. */
@@ -171,7 +181,7 @@ export class ClientConnection implements Guard {
    */
   reject(error: HttpError, owner: ConnectionOwner, start = ''): void {
     const { socket } = this;
-    if (socket.bytesRead > 0) {
+    if (this.hasInput) {
       if (socket.writable) socket.write(rawErrorResponse(error, owner.httpDate()), 'latin1');
       owner.invalidRequest(this, error, start);
     }
@@ -208,6 +218,8 @@ export class ClientConnection implements Guard {
    */
   encrypt(socket: TLSSocket): void {
     this.socket = socket;
+    // A TLS socket counts only the decrypted bytes.
+    this.proxyHeaderBytes = 0;
     this.scheme = 'https';
     guardSocket(socket, this);
   }

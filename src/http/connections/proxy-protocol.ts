@@ -65,6 +65,7 @@ export class ProxyProtocol implements ConnectionProtocol {
     else if (header === 'incomplete') this.#input = input;
     else {
       this.#stop();
+      this.#client.proxyHeaderBytes = header.length;
       if (header.client !== undefined) this.#client.assignTo(header.client, this.#owner);
       if (input.length > header.length) socket.unshift(input.subarray(header.length));
       this.#next(this.#client);

@@ -251,7 +251,7 @@ class TlsHandshake implements ConnectionProtocol {
 
   checkTimeouts(now: number, slackMs: number): void {
     if (!this.#timer.isLate(now, slackMs, true)) return;
-    this.#owner.telemetry.connectionClosed('tls');
+    if (this.client.hasInput) this.#owner.telemetry.connectionClosed('tls');
     this.close();
   }
 

@@ -15,6 +15,7 @@ import {
   RawClient,
   startGateway,
   startUpstream,
+  stoppedClock,
   until,
   values,
 } from '../../proxy/helpers.ts';
@@ -249,6 +250,30 @@ describe('the PROXY protocol', () => {
     assert.deepEqual(
       events.map(({ error }) => error),
       ['request_timeout'],
+    );
+  });
+
+  test('is not the start of a request, so a spare connection is closed silently', async (t) => {
+    const { clock, skip } = stoppedClock();
+    const { port, events } = await setup(t, { clock, server: { headersTimeoutMs: 100 } });
+    const open = async (bytes: string): Promise<RawClient> => {
+      const raw = await RawClient.open(t, port, BALANCER);
+      raw.send(bytes);
+      return raw;
+    };
+    const headers = VALID.map(([header]) => header).filter((header) => header.length < 100);
+    const spare = await Promise.all(headers.map(open));
+    const slow = await Promise.all(headers.map((header) => open(`${header}G`)));
+    // The gateway has read all earlier input by the time that it answers a new connection.
+    await forwardedFor(await open('PROXY UNKNOWN\r\n'), GET);
+
+    skip(10_000);
+    for (const raw of [...spare, ...slow]) await raw.closed();
+    for (const { text } of spare) assert.equal(text, '');
+    for (const { text } of slow) assert.match(text, /^HTTP\/1.1 408 /);
+    assert.deepEqual(
+      events.flatMap(({ error }) => error ?? []),
+      slow.map(() => 'request_timeout'),
     );
   });
 

@@ -278,6 +278,46 @@ describe('a TLS listener', () => {
     assert.equal((await event(0)).clientIp, '203.0.113.9');
   });
 
+  it('closes spare connections silently, before and after the handshake', async (t) => {
+    const { clock, skip } = stoppedClock();
+    const closed: string[] = [];
+    const { port, events } = await start(t, {
+      clock,
+      telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
+      server: { proxyProtocol: true, headersTimeoutMs: 100 },
+      trustedProxies: ['127.0.0.1/32'],
+    });
+    const open = async (): Promise<RawClient> => {
+      const raw = await RawClient.open(t, port);
+      raw.send('PROXY TCP4 203.0.113.9 127.0.0.1 50000 443\r\n');
+      return raw;
+    };
+    const openEncrypted = async (): Promise<RawClient> => {
+      const { socket } = await open();
+      socket.removeAllListeners('data');
+      return new RawClient(await handshake(t, port, { socket }));
+    };
+    const slowHello = await open();
+    slowHello.send('\x16');
+    const slowRequest = await openEncrypted();
+    slowRequest.send('G');
+    const spare = [await open(), await openEncrypted()];
+    // The gateway has read all earlier input by the time that it answers a new connection.
+    const later = await openEncrypted();
+    later.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    await later.closed();
+
+    skip(10_000);
+    for (const raw of [...spare, slowHello, slowRequest]) await raw.closed();
+    for (const { text } of spare) assert.equal(text, '');
+    assert.match(slowRequest.text, /^HTTP\/1\.1 408 /);
+    assert.deepEqual(
+      events.flatMap(({ error }) => error ?? []),
+      ['request_timeout'],
+    );
+    assert.deepEqual(closed, ['tls']);
+  });
+
   it('verifies client certificates, and passes them to limits and the upstream', async (t) => {
     const alice = await files.issue('alice', 'DNS:alice.test');
     const keys: (string | undefined)[] = [];
