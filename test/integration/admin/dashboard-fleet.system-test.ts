@@ -53,7 +53,6 @@ describe('the dashboard of a fleet', () => {
     await exceedLimit(busy);
     await shows(page, '#throttled', /3 requests shared/);
     await shows(page, '#limits-scope', /on all \d instances/);
-    await shows(page, '#delays', /^Decision time on [^:]+: median [\d.]+ [µm]?s/);
 
     await redis.kill9();
     await shows(page, '#fleet-warning', /^Only this instance is shown. The others cannot be asked/);

@@ -98,8 +98,6 @@ describe('the labels of the dashboard', () => {
     ]);
     assert.match(await textOf(page, '#throttled-title'), /in the last one to two minutes$/);
     assert.match(await textOf(page, '#shares-summary'), /2\/1h per client without a plan\./);
-    // The chart below has other numbers, which are those of this instance.
-    assert.match(await textOf(page, '#delays'), /^Decision time on all 2 instances: median/);
     assert.deepEqual(errors, []);
 
     const top = ['top', '--admin', `127.0.0.1:${idle.adminPort}`, '--once', '--fleet'];

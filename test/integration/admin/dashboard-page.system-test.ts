@@ -314,10 +314,10 @@ describe('the dashboard', () => {
     assert.equal(await page.locator('#reload ins').innerText(), '6/1m');
     await change('6/1m', 'often');
     await eventually('the error', async () =>
-      /The new configuration is invalid .*often/.test(await unfoldedStatus(page)),
+      /The new configuration was not applied .*often/.test(await unfoldedStatus(page)),
     );
     assert.match(await textOf(page, '#reload .invalid'), /often/);
-    assert.match(await textOf(page, '#announcer'), /The new configuration is invalid/);
+    assert.match(await textOf(page, '#announcer'), /The new configuration was not applied/);
     assert.deepEqual(errors, []);
   });
 

@@ -1,7 +1,9 @@
 /** The dashboard on a phone, while several things are wrong. */
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
+import { parse, stringify } from 'yaml';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { accessibilityErrors } from '../../admin/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../support/clients/browser.ts';
@@ -57,6 +59,34 @@ describe('the dashboard on a phone', () => {
     await slowness.press('Enter');
     await page.waitForResponse('**/v1/snapshot*');
     assert.match(await textOf(page, '#problems'), /slower than usual Requests wait 900 ms/);
+    assert.deepEqual(errors, []);
+  });
+
+  it('puts a slow upstream before a valid file that requires a restart', async () => {
+    await using upstream = await startUpstream();
+    await using app = await startApp({
+      upstreams: { app: { servers: [upstream.url] } },
+      routes: [{ upstream: 'app', limits: ['api'] }],
+      limits: { api: { key: 'ip', rate: '5/1h' } },
+    });
+    const config = parse(readFileSync(app.configFile, 'utf8'));
+    writeFileSync(app.configFile, stringify({ ...config, redis: { url: 'redis://127.0.0.1:1' } }));
+    await (await fetch(`${app.adminUrl}/v1/reload`, { method: 'POST' })).text();
+
+    await using opened = await openPage(browser, app.adminUrl, { ...PHONE, showsOverload: true });
+    const { page, errors } = opened;
+    await page.route('**/v1/snapshot*', async (route) => {
+      const snapshot = (await (await fetch(`${app.adminUrl}/v1/snapshot`)).json()) as Snapshot;
+      await route.fulfill({ json: withThreeProblems(snapshot) });
+    });
+    await page.locator('#problems li', { hasText: 'slower' }).waitFor();
+    assert.match(
+      await textOf(page, '#problems'),
+      /^! This instance is overloaded .* much slower .* ! The new configuration was not applied$/,
+    );
+
+    await page.locator('#problems summary', { hasText: 'configuration' }).click();
+    assert.match(await textOf(page, '#problems'), /was not applied .* requires a restart/);
     assert.deepEqual(errors, []);
   });
 

@@ -1,8 +1,6 @@
-/** How long limits delay requests: the wait in their queues, and the latency of decisions. */
+/** How long limits delay requests in their queues. */
 import { byId, el, Rows, setText } from './dom.js';
-import { trafficScope } from './fleet.js';
 import { count, latencyText } from './format.js';
-import { slowestFirst } from './latency.js';
 import { limitAddress } from './navigation.js';
 import { queuesOf } from './queues.js';
 
@@ -21,38 +19,22 @@ class Wait {
     setText(this.#limit, name);
 
     const facts = [waited && latencyText(waited), length > 0 && `${count(length)} waiting now`];
-    setText(this.#times, `: ${facts.filter(Boolean).join(', ')}. `);
+    setText(this.#times, `: ${facts.filter(Boolean).join(', ')}.`);
   }
 }
 
-/** The line below the chart of requests. It names the longest wait, if any, and the latency. */
+/** The line below the chart of requests. It names the longest wait, if any. */
 export class Delays {
-  #wait = new Rows(byId('longest-wait'), () => new Wait());
+  #wait = new Rows(byId('delays'), () => new Wait());
 
   /** @param {Snapshot} snapshot */
   show(snapshot) {
     const queues = queuesOf(snapshot.limits).toSorted((a, b) => longWaitOf(b) - longWaitOf(a));
     this.#wait.show(queues.slice(0, 1));
-    setText(byId('decision-time'), decisionTimeText(snapshot));
   }
 }
 
 /** @param {Queue} queue */
 function longWaitOf({ waited }) {
   return waited?.p99 ?? 0;
-}
-
-/**
- * In a fleet, the text says which instances it covers, because its numbers can differ from the
- * chart of decision time, which covers only this instance.
- * @param {Snapshot} snapshot
- */
-function decisionTimeText(snapshot) {
-  const strategies = snapshot.traffic.bySharing;
-  const latency = slowestFirst(strategies)[0]?.latency;
-  if (latency === undefined) return 'Decision time: not measured in the last minute.';
-
-  const subject = strategies.length > 1 ? 'Decision time of the slowest strategy' : 'Decision time';
-  const scope = snapshot.hasFleetTop ? ` on ${trafficScope(snapshot)}` : '';
-  return `${subject}${scope}: ${latencyText(latency)}.`;
 }

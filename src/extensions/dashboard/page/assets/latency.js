@@ -35,7 +35,7 @@ export class Latency {
  * Sorts strategies by their median latency.
  * @param {readonly Strategy[]} strategies
  */
-export function slowestFirst(strategies) {
+function slowestFirst(strategies) {
   return strategies.toSorted((a, b) => medianOf(b) - medianOf(a));
 }
 

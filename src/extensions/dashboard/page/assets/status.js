@@ -312,14 +312,16 @@ function reportProblems(snapshot) {
 }
 
 /**
+ * A failed reload is only a warning, because it affects no request. The file may even be valid, if
+ * it has a change that requires a restart.
  * @param {Snapshot} snapshot
  * @returns {Part}
  */
 function configurationPart({ reload }) {
   if (reload?.result !== 'failure') return { problems: [] };
 
-  const title = 'The new configuration is invalid';
-  return { problems: [bad(title, reload.errors[0], 'The previous configuration stays active')] };
+  const title = 'The new configuration was not applied';
+  return { problems: [warn(title, reload.errors[0], 'The previous configuration stays active')] };
 }
 
 /**
