@@ -18,7 +18,7 @@ export function readmeConfig(upstreamUrl: string, cluster: RedisCluster): object
     },
     customers: 'header:x-api-key',
     upstreams: { shop: { servers: [upstreamUrl] } },
-    routes: [{ upstream: 'shop', limits: Object.keys(README_LIMITS) }],
+    routes: [{ name: 'api', upstream: 'shop', limits: Object.keys(README_LIMITS) }],
     limits: README_LIMITS,
   };
 }

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import { parse } from 'yaml';
 import { readableLine } from '../../../src/telemetry/readable-line.ts';
 import { readRecipe } from '../../docs/markdown.ts';
 import { request, startUpstream } from '../../support/clients/http.ts';
@@ -233,6 +234,34 @@ describe('the line of a denial', () => {
     const { code, stdout } = await runSluice(['replay', '--limit', '1/1h', LOG]);
     assert.equal(code, 0);
     assert.match(stdout, /\b5 requests/);
+  });
+
+  it('names a registered customer with the file of the README, which serves anyone', async () => {
+    requireServer('jq');
+    await using upstream = await startUpstream();
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    const config = parse(readRecipe('Run a fleet', 'README.md', 'yaml'));
+    config.listen = '127.0.0.1:0';
+    config.redis.cluster = cluster.nodes.map(({ url }) => url);
+    config.redis.timeout = PATIENCE;
+    config.upstreams.shop.servers = [upstream.url];
+    config.limits['per-key'].rate = '1/1h';
+    await using app = await startApp(config);
+    await register(app, { label: 'ACME Corp' });
+
+    for (const headers of [{}, { 'x-api-key': 'made-up' }, { 'x-api-key': KEY }]) {
+      assert.equal((await request({ port: app.port, headers })).status, 200);
+      assert.equal((await request({ port: app.port, headers })).status, 429);
+    }
+
+    const denials = () => requestLines(app).filter(({ status }) => status === 429);
+    await eventually('all denials are logged', () => denials().length === 3);
+    const named = denials().filter(({ customer }) => customer !== undefined);
+    assert.deepEqual(
+      named.map(({ route, customer }) => ({ route, customer })),
+      [{ route: 'api', customer: 'ACME Corp' }],
+    );
+    assert.equal(JSON.parse(searchLog(app, named[0]?.['time'])).customer, 'ACME Corp');
   });
 });
 

@@ -91,7 +91,7 @@ function configOf({ clusterPorts, upstream }: Setting, { workers }: Pod): object
     redis: { cluster: clusterPorts.map((port) => `redis://127.0.0.1:${port}`), keyPrefix: 'shop' },
     customers: 'header:x-api-key',
     upstreams: { shop: { servers: [upstream.origin] } },
-    routes: [{ upstream: 'shop', limits: ['per-key', 'per-address'] }],
+    routes: [{ name: 'api', upstream: 'shop', limits: ['per-key', 'per-address'] }],
     limits: {
       'per-key': { key: 'header:x-api-key|ip', rate: `${README_RATES.perKey}/1m` },
       'per-address': { key: 'ip', rate: `${README_RATES.perAddress}/1m` },
