@@ -1,10 +1,10 @@
 /** Reads the argument that names a client in `sluice block`, `unblock` and `quota`. */
 
+import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern } from '../config/config.ts';
 import { INVALID_HASH } from '../config/copied-keys.ts';
 import { SEVERAL_PARTS } from '../config/key-sources.ts';
 import { readClientOrId } from '../customers/client-id.ts';
-import { HASHED } from '../request/keys/key-hash.ts';
 import { usageError } from './program.ts';
 
 /** Matches the first hash of a text, and all that follows it. */

@@ -3,6 +3,8 @@
  * keys with several parts, and shortened hashes. A block or an exemption would take such a key for
  * one value, which no client ever sends.
  */
+
+import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern, KeySource } from './key-sources.ts';
 import { formatSource, SEVERAL_PARTS } from './key-sources.ts';
 import type { ListingError } from './user-agent-patterns.ts';
@@ -11,7 +13,6 @@ import { isUserAgentPattern } from './user-agent-patterns.ts';
 /** The sources of each part of a limit's key. */
 type Key = readonly (readonly KeySource[])[];
 
-const WHOLE_HASH = /^sha256=[\w-]{22}$/;
 /** Matches the start of a hash, or the short form in which the dashboard shows a hash. */
 const ANY_HASH = /(?:^|[,=])(?:sha256=|[\w-]{8}…)/;
 /** Matches a part that ends with too few digits of a hash, or with the dashboard's short form. */
@@ -36,7 +37,7 @@ export function copiedKeyErrorOf(
   limits: Iterable<{ readonly key: Key }>,
 ): ListingError | undefined {
   const { value } = client;
-  if (WHOLE_HASH.test(value) || isUserAgentPattern(client)) return undefined;
+  if (HASHED.test(value) || isUserAgentPattern(client)) return undefined;
 
   const hasParts = JOINED_PARTS.test(value);
   if (ANY_HASH.test(value)) return hasParts ? SEVERAL_PARTS : INVALID_HASH;

@@ -1,9 +1,10 @@
 /** Percent-encodes values, so that the text of a key is printable ASCII and has one meaning. */
+
+import { ENCODED_IN_KEYS } from '../../base/text/key-format.ts';
 import { rememberedLast } from '../remembered.ts';
 
 /** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
 const UNSAFE = /[^!-~]|[,=%]/u;
-const UNSAFE_ALL = /[^!-~]|[,=%]/gu;
 /**
  * Matches runs of the same characters as {@link UNSAFE}: the ranges are printable ASCII without
  * `%`, `,` and `=`. One class is faster than alternatives. `encodeURIComponent` escapes them all.
@@ -33,7 +34,7 @@ export function escapeValue(value: string): string {
 /** A path or header can have many kilobytes, so the limits that count by it escape it once. */
 const escapeUnsafe = rememberedLast((value: string): string =>
   value.replace(UNSAFE_RUNS, (run) =>
-    run.isWellFormed() ? encodeURIComponent(run) : run.replace(UNSAFE_ALL, escapeCharacter),
+    run.isWellFormed() ? encodeURIComponent(run) : run.replace(ENCODED_IN_KEYS, escapeCharacter),
   ),
 );
 
