@@ -4,6 +4,7 @@
  * - none: a complete configuration, which must load without warnings
  * - `partial`: some top-level keys; the test adds the required ones
  * - `values`: values of the Helm chart, see test/helm
+ * - `values partial`: values to merge into the first values.yaml of the Kubernetes guide
  * - `other`: configuration of other software
  */
 import assert from 'node:assert/strict';
@@ -21,6 +22,7 @@ import { completed } from './partial-config.ts';
 const ENV = {
   OPENAI_API_KEY: 'sk-provider',
   PARTNER_KEY: '9f2c4e7a1b8d3f6052e9c7a4b1d8f3e6a0c5b2d7e4f19a83',
+  REDIS_PASSWORD: 's3cret',
   SLUICE_ADMIN_TOKEN: 'a-token-long-enough',
   SLUICE_FORWARD_AUTH_TOKEN: 'another-token',
   SLUICE_PEER_SECRET: 'a secret of sixteen letters',
@@ -56,7 +58,7 @@ describe('YAML in the documentation', () => {
   const yaml = blocks.filter(({ block }) => /^ya?ml/.test(block.info));
 
   it('has a known kind', () => {
-    const kinds = ['yaml', 'yaml partial', 'yaml values', 'yaml other'];
+    const kinds = ['yaml', 'yaml partial', 'yaml values', 'yaml values partial', 'yaml other'];
     const strange = yaml.filter(({ block }) => !kinds.includes(block.info));
     assert.deepEqual(
       strange.map(({ page, block }) => `${page}:${block.line}: ${block.info}`),
@@ -66,7 +68,7 @@ describe('YAML in the documentation', () => {
   });
 
   for (const { page, block } of yaml) {
-    if (block.info === 'yaml other' || block.info === 'yaml values') continue;
+    if (block.info === 'yaml other' || block.info.startsWith('yaml values')) continue;
     it(`${page}:${block.line} loads`, () => {
       assert.deepEqual(errorsOf(block, page), []);
     });

@@ -7,6 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
+import { mergeValues, VALUES } from '../docs/main-path.ts';
 import { allPages } from '../docs/markdown.ts';
 import { completed } from '../docs/partial-config.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
@@ -27,7 +28,7 @@ const blocks = allPages().flatMap((page) =>
 );
 
 describe('values in the documentation', { concurrency: 2 }, () => {
-  const values = blocks.filter(({ info }) => info === 'yaml values');
+  const values = blocks.filter(({ info }) => info.startsWith('yaml values'));
   let files: Certificates;
   before(async () => {
     files = await createCertificates();
@@ -35,9 +36,10 @@ describe('values in the documentation', { concurrency: 2 }, () => {
   after(() => files.remove());
 
   it('exist', () => assert.ok(values.length > 0));
-  for (const { page, line, text } of values) {
+  for (const { page, line, info, text } of values) {
     it(`${page}:${line} render a valid configuration`, async () => {
-      const rendered = await render({ values: parse(text) as object });
+      const base = info === 'yaml values partial' ? VALUES.installed : {};
+      const rendered = await render({ values: mergeValues(base, parse(text)) });
       const result = loadConfig(withFiles(configOf(rendered), files), `${page}:${line}`, ENV);
       assert.deepEqual('errors' in result ? result.errors.map(formatConfigError) : [], []);
     });

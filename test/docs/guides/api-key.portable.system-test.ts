@@ -29,11 +29,11 @@ async function startApi(file: string) {
   return { countAllowed, [Symbol.asyncDispose]: () => owned.disposeAsync() };
 }
 
-it('each API key gets 100 requests, and so does a client without a key', async () => {
+it('each API key gets 600 requests, and so does a client without a key', async () => {
   await using api = await startApi(FIRST_FILE);
 
-  assert.equal(await api.countAllowed(Array(101).fill('abc')), 100);
-  assert.equal(await api.countAllowed(Array(101).fill(undefined)), 100);
+  assert.equal(await api.countAllowed(Array(601).fill('abc')), 600);
+  assert.equal(await api.countAllowed(Array(601).fill(undefined)), 600);
   assert.equal(await api.countAllowed(['xyz']), 1);
 });
 
@@ -46,6 +46,6 @@ it('the limit by IP address stops a client that makes up keys', async () => {
 it('the override raises the limit of only the key with that hash', async () => {
   await using api = await startApi(readFinalFile(GUIDES.apiKey));
 
-  assert.equal(await api.countAllowed(Array(101).fill('abc')), 101);
-  assert.equal(await api.countAllowed(Array(101).fill('xyz')), 100);
+  assert.equal(await api.countAllowed(Array(601).fill('abc')), 601);
+  assert.equal(await api.countAllowed(Array(601).fill('xyz')), 600);
 });

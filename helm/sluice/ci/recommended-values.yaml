@@ -1,0 +1,47 @@
+# The recommended setup: three pods behind an Ingress, with a Redis Cluster and two limits.
+# The main path of docs/README.md builds this file, and the soak test installs it.
+# docs/guides/make-redis-highly-available.md creates the Redis Cluster and the Secret.
+replicaCount: 3
+secrets:
+  existingSecret: shop-gateway
+  keys: { redisPassword: redis-password }
+ingress:
+  enabled: true
+  className: nginx
+  hosts: [{ host: shop.example.com }]
+  tls: [{ hosts: [shop.example.com], secretName: shop-tls }]
+networkPolicy:
+  enabled: true
+  from:  # your Ingress controller
+    - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: ingress-nginx } }
+      podSelector: { matchLabels: { app.kubernetes.io/name: ingress-nginx } }
+metrics:
+  dashboards: { enabled: true }
+  serviceMonitor: { enabled: false }  # true with the Prometheus Operator
+  prometheusRule: { enabled: false }  # true with the Prometheus Operator
+config:
+  trustedProxies: [10.244.0.0/16]  # your pod network
+  redis:
+    cluster:
+      - redis://redis-0.redis:6379
+      - redis://redis-1.redis:6379
+      - redis://redis-2.redis:6379
+      - redis://redis-3.redis:6379
+      - redis://redis-4.redis:6379
+      - redis://redis-5.redis:6379
+    username: shop
+    keyPrefix: shop
+  customers: header:x-api-key
+  upstreams:
+    shop: { servers: [http://shop:3000] }
+  routes:
+    - name: api
+      upstream: shop
+      limits: [per-key, per-address]
+  limits:
+    per-key:
+      key: header:x-api-key|ip
+      rate: 600/1m
+      plans:
+        pro: { rate: 1500/1m }
+    per-address: { key: ip, rate: 3000/1m }
