@@ -9,6 +9,8 @@ on:
       - .github/workflows/cluster.yaml
       - Dockerfile
       - docs/guides/*-on-kubernetes.md
+      - docs/guides/make-redis-highly-available.md
+      - docs/guides/monitor-sluice.md
       - docs/guides/roll-out-a-limit.md
       - helm/**
       - tools/cluster-test/**

@@ -1,16 +1,21 @@
 /** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
 import assert from 'node:assert/strict';
-import { DEPLOY, REDIS } from './guide.ts';
+import { VALUES } from '../../test/docs/main-path.ts';
+import { DEPLOY, REDIS_OPERATIONS } from './guide.ts';
+import {
+  deployOnKubernetes,
+  makeRedisHighlyAvailable,
+  monitorSluice,
+  rollOutALimit,
+} from './main-path.ts';
 import type { Release } from './release.ts';
-import { GATEWAYS, QUOTA_PER_KEY, withTestRedis } from './release.ts';
-import { rollOutALimit } from './roll-out-a-limit.ts';
+import { GATEWAYS, QUOTA_PER_KEY } from './release.ts';
 import {
   freezeRedis,
   hasFailedOver,
   readRedisNodes,
   replaceRedisPods,
   scale,
-  startRedisCluster,
   waitForAnswer,
   waitForPods,
   waitForRedis,
@@ -32,29 +37,31 @@ const QUOTA = KEYS * QUOTA_PER_KEY;
 const keysOf = (prefix: string): string[] => Array.from({ length: KEYS }, (_, i) => prefix + i);
 const show = JSON.stringify;
 
-export const CASES: readonly Case[] = [
-  {
-    name: 'the steps of the guide',
-    expected: 'of 102 requests, 100 get 200 and 2 get 429',
+function pageCase(title: string, follow: (release: Release) => Promise<void>): Case {
+  return {
+    name: `the guide "${title}"`,
+    expected: 'each check prints what the guide shows',
     async run(release) {
-      await release.startUpstream();
-      await release.startRedis();
-      release.saveValues(withTestRedis(DEPLOY.values()));
-      await release.sandbox.run(DEPLOY.block('helm install'));
-      await waitForAnswer(release);
-      await waitForRedis(release);
-
-      const counts = await release.send('/v1/orders/1', { finalRequests: 102 });
-      assert.deepEqual(counts, { 200: 100, 429: 2 });
-      return show(counts);
+      await follow(release);
+      return 'all checks passed';
     },
-  },
+  };
+}
+
+export const CASES: readonly Case[] = [
+  pageCase('Make Redis highly available', makeRedisHighlyAvailable),
+  pageCase('Deploy on Kubernetes', deployOnKubernetes),
+  pageCase('Monitor Sluice', monitorSluice),
+  pageCase('Roll out a limit', rollOutALimit),
   {
     name: 'helm test',
     expected: 'it fails after an upgrade to a wrong upstream, and passes after a rollback',
     async run(release) {
       const { sandbox } = release;
-      const change = `--set 'config.upstreams.orders.servers={http://ordres.cluster.local:3000}'`;
+      release.saveWithTestRoutes(VALUES.installed);
+      await sandbox.run(DEPLOY.block('helm upgrade'));
+
+      const change = `--set 'config.upstreams.shop.servers={http://shpo.cluster.local:3000}'`;
       await sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`);
       await assert.rejects(sandbox.run(DEPLOY.block('helm test')), /\b50[234]\b/);
 
@@ -70,8 +77,8 @@ export const CASES: readonly Case[] = [
     expected: 'all pods are replaced, and at least 200 requests all get 200',
     async run(release) {
       const oldPods = await release.pods();
-      const { redis: _, ...withoutRedis } = DEPLOY.values().config;
-      release.saveValues({ config: withoutRedis });
+      const { redis: _, ...withoutRedis } = VALUES.installed.config;
+      release.saveWithTestRoutes({ config: withoutRedis });
       const rollOut = async (): Promise<void> => {
         // The next case needs this setting.
         const change = '--set config.server.maxConnectionAge=5s';
@@ -105,20 +112,12 @@ export const CASES: readonly Case[] = [
     },
   },
   {
-    name: 'the nodes of the Redis Cluster example',
-    expected: 'they cover all slots',
-    async run(release) {
-      await startRedisCluster(release);
-      return 'All 16384 slots covered';
-    },
-  },
-  {
     name: 'an upgrade with a wrong Redis password',
     expected: 'Helm fails and rolls back, and the old pods restart and answer with 200',
     async run(release) {
       const { sandbox } = release;
       const oldPods = await release.pods();
-      release.saveValues({ config: REDIS.values().config });
+      release.saveWithTestRoutes({ config: VALUES.installed.config });
       const change = '--set secrets.redisPassword=wrong --timeout 25s';
       await assert.rejects(sandbox.run(`${DEPLOY.block('helm upgrade')} ${change}`), /rolled back/);
       await waitForPods(release, 2);
@@ -139,8 +138,8 @@ export const CASES: readonly Case[] = [
     name: 'limits in the Redis Cluster example',
     expected: `exactly ${QUOTA} requests pass, half of them after all Redis pods are replaced`,
     async run(release) {
-      release.saveValues(REDIS.values());
-      await release.sandbox.run(REDIS.block('helm upgrade'));
+      release.saveWithTestRoutes(VALUES.installed);
+      await release.sandbox.run(DEPLOY.block('helm upgrade'));
       await waitForPods(release, 2);
       await waitForRedis(release);
       const keys = keysOf('redis');
@@ -200,7 +199,7 @@ export const CASES: readonly Case[] = [
         .map((node) => node.slice(0, node.indexOf(' ')))
         .find((id) => !replicas.some((replica) => replica.includes(id)));
       assert.ok(primaryId, nodes.join('\n'));
-      const steps = `PRIMARY_ID=$1 FAILED_ID=$2\n${REDIS.block('cluster replicate')}`;
+      const steps = `PRIMARY_ID=$1 FAILED_ID=$2\n${REDIS_OPERATIONS.block('cluster replicate')}`;
       await sandbox.run(steps, [primaryId, failedId]);
 
       await waitForRedisPods(release);
@@ -208,20 +207,6 @@ export const CASES: readonly Case[] = [
       assert.equal(repaired.length, 6, repaired.join('\n'));
       assert.equal(repaired.filter((node) => /slave /.test(node)).length, 3, repaired.join('\n'));
       return '6 ready nodes, 3 of them replicas';
-    },
-  },
-  {
-    name: 'the guide "Roll out a limit"',
-    expected: 'each check prints what the guide shows',
-    async run(release) {
-      // The guide starts from the release of the Kubernetes guide.
-      release.saveValues(withTestRedis(DEPLOY.values()));
-      await release.sandbox.run(DEPLOY.block('helm upgrade'));
-      await waitForPods(release, 2);
-      await waitForRedis(release);
-
-      await rollOutALimit(release);
-      return 'the checks of all 6 steps passed';
     },
   },
 ];

@@ -1,18 +1,7 @@
-/** Reads the commands and values of a guide, so that the test runs what users copy. */
+/** Reads the commands of a guide, so that the test runs what users copy. */
 import assert from 'node:assert/strict';
-import { parse } from 'yaml';
-import { readPage } from '../../test/docs/markdown.ts';
-
-/** Values of the chart, with the parts that the test extends. */
-export interface GuideValues {
-  readonly config: {
-    readonly routes: readonly object[];
-    readonly limits: object;
-    readonly redis?: object;
-    readonly [setting: string]: unknown;
-  };
-  readonly [value: string]: unknown;
-}
+import { MAIN_PATH } from '../../test/docs/main-path.ts';
+import { readPage, readSections } from '../../test/docs/markdown.ts';
 
 export class Guide {
   readonly #path: string;
@@ -30,11 +19,16 @@ export class Guide {
     return found.trim();
   }
 
-  /** Returns the first values that configure Sluice. */
-  values(): GuideValues {
-    return parse(this.block('config:'));
+  /** Returns the code blocks of the section whose title starts with `start`, such as `2. `. */
+  section(start: string): string[] {
+    const found = readSections(this.#path).find(({ title }) => title.startsWith(start));
+    assert.ok(found, `${this.#path} has no section "${start}"`);
+    return found.blocks.map(({ text }) => text.trim());
   }
 }
 
-export const DEPLOY = new Guide('docs/guides/deploy-on-kubernetes.md');
-export const REDIS = new Guide('docs/guides/run-redis-cluster-on-kubernetes.md');
+export const REDIS = new Guide(MAIN_PATH.redis);
+export const DEPLOY = new Guide(MAIN_PATH.deploy);
+export const MONITOR = new Guide(MAIN_PATH.monitor);
+export const ROLL_OUT = new Guide(MAIN_PATH.rollOut);
+export const REDIS_OPERATIONS = new Guide('docs/guides/run-redis-cluster-on-kubernetes.md');

@@ -14,7 +14,7 @@ import { MIN_RATE } from './soak/traffic.ts';
 const DEFAULT_RATE = 200;
 
 const USAGE = `Usage: npm run test:cluster -- --context NAME [--image REPOSITORY:TAG]
-                               [--soak DURATION [--rate REQUESTS_PER_SECOND]]
+                               [--soak DURATION [--rate REQUESTS_PER_SECOND] [--one-worker]]
 
 Installs the chart into a new namespace of the cluster NAME, and deletes that namespace afterwards.
 The current context is never the default: "kubectl config get-contexts" lists the names.
@@ -26,7 +26,10 @@ With --soak, such as "--soak 1h", it runs the README's setup under steady traffi
 per second by default) through rollouts and failovers, instead of the short cases. It prints a
 report, keeps its logs in build/, and exits with 1 if a guarantee is broken. The events take about
 ten minutes, even if the duration is shorter. It also needs the program prometheus, which runs on
-this machine, so this machine must be able to reach the IP addresses of the pods.`;
+this machine, so this machine must be able to reach the IP addresses of the pods.
+
+The rollouts of a soak test switch between one and two workers per pod. On a small cluster, pass
+--one-worker, which keeps the chart's default of one worker throughout.`;
 
 interface Setup {
   readonly sandbox: Sandbox;
@@ -34,13 +37,17 @@ interface Setup {
   readonly soak: SoakOptions | undefined;
 }
 
-function parseSoakOptions(duration: string, rate = `${DEFAULT_RATE}`): SoakOptions {
+function parseSoakOptions(
+  duration: string,
+  keepsOneWorker: boolean,
+  rate = `${DEFAULT_RATE}`,
+): SoakOptions {
   const durationMs = parseDuration(duration);
   if (!durationMs) throw new Error(`--soak ${duration} is invalid: ${DURATION_HINT}.`);
   if (!/^\d+$/.test(rate) || Number(rate) < MIN_RATE) {
     throw new Error(`--rate ${rate} is invalid: use a whole number of at least ${MIN_RATE}.`);
   }
-  return { durationMs, perSecond: Number(rate) };
+  return { durationMs, perSecond: Number(rate), keepsOneWorker };
 }
 
 /** Reads the command line and creates the namespace. Exits with 2 if either fails. */
@@ -53,6 +60,7 @@ function prepare(): Setup {
         image: { type: 'string', default: 'sluice:0.1.0' },
         soak: { type: 'string' },
         rate: { type: 'string' },
+        'one-worker': { type: 'boolean', default: false },
       },
     });
     if (values.help) {
@@ -64,7 +72,11 @@ function prepare(): Setup {
     if (!values.context) throw new Error('--context is missing.');
     if (!repository || !tag) throw new Error(`--image ${values.image} has no tag.`);
     if (values.rate && !values.soak) throw new Error('--rate needs --soak.');
-    const soak = values.soak === undefined ? undefined : parseSoakOptions(values.soak, values.rate);
+    if (values['one-worker'] && !values.soak) throw new Error('--one-worker needs --soak.');
+    const soak =
+      values.soak === undefined
+        ? undefined
+        : parseSoakOptions(values.soak, values['one-worker'], values.rate);
     return { sandbox: new Sandbox(values.context), image: { repository, tag }, soak };
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\n\n${USAGE}\n`);

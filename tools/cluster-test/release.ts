@@ -1,27 +1,19 @@
 /** The Helm release under test, with the pod that is both its upstream and its client. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Values } from '../../test/docs/main-path.ts';
+import { mergeValues } from '../../test/docs/main-path.ts';
 import type { StatusCounts, Traffic } from './client.ts';
-import type { GuideValues } from './guide.ts';
+import { DEPLOY } from './guide.ts';
 import type { Sandbox } from './sandbox.ts';
-import { REDIS_IMAGE } from './volumes.ts';
 
 export const GATEWAYS = '-l app.kubernetes.io/component=gateway';
+/** Selects the pod that sends the requests, in a network policy. */
+export const CLIENT_POD = { podSelector: { matchLabels: { run: 'shop' } } };
 /** What `/quota` allows for each key. Its window is a day, so nothing returns during a run. */
 export const QUOTA_PER_KEY = 60;
 
 const CLIENT = readFileSync(join(import.meta.dirname, 'client.ts'), 'utf8');
-const UPSTREAM = `
-  process.on('SIGTERM', () => process.exit());
-  http.createServer((request, response) => response.end('ok')).listen(3000);`;
-
-/** The address of the Redis that `startRedis` starts. */
-const REDIS_URL = 'redis://cache:6379';
-
-/** Returns the values of a guide, with the address of the Redis that `startRedis` starts. */
-export function withTestRedis({ config }: GuideValues): GuideValues {
-  return { config: { ...config, redis: { ...config.redis, url: REDIS_URL } } };
-}
 
 export interface Image {
   readonly repository: string;
@@ -37,59 +29,43 @@ export class Release {
     this.#image = image;
   }
 
-  /**
-   * Starts the service `orders`, for which the image of Sluice provides Node.js. Its pod requests
-   * `cpu` cores.
-   */
+  /** Starts the guide's trial service `shop`, with a pod that requests `cpu` cores. */
   async startUpstream(cpu = 0): Promise<void> {
     const overrides = {
-      spec: { containers: [{ name: 'orders', resources: { requests: { cpu } } }] },
+      spec: { containers: [{ name: 'shop', resources: { requests: { cpu } } }] },
     };
+    const flags = '--image "$1" --override-type strategic --overrides "$2"';
     await this.sandbox.run(
-      `until kubectl get serviceaccount default || ((SECONDS > 30)); do sleep 1; done
-       kubectl run orders --image "$1" --override-type strategic --overrides "$3" \
-         --command -- node -e "$2"
-       kubectl expose pod orders --port 3000
-       kubectl wait pod/orders --for condition=Ready --timeout 2m`,
-      [`${this.#image.repository}:${this.#image.tag}`, UPSTREAM, JSON.stringify(overrides)],
+      DEPLOY.block('kubectl run shop').replace(/--image \S+/, () => flags),
+      [`${this.#image.repository}:${this.#image.tag}`, JSON.stringify(overrides)],
     );
   }
 
-  /** Starts the service `cache`, which stands for the Redis that a user already has. */
-  async startRedis(): Promise<void> {
-    await this.sandbox.run(
-      `kubectl run cache --image "$1" -- redis-server --protected-mode no --save ''
-       kubectl expose pod cache --port 6379
-       kubectl wait pod/cache --for condition=Ready --timeout 5m`,
-      [REDIS_IMAGE],
-    );
+  /** Saves values.yaml, with the image under test, and CPU requests that fit on a small node. */
+  saveValues(values: Values): void {
+    const overrides = { image: this.#image, resources: { requests: { cpu: '50m' } } };
+    this.sandbox.write('values.yaml', mergeValues(values, overrides));
   }
 
-  /**
-   * Saves the values of a guide as values.yaml, with the image, the address of the upstream, a
-   * network policy, and the routes `/quota` and `/unlimited`.
-   */
-  saveValues(values: GuideValues): void {
+  /** Saves values.yaml for two pods, with the additional routes `/unlimited` and `/quota`. */
+  saveWithTestRoutes(values: Values): void {
     const { config } = values;
     const quota = { key: 'header:x-api-key', rate: `${QUOTA_PER_KEY}/1d` };
-    this.sandbox.write('values.yaml', {
-      ...values,
-      image: this.#image,
-      resources: { requests: { cpu: '50m' } },
-      networkPolicy: { enabled: true, from: [{ podSelector: { matchLabels: { run: 'orders' } } }] },
+    const changes = {
+      replicaCount: 2,
+      networkPolicy: { enabled: true, from: [CLIENT_POD] },
       config: {
-        ...config,
         log: { access: 0 },
-        upstreams: { orders: { servers: ['http://orders:3000'] } },
         routes: [
+          { match: { path: '/unlimited' }, upstream: 'shop' },
+          { match: { path: '/quota' }, upstream: 'shop', limits: ['quota'] },
           ...config.routes,
-          { match: { path: '/quota' }, upstream: 'orders', limits: ['quota'] },
-          { match: { path: '/unlimited' }, upstream: 'orders' },
         ],
         // With "deny", a status of 200 or 429 proves that Redis has decided.
-        limits: { ...config.limits, quota: config.redis ? { ...quota, onFailure: 'deny' } : quota },
+        limits: { quota: config.redis ? { ...quota, onFailure: 'deny' } : quota },
       },
-    });
+    };
+    this.saveValues(mergeValues(values, changes));
   }
 
   /** Sends requests to the service: steadily while `during` is pending, then the final ones. */
@@ -101,7 +77,7 @@ export class Release {
     const defaults = { url: `http://sluice${path}`, keys: ['key'], perSecond: 0, finalRequests: 0 };
     const [output] = await Promise.all([
       this.sandbox.run(
-        'kubectl exec -i orders -- node --input-type=module-typescript -e "$1" "$2"',
+        'kubectl exec -i shop -- node --input-type=module-typescript -e "$1" "$2"',
         [CLIENT, JSON.stringify({ ...defaults, ...traffic })],
         during,
       ),
@@ -124,7 +100,7 @@ export class Release {
         if (/^sluice_requests_total.* [1-9]\\d*$/m.test(metrics)) console.log(ip);
       }`;
     const args = [script, ...(await this.pods('.status.podIP'))];
-    const output = await this.sandbox.run('kubectl exec orders -- node -e "$@"', args);
+    const output = await this.sandbox.run('kubectl exec shop -- node -e "$@"', args);
     return output.split('\n').filter(Boolean).length;
   }
 }

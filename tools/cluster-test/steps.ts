@@ -1,7 +1,9 @@
 /** The operations on the cluster that the cases and the soak test share. */
 import assert from 'node:assert/strict';
-import { REDIS } from './guide.ts';
+import type { Values } from '../../test/docs/main-path.ts';
+import { DEPLOY, REDIS } from './guide.ts';
 import type { Release } from './release.ts';
+import { Terminal } from './terminal.ts';
 import { createRedisVolumes, hasDefaultStorageClass } from './volumes.ts';
 import { waitUntil } from './wait.ts';
 
@@ -37,13 +39,33 @@ export async function waitForTraffic(release: Release, count: number): Promise<v
 
 /** Starts the Redis Cluster example with the commands of its guide. */
 export async function startRedisCluster({ sandbox }: Release): Promise<void> {
+  // A new namespace accepts pods only once it has its service account.
+  await sandbox.run(
+    'until kubectl get serviceaccount default || ((SECONDS > 30)); do sleep 1; done',
+  );
   if (!(await hasDefaultStorageClass(sandbox))) await createRedisVolumes(sandbox);
 
   const output = await sandbox.run(REDIS.block('kubectl apply'));
   assert.match(output, /All 16384 slots covered/);
 }
 
-/** Waits until every pod of Sluice can reach every primary of Redis. */
+/** Installs the chart as its guide does, and waits until it works, without sending a request. */
+export async function install(release: Release, values: Values): Promise<void> {
+  const { sandbox } = release;
+  release.saveValues(values);
+  await sandbox.run(DEPLOY.block('helm install'));
+  await new Terminal(sandbox).waitFor(DEPLOY.block('redis: first connection'));
+
+  const connect = `net.connect(80, 'sluice', () => process.exit())`;
+  await waitUntil('the service accepts connections', () => {
+    return sandbox.run('kubectl exec shop -- node -e "$1"', [connect]).then(
+      () => true,
+      () => false,
+    );
+  });
+}
+
+/** Waits until every pod of Sluice can reach every primary of Redis. Needs the test routes. */
 export async function waitForRedis(release: Release): Promise<void> {
   for (const ip of await release.pods('.status.podIP')) {
     await waitUntil(`Redis decides the requests to ${ip}`, async () => {
@@ -70,9 +92,9 @@ export async function replaceRedisPods({ sandbox }: Release): Promise<void> {
   });
 }
 
-/** Returns the lines of CLUSTER NODES, as `redis-0` sees them. */
-export async function readRedisNodes({ sandbox }: Release): Promise<string[]> {
-  return (await sandbox.run('kubectl exec redis-0 -- redis-cli cluster nodes')).split('\n');
+/** Returns the lines of CLUSTER NODES, as `pod` sees them. */
+export async function readRedisNodes({ sandbox }: Release, pod = 'redis-0'): Promise<string[]> {
+  return (await sandbox.run(`kubectl exec ${pod} -- redis-cli cluster nodes`)).split('\n');
 }
 
 /** Waits until all pods of the Redis Cluster are ready, and have the latest template. */

@@ -8,7 +8,7 @@ import type { Sandbox } from './sandbox.ts';
 /** The claims, their size and the image are those of helm/examples/redis-cluster.yaml. */
 const CLAIMS = Array.from({ length: 6 }, (_, ordinal) => `data-redis-${ordinal}`);
 const CLAIM_SIZE = '1Gi';
-export const REDIS_IMAGE = 'docker.io/library/redis:7.4-alpine';
+const REDIS_IMAGE = 'docker.io/library/redis:7.4-alpine';
 
 /** The default of the kubelet's `--root-dir`. */
 const KUBELET_ROOT = '/var/lib/kubelet';

@@ -1,40 +1,41 @@
 /** What happens to the release during a soak test, and the setup in which it happens. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parse } from 'yaml';
 import { parseDuration } from '../../../src/base/units.ts';
-import { DEPLOY, Guide, REDIS } from '../guide.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import type { Values } from '../../../test/docs/main-path.ts';
+import { mergeValues, RECOMMENDED } from '../../../test/docs/main-path.ts';
+import { DEPLOY } from '../guide.ts';
 import type { Release } from '../release.ts';
+import { CLIENT_POD } from '../release.ts';
 import {
   freezeRedis,
   hasFailedOver,
+  install,
   readRedisNodes,
   scale,
   startRedisCluster,
-  waitForAnswer,
   waitForPods,
-  waitForRedis,
   waitForRedisPods,
   waitForTraffic,
 } from '../steps.ts';
 import { waitUntil } from '../wait.ts';
 import type { Counts, Period } from './judge.ts';
 import type { Prometheus } from './prometheus.ts';
+import { ONE_CONNECTION_KEY } from './traffic.ts';
 
-export const ROUTE = 'soak';
-export const PODS = 3;
+export const ROUTE = RECOMMENDED.config.routes[0]?.name ?? assert.fail('the route has no name');
+const PODS = RECOMMENDED.replicaCount ?? assert.fail('the example has no replicaCount');
 export const WINDOW_MS = 60_000;
 
-const README = parse(new Guide('README.md').block('per-address:'));
-
 function countOf(limit: string): number {
-  const [count, window = ''] = README.limits[limit].rate.split('/');
-  assert.equal(parseDuration(window), WINDOW_MS, `the window of ${limit} in the README`);
+  const [count, window = ''] = RECOMMENDED.config.limits[limit]?.rate.split('/') ?? [];
+  assert.equal(parseDuration(window), WINDOW_MS, `the window of ${limit} in the example`);
   return Number(count);
 }
 
 const LIMITS: Counts = { key: countOf('per-key'), address: countOf('per-address') };
-/** The clients that exceed the limits of the README also exceed these limits. */
+/** The clients that exceed the limits of the example also exceed these limits. */
 const RAISED: Counts = {
   key: Math.round(1.5 * LIMITS.key),
   address: Math.round(1.1 * LIMITS.address),
@@ -51,7 +52,7 @@ export interface SoakEvent {
   run(): Promise<void>;
 }
 
-/** The recommended setup: the chart, the guide's Redis Cluster, and the README's two limits. */
+/** The recommended setup: the chart with recommended-values.yaml, and the guide's Redis Cluster. */
 export class Fleet {
   readonly #release: Release;
   readonly #prometheus: Prometheus;
@@ -69,28 +70,19 @@ export class Fleet {
   }
 
   async install(): Promise<void> {
+    await startRedisCluster(this.#release);
+    await waitForRedisPods(this.#release);
     // Without a CPU request, the sender would starve whenever pods start on the same node.
     await this.#release.startUpstream(1);
-    await startRedisCluster(this.#release);
-    await this.#apply('helm install');
-    await waitForAnswer(this.#release);
-    await waitForRedis(this.#release);
-    await waitForRedisPods(this.#release);
+    await install(this.#release, await this.#readValues());
   }
 
-  /** Returns each event once. Rounds count from 0, and alternate between two workers and one. */
-  planRound(round: number): SoakEvent[] {
+  /** Returns each event once. The first event gives each pod this number of workers. */
+  planRound(workers: number): SoakEvent[] {
     const release = this.#release;
-    const workers = round % 2 === 0 ? 2 : 1;
     const changingLimits = { lowest: LIMITS, highest: RAISED };
     return [
-      {
-        name: `rollout to workers: ${workers}`,
-        run: async () => {
-          this.#workers = workers;
-          await this.#apply('helm upgrade');
-        },
-      },
+      { name: `rollout to workers: ${workers}`, run: () => this.#rollOut(workers) },
       {
         name: `scale out to ${PODS + 2} pods`,
         run: async () => {
@@ -128,36 +120,52 @@ export class Fleet {
         // In Redis, each worker appears as a separate instance.
         rules: { instancesInOutage: PODS * workers },
         run: async () => {
-          await this.#crashPrimary(round);
+          await this.#crashPrimary();
           await sleep(WINDOW_MS);
         },
       },
     ];
   }
 
-  /** Saves the current values, and runs a command of the Kubernetes guide with them. */
-  async #apply(command: string): Promise<void> {
+  /** Returns the example, with the test's addresses and log, and with what events have changed. */
+  async #readValues(): Promise<Values> {
     const { sandbox } = this.#release;
-    const proxy = await sandbox.run(`kubectl get pod orders -o 'jsonpath={.status.podIP}'`);
-    const values = REDIS.values();
-    this.#release.saveValues({
-      ...values,
-      replicaCount: PODS,
+    const proxy = await sandbox.run(`kubectl get pod shop -o 'jsonpath={.status.podIP}'`);
+    return mergeValues(RECOMMENDED, {
+      // Prometheus runs outside of the cluster.
+      networkPolicy: {
+        from: [CLIENT_POD],
+        adminFrom: [CLIENT_POD, { ipBlock: { cidr: '0.0.0.0/0' } }],
+      },
       config: {
-        ...values.config,
-        workers: this.#workers,
         trustedProxies: [proxy],
-        routes: [
-          { ...README.routes[0], name: ROUTE, match: { path: `/${ROUTE}` }, upstream: 'orders' },
-        ],
+        log: { access: 0 },
+        // One worker is the chart's default.
+        ...(this.#workers > 1 && { workers: this.#workers }),
         limits: {
-          'per-key': { ...README.limits['per-key'], rate: `${this.#limits.key}/1m` },
-          'per-address': { ...README.limits['per-address'], rate: `${this.#limits.address}/1m` },
+          'per-key': { rate: `${this.#limits.key}/1m` },
+          'per-address': { rate: `${this.#limits.address}/1m` },
         },
       },
     });
-    // The network policy would shut out Prometheus, which runs outside of the cluster.
-    await sandbox.run(`${DEPLOY.block(command)} --set networkPolicy.enabled=false`);
+  }
+
+  async #upgrade(): Promise<void> {
+    this.#release.saveValues(await this.#readValues());
+    await this.#release.sandbox.run(DEPLOY.block('helm upgrade'));
+    await waitForPods(this.#release, PODS);
+  }
+
+  /** Replaces all pods with pods that have this number of workers. */
+  async #rollOut(workers: number): Promise<void> {
+    if (workers !== this.#workers) {
+      this.#workers = workers;
+      await this.#upgrade();
+      return;
+    }
+
+    await this.#release.sandbox.run(`kubectl rollout restart deployment/sluice
+      kubectl rollout status deployment/sluice --timeout 5m`);
     await waitForPods(this.#release, PODS);
   }
 
@@ -169,31 +177,40 @@ export class Fleet {
     const pods = await this.#release.pods();
     const before = await readReloads();
     this.#limits = limits;
-    await this.#apply('helm upgrade');
+    await this.#upgrade();
     await waitUntil('all pods have reloaded their configuration', async () => {
       const after = await readReloads();
       return pods.every((pod) => (after.get(pod) ?? 0) > (before.get(pod) ?? 0));
     });
   }
 
-  /** Freezes a primary until its replica has taken over, and then kills and replaces its pod. */
-  async #crashPrimary(round: number): Promise<void> {
+  /** Returns the pod of the primary that has the counter of an API key. */
+  async #findPrimaryOf(apiKey: string): Promise<string> {
+    const script = `for pod in redis-{0..5}; do
+      kubectl exec $pod -- redis-cli info replication | grep -q role:master || continue
+      if kubectl exec $pod -- redis-cli --scan --pattern "$1" | grep -q .; then echo $pod; fi
+    done`;
+    const pod = await this.#release.sandbox.run(script, [`*:c:per-key:*${hashText(apiKey)}*`]);
+    assert.match(pod, /^redis-\d$/, `exactly one primary must have the counter of ${apiKey}`);
+    return pod;
+  }
+
+  /**
+   * Freezes a primary until its replica has taken over, and then kills and replaces its pod. It
+   * picks the primary of the client on one connection, because an outage hits that client hardest.
+   */
+  async #crashPrimary(): Promise<void> {
     const release = this.#release;
-    // redis-0 is spared, because it reports the state of the cluster.
-    const primaries = await release.sandbox.run(`for pod in redis-{1..5}; do
-      if kubectl exec $pod -- redis-cli info replication | grep -q role:master; then echo $pod; fi
-    done`);
-    const candidates = primaries.split('\n');
-    const pod = candidates[round % candidates.length];
-    assert.ok(pod, 'Redis has no primary');
+    const pod = await this.#findPrimaryOf(ONE_CONNECTION_KEY);
+    const healthyPod = pod === 'redis-0' ? 'redis-1' : 'redis-0';
 
     await freezeRedis(release, pod);
     await waitUntil(`the replica of ${pod} has taken over`, async () => {
-      return (await readRedisNodes(release)).some(hasFailedOver);
+      return (await readRedisNodes(release, healthyPod)).some(hasFailedOver);
     });
     await release.sandbox.run(`kubectl delete pod ${pod} --grace-period 1 --wait=false`);
     await waitUntil(`${pod} is back as a replica`, async () => {
-      const nodes = await readRedisNodes(release);
+      const nodes = await readRedisNodes(release, healthyPod);
       return nodes.filter((node) => /slave .* connected$/.test(node)).length === 3;
     });
     await waitForRedisPods(release);

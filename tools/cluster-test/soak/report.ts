@@ -4,6 +4,7 @@ import type { Check } from './checks.ts';
 import type { CountedBy, Findings, Period } from './judge.ts';
 import { boundOf } from './judge.ts';
 import type { PodMemory } from './metrics.ts';
+import { ONE_CONNECTION_KEY } from './traffic.ts';
 
 /** A period, with what was measured while it lasted. */
 export interface MeasuredPeriod extends Period {
@@ -24,6 +25,7 @@ export function formatPeriods(findings: readonly Findings<MeasuredPeriod>[]): st
     'most per key (bound)',
     'most per address (bound)',
     'denied within limits',
+    'of these, on one connection',
     'fallback decisions',
     'idle CPU',
   ];
@@ -38,6 +40,7 @@ export function formatPeriods(findings: readonly Findings<MeasuredPeriod>[]): st
       formatMost('key'),
       formatMost('address'),
       `${deniedWithinLimit.length}`,
+      `${deniedWithinLimit.filter(({ key }) => key === ONE_CONNECTION_KEY).length}`,
       `${measured?.fallbacks ?? '–'}`,
       measured ? `${Math.round(100 * measured.idleShare)}%` : '–',
     ];

@@ -19,7 +19,7 @@ import { ROOT } from '../sandbox.ts';
 import type { Check } from './checks.ts';
 import { checkClients, checkCounts, checkPods, checkRecovery } from './checks.ts';
 import type { Rules } from './fleet.ts';
-import { Fleet, ROUTE, WINDOW_MS } from './fleet.ts';
+import { Fleet, WINDOW_MS } from './fleet.ts';
 import type { Findings, LoggedRequest } from './judge.ts';
 import { judge } from './judge.ts';
 import type { Metrics, Outcomes } from './metrics.ts';
@@ -32,6 +32,8 @@ import { planClients } from './traffic.ts';
 export interface SoakOptions {
   readonly durationMs: number;
   readonly perSecond: number;
+  /** Whether pods keep the chart's default of one worker. Otherwise, every other round has two. */
+  readonly keepsOneWorker: boolean;
 }
 
 const DURATION_PER_ROUND_MS = 20 * 60_000;
@@ -71,11 +73,12 @@ export class Soak {
 
   /** Prints the report, even if a step fails. Returns whether all steps and checks have passed. */
   async run(): Promise<boolean> {
-    const { durationMs, perSecond } = this.#options;
+    const { durationMs, perSecond, keepsOneWorker } = this.#options;
+    const workerFlag = keepsOneWorker ? ' --one-worker' : '';
     mkdirSync(this.#folder, { recursive: true });
     print(`The logs, the data of Prometheus and the report go to ${this.#folder}`);
     const setup = [
-      `- Run: --soak ${formatDuration(durationMs)} --rate ${perSecond}`,
+      `- Run: --soak ${formatDuration(durationMs)} --rate ${perSecond}${workerFlag}`,
       `- Commit: ${describeCommit()}`,
       `- Machine that ran this command: ${describeMachine()}`,
     ];
@@ -125,9 +128,12 @@ export class Soak {
 
   /** Spreads the events evenly over their part of the duration. A late event delays the next. */
   async #playEvents(): Promise<void> {
-    const { durationMs } = this.#options;
+    const { durationMs, keepsOneWorker } = this.#options;
     const rounds = Math.max(1, Math.floor(durationMs / DURATION_PER_ROUND_MS));
-    const events = Array.from({ length: rounds }, (_, i) => this.#fleet.planRound(i)).flat();
+    const events = Array.from({ length: rounds }, (_, round) => {
+      const workers = keepsOneWorker || round % 2 === 1 ? 1 : 2;
+      return this.#fleet.planRound(workers);
+    }).flat();
     const spacingMs = (durationMs * (1 - CALM_PART)) / (events.length + 1);
     const startedAt = Date.now();
 
@@ -149,10 +155,10 @@ export class Soak {
 
   /** Sends traffic while `steps` run, and waits for the last response. */
   async #withTraffic(steps: () => Promise<void>): Promise<void> {
-    const script = `kubectl exec -i orders -- node --input-type=module-typescript -e "$1" "$2" "$3" \
+    const script = `kubectl exec -i shop -- node --input-type=module-typescript -e "$1" "$2" "$3" \
       >>"$4/requests.jsonl"`;
     const clients = JSON.stringify(planClients(this.#options.perSecond));
-    const args = [SENDER, `http://sluice/${ROUTE}`, clients, this.#folder];
+    const args = [SENDER, 'http://sluice/', clients, this.#folder];
 
     const running = steps();
     const sending = this.#release.sandbox.run(script, args, running);
@@ -168,7 +174,7 @@ export class Soak {
     const { sandbox } = this.#release;
     const countFallbacks = () => this.#prometheus.total('sluice_fallback_decisions_total');
     // The clock of the clients can differ from the clock of this machine.
-    const startedAt = Number(await sandbox.run(`kubectl exec orders -- node -p 'Date.now()'`));
+    const startedAt = Number(await sandbox.run(`kubectl exec shop -- node -p 'Date.now()'`));
     const clockAheadMs = startedAt - Date.now();
     const period: MeasuredPeriod = {
       name,

@@ -23,6 +23,9 @@ const SPECIAL_CLIENTS: readonly Clients[] = [
   { name: 'made-up', perSecond: 60, keys: Number.MAX_SAFE_INTEGER, addresses: 1 },
 ];
 
+/** The sender names each key after its group, and numbers the keys from 0. */
+export const ONE_CONNECTION_KEY = 'one-connection-0';
+
 /** Below this rate, most requests are near their limit, and SluiceLimitNearExhaustion fires. */
 export const MIN_RATE = 200;
 

@@ -1,39 +1,30 @@
-/** Follows the guide "Roll out a limit", and compares the output of each check with the guide. */
+/** Runs the code blocks of a guide as its reader would, and compares their output with the guide. */
 import assert from 'node:assert/strict';
-import { parse } from 'yaml';
-import { readSections } from '../../test/docs/markdown.ts';
-import type { GuideValues } from './guide.ts';
-import type { Release } from './release.ts';
-import { withTestRedis } from './release.ts';
 import type { Sandbox } from './sandbox.ts';
 import { waitUntil } from './wait.ts';
 
-/** The guide shows the hash of this key. */
-const API_KEY = 'abc';
-const STEPS = readSections('docs/guides/roll-out-a-limit.md');
-
-/** Returns the code blocks of a step, which is numbered from 1. */
-function blocksOf(step: number): string[] {
-  const section = STEPS.find(({ title }) => title.startsWith(`${step}. `));
-  assert.ok(section, `the guide has no step ${step}`);
-  return section.blocks.map(({ text }) => text.trim());
-}
-
-/** Removes what differs between runs: times, and with them the alignment of columns. */
+/**
+ * Removes what differs between runs: times, the alignment of columns, and the value of a metric
+ * above zero, which depends on the pod that kubectl has picked.
+ */
 function normalize(output: string): string {
-  return output.replaceAll(/\b(last|full in) \d+ ?[smh]\b/g, '$1 TIME').replaceAll(/\s+/g, ' ');
+  return output
+    .replaceAll(/\b(last|full in) \d+ ?[smh]\b/g, '$1 TIME')
+    .replaceAll(/^(sluice_\S+) [1-9]\d*$/gm, '$1 VALUE')
+    .replaceAll(/\s+/g, ' ')
+    .trim();
 }
 
 /** Returns whether `output` is what the guide shows, where one `…` may stand for omitted lines. */
 function matches(output: string, shown: string): boolean {
   const actual = normalize(output);
-  const [start = '', end] = shown.split('…').map((part) => normalize(part).trim());
+  const [start = '', end] = shown.split('…').map(normalize);
   if (end === undefined) return actual === start;
   return actual.startsWith(start) && actual.endsWith(end);
 }
 
 /** The first terminal of the reader. */
-class Terminal {
+export class Terminal {
   readonly #sandbox: Sandbox;
   /** Sets the reader's variables. Each command gets a new shell, so each command repeats this. */
   #setup = '';
@@ -74,11 +65,13 @@ class Terminal {
 }
 
 /** Runs `steps` while a port-forward is running, as in the reader's second terminal. */
-async function withPortForward(
+export async function withPortForward(
   sandbox: Sandbox,
   command: string,
   steps: () => Promise<void>,
 ): Promise<void> {
+  // The log of an earlier port-forward would end the wait too soon.
+  await sandbox.run('rm -f forward.log');
   const runSteps = async (): Promise<void> => {
     // If another program has one of the ports, it must not get the requests.
     await waitUntil('kubectl listens on the ports 8080 and 9088', async () => {
@@ -89,45 +82,6 @@ async function withPortForward(
   };
 
   const running = runSteps();
-  const script = `${command} >forward.log & cat; kill $!`;
+  const script = `${command} >forward.log & cat; kill $!; wait`;
   await Promise.all([running, sandbox.run(script, [], running)]);
-}
-
-/** Needs a release with two pods and the values of the Kubernetes guide. */
-export async function rollOutALimit(release: Release): Promise<void> {
-  const terminal = new Terminal(release.sandbox);
-  const saveValues = (yaml: string): void => {
-    release.saveValues(withTestRedis(parse(yaml) as GuideValues));
-  };
-
-  const [values = '', upgrade, podsInShadowMode = ''] = blocksOf(1);
-  saveValues(values);
-  await terminal.run(upgrade);
-  await terminal.waitFor(podsInShadowMode);
-
-  const [portForward = '', variables = '', register, isRegistered] = blocksOf(2);
-  await withPortForward(release.sandbox, portForward, async () => {
-    terminal.setVariables(variables, API_KEY);
-    await terminal.run(register);
-    await terminal.waitFor(isRegistered);
-
-    const [allPass, wouldBeThrottled] = blocksOf(3);
-    await terminal.check(allPass);
-    await terminal.check(wouldBeThrottled);
-
-    const [setPlan, hasPlan] = blocksOf(4);
-    await terminal.run(setPlan);
-    await terminal.waitFor(hasPlan);
-
-    const [enforce, someAreThrottled] = blocksOf(5);
-    saveValues(values.replace('mode: shadow', 'mode: enforce'));
-    await terminal.run(enforce);
-    await terminal.waitFor(podsInShadowMode.replaceAll(', shadow mode', ''));
-    await terminal.check(someAreThrottled);
-
-    const [lookUp, reset, passesAgain] = blocksOf(6);
-    await terminal.check(lookUp);
-    await terminal.check(reset);
-    await terminal.waitFor(passesAgain);
-  });
 }
