@@ -14,7 +14,7 @@ const PROBLEMS = {
     'confirmation.',
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
-  422: 'The new configuration is invalid. The previous one stays active.',
+  422: 'The new configuration is invalid or requires a restart. The previous one stays active.',
   500: 'Internal error. See the log.',
   503: 'The store is unreachable, or the gateway is not ready.',
 } as const;

@@ -6,7 +6,7 @@ import type { AdminApp } from '../admin-server.ts';
 import { definedFields, timeText } from '../json-values.ts';
 import { problems } from '../openapi-problems.ts';
 
-/** Adds `POST /v1/reload`, which responds with 422 if the new configuration has errors. */
+/** Adds `POST /v1/reload`, which responds with 422 if the new configuration was not applied. */
 export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
   app.post(
     '/v1/reload',
@@ -52,7 +52,7 @@ export function reloadRoutes(app: AdminApp, deps: AdminDeps): void {
       if (result === 'failure') {
         throw new ProblemError({
           status: 422,
-          detail: 'the new configuration has errors; the previous one stays active',
+          detail: 'the new configuration was not applied; the previous one stays active',
           errors: errors ?? [],
         });
       }
