@@ -218,7 +218,7 @@ export class ClientConnection implements Guard {
    */
   encrypt(socket: TLSSocket): void {
     this.socket = socket;
-    // A TLS socket counts only the decrypted bytes.
+    // A TLS socket counts only the decrypted bytes, without the header and the handshake.
     this.proxyHeaderBytes = 0;
     this.scheme = 'https';
     guardSocket(socket, this);

@@ -12,7 +12,9 @@ const FIRST_FILE = readRecipe('1. Limit each API key', GUIDES.apiKey);
 async function startApi(file: string) {
   await using stack = new AsyncDisposableStack();
   const api = stack.use(await startUpstream((_message, response) => void response.end()));
-  const app = stack.use(await startApp(configOf(file, { 'http://127.0.0.1:3000': api.url })));
+  // With a window of an hour, no quota returns while a slow machine sends the requests.
+  const config = configOf(file, { 'http://127.0.0.1:3000': api.url, '/1m': '/1h' });
+  const app = stack.use(await startApp(config));
 
   /** Sends a request with each key, or without a key for `undefined`. Returns how many passed. */
   const countAllowed = async (keys: readonly (string | undefined)[]): Promise<number> => {

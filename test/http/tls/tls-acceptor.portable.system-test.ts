@@ -257,9 +257,16 @@ describe('a TLS listener', () => {
   it('closes connections whose handshake exceeds headersTimeout', async (t) => {
     const closed: string[] = [];
     const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
-    const { port } = await start(t, { telemetry, server: { headersTimeoutMs: 100 } });
+    const { clock, skip } = stoppedClock();
+    const { port } = await start(t, { clock, telemetry, server: { headersTimeoutMs: 100 } });
     const slow = await RawClient.open(t, port);
     slow.send('\x16\x03\x01');
+    // The gateway has read those bytes by the time that it answers a new connection.
+    const later = new RawClient(await handshake(t, port));
+    later.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    await later.closed();
+
+    skip(10_000);
     await slow.closed();
     assert.deepEqual(closed, ['tls']);
   });
