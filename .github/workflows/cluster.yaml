@@ -13,6 +13,7 @@ on:
       - docs/guides/monitor-sluice.md
       - docs/guides/roll-out-a-limit.md
       - helm/**
+      - test/docs/main-path.ts
       - tools/cluster-test/**
   workflow_dispatch:
 

@@ -22,7 +22,7 @@ It needs kubectl, Helm 4, curl, the free local ports 8080 and 9088, and the imag
 the cluster. If the cluster has no default storage class, the test creates six PersistentVolumes,
 which are deleted with the namespace.
 
-With --soak, such as "--soak 1h", it runs the README's setup under steady traffic (${DEFAULT_RATE} requests
+With --soak, such as "--soak 1h", it runs the recommended setup under steady traffic (${DEFAULT_RATE} requests
 per second by default) through rollouts and failovers, instead of the short cases. It prints a
 report, keeps its logs in build/, and exits with 1 if a guarantee is broken. The events take about
 ten minutes, even if the duration is shorter. It also needs the program prometheus, which runs on

@@ -71,10 +71,10 @@ export class Fleet {
 
   async install(): Promise<void> {
     await startRedisCluster(this.#release);
-    await waitForRedisPods(this.#release);
     // Without a CPU request, the sender would starve whenever pods start on the same node.
     await this.#release.startUpstream(1);
     await install(this.#release, await this.#readValues());
+    await waitForRedisPods(this.#release);
   }
 
   /** Returns each event once. The first event gives each pod this number of workers. */
@@ -82,7 +82,7 @@ export class Fleet {
     const release = this.#release;
     const changingLimits = { lowest: LIMITS, highest: RAISED };
     return [
-      { name: `rollout to workers: ${workers}`, run: () => this.#rollOut(workers) },
+      { name: `rollout (workers: ${workers})`, run: () => this.#rollOut(workers) },
       {
         name: `scale out to ${PODS + 2} pods`,
         run: async () => {
@@ -132,9 +132,9 @@ export class Fleet {
     const { sandbox } = this.#release;
     const proxy = await sandbox.run(`kubectl get pod shop -o 'jsonpath={.status.podIP}'`);
     return mergeValues(RECOMMENDED, {
-      // Prometheus runs outside of the cluster.
       networkPolicy: {
         from: [CLIENT_POD],
+        // The block admits Prometheus, which runs outside of the cluster.
         adminFrom: [CLIENT_POD, { ipBlock: { cidr: '0.0.0.0/0' } }],
       },
       config: {

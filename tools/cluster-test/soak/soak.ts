@@ -131,8 +131,8 @@ export class Soak {
     const { durationMs, keepsOneWorker } = this.#options;
     const rounds = Math.max(1, Math.floor(durationMs / DURATION_PER_ROUND_MS));
     const events = Array.from({ length: rounds }, (_, round) => {
-      const workers = keepsOneWorker || round % 2 === 1 ? 1 : 2;
-      return this.#fleet.planRound(workers);
+      const hasTwoWorkers = !keepsOneWorker && round % 2 === 0;
+      return this.#fleet.planRound(hasTwoWorkers ? 2 : 1);
     }).flat();
     const spacingMs = (durationMs * (1 - CALM_PART)) / (events.length + 1);
     const startedAt = Date.now();
