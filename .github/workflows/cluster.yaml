@@ -12,6 +12,7 @@ on:
       - docs/guides/make-redis-highly-available.md
       - docs/guides/monitor-sluice.md
       - docs/guides/roll-out-a-limit.md
+      - docs/guides/rotate-secrets.md
       - helm/**
       - test/docs/main-path.ts
       - tools/cluster-test/**

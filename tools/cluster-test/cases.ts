@@ -1,7 +1,7 @@
 /** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
 import assert from 'node:assert/strict';
 import { VALUES } from '../../test/docs/main-path.ts';
-import { DEPLOY, REDIS_OPERATIONS } from './guide.ts';
+import { DEPLOY, REDIS_OPERATIONS, ROTATE } from './guide.ts';
 import {
   deployOnKubernetes,
   makeRedisHighlyAvailable,
@@ -157,13 +157,14 @@ export const CASES: readonly Case[] = [
     },
   },
   {
-    name: 'a rollout of the Redis Cluster example under load',
+    name: 'a new Redis password, with rollouts of Sluice and of Redis under load',
     expected: 'Redis decides at least 200 requests, and none fails',
     async run(release) {
       await waitForRedisPods(release);
       const rollOut = async (): Promise<void> => {
-        await release.sandbox.run('kubectl rollout restart statefulset/redis');
-        await waitForRedisPods(release);
+        await release.sandbox.run(ROTATE.block('kubectl patch secret'));
+        await waitForPods(release, 2);
+        await release.sandbox.run(ROTATE.block('statefulset/redis'));
       };
 
       // With so many keys, every primary gets requests, and no key reaches its quota.

@@ -32,3 +32,4 @@ export const DEPLOY = new Guide(MAIN_PATH.deploy);
 export const MONITOR = new Guide(MAIN_PATH.monitor);
 export const ROLL_OUT = new Guide(MAIN_PATH.rollOut);
 export const REDIS_OPERATIONS = new Guide('docs/guides/run-redis-cluster-on-kubernetes.md');
+export const ROTATE = new Guide('docs/guides/rotate-secrets.md');
