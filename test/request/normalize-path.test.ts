@@ -1,5 +1,6 @@
 /** Tests that no spelling of a path reaches an upstream as another path than the counted one. */
 import assert from 'node:assert/strict';
+import { isUtf8 } from 'node:buffer';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { normalizePath, pathFor } from '../../src/request/normalize-path.ts';
@@ -260,4 +261,18 @@ test('an upstream that decodes escaped slashes serves the path that was counted'
     }),
     { numRuns: randomRuns(10_000) },
   );
+});
+
+test('a run of escapes loses its case exactly if it is valid UTF-8', () => {
+  // The first byte of a character determines the range of the second byte.
+  const endsOfRanges = ['80', '8f', '90', '9f', 'a0', 'bf', 'c0'];
+  const tails = endsOfRanges.flatMap((second) => [second, `${second}80`, `${second}bf80`]);
+
+  for (let first = 0x80; first <= 0xff; first++) {
+    for (const tail of tails) {
+      const hex = `c389${first.toString(16)}${tail}`;
+      const loose = normalizePath(`/${hex.replace(/../g, '%$&')}`)?.loose?.match;
+      assert.equal(loose?.startsWith('/%c3%a9'), isUtf8(Buffer.from(hex, 'hex')), hex);
+    }
+  }
 });

@@ -4,7 +4,6 @@
  */
 
 import { posix } from 'node:path';
-import { decodedIfValid } from './percent-decoding.ts';
 
 /** Why a pattern is invalid, and how to fix it. */
 export interface PatternError {
@@ -136,12 +135,23 @@ export function loosePattern(pattern: string): string {
   return end === '' ? loosePath(text) : loosePath(text).replace(/^\/$/, '') + end;
 }
 
-const ESCAPED_UNICODE = /(?:%[89A-F][0-9A-F])+/gi;
+const HIGH_BYTE = '%[89A-F][0-9A-F]';
+const TAIL_BYTE = '%[89AB][0-9A-F]';
+/** The escapes of a character with two, three or four bytes in UTF-8 (RFC 3629, 4). */
+const UTF8_CHARACTER = [
+  `(?:%C[2-9A-F]|%D[0-9A-F])${TAIL_BYTE}`,
+  `(?:%E0%[AB][0-9A-F]|%ED%[89][0-9A-F]|%E[1-9ABCEF]${TAIL_BYTE})${TAIL_BYTE}`,
+  `(?:%F0%[9AB][0-9A-F]|%F4%8[0-9A-F]|%F[1-3]${TAIL_BYTE})${TAIL_BYTE}${TAIL_BYTE}`,
+].join('|');
+/**
+ * Matches a whole run of escapes outside ASCII, if it is valid UTF-8. The lookbehind allows only
+ * one attempt for each run, so the time is linear.
+ */
+const ESCAPED_UNICODE = new RegExp(`(?<!${HIGH_BYTE})(?:${UTF8_CHARACTER})+(?!${HIGH_BYTE})`, 'gi');
 
-/** `%C3%89` (É) becomes `%C3%A9` (é); invalid UTF-8 stays as it is. */
+/** `%C3%89` (É) becomes `%C3%A9` (é). The escapes must be valid UTF-8. */
 function lowerCaseEscapes(escapes: string): string {
-  const text = decodedIfValid(escapes);
-  return text === undefined ? escapes : encodeURIComponent(text.toLowerCase());
+  return encodeURIComponent(decodeURIComponent(escapes).toLowerCase());
 }
 
 /**
