@@ -347,7 +347,8 @@ export function parseDecimal(text: string): number {
   return value;
 }
 
-const HEX_UPPER = '0123456789ABCDEF';
+/** The digits of percent-encoding, by their value. */
+export const HEX_UPPER = '0123456789ABCDEF';
 
 /** Returns a byte in percent-encoding, such as `%2F` for 0x2f. */
 export function escapeByte(byte: number): string {

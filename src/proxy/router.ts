@@ -23,13 +23,18 @@ import { isExactRedirect } from '../config/route-copies.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/limit-set.ts';
 import type { DotReadings, NormalPath } from '../request/normalize-path.ts';
-import { normalizePath, normalizeReading } from '../request/normalize-path.ts';
+import {
+  normalizePath,
+  normalizeReading,
+  normalizeStartOfReading,
+} from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
 import {
   addShorterReadings,
   firstReadingsOf,
   loadsAsset,
   loadsPlainAsset,
+  mayHideDotSegment,
   withNamelessSegments,
 } from '../request/path-readings.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
@@ -58,6 +63,8 @@ export class Router {
   #needsLoose = false;
   /** Whether any route depends on the spelling of paths. */
   #needsExact = false;
+  /** The most segments that a path pattern has. */
+  #maxSegments = 0;
   /** Each lookup writes its matches into these arrays, so that it allocates nothing. */
   readonly #foundLoose: LoosePattern[] = [];
   readonly #foundExact: ExactPattern[] = [];
@@ -118,13 +125,14 @@ export class Router {
     const route = this.#first(method, host, match, loose.match);
 
     // Servlet containers drop the segment `;a`. Others let it fill the `{id}` of another route.
-    if (match.includes('/;')) {
+    // A search for one character is much faster in a path that is full of slashes.
+    if (match.includes(';') && match.includes('/;')) {
       const other = this.#first(method, host, match, withNamelessSegments(match));
       if (other !== route && other?.match.path?.includes('{')) return 'ambiguous';
     }
 
-    if (route !== undefined && HIDDEN_PARENT.test(match) && mayReplacePrefix(route))
-      return 'ambiguous';
+    const hasHiddenParent = dots !== undefined && HIDDEN_PARENT.test(match);
+    if (route !== undefined && hasHiddenParent && mayReplacePrefix(route)) return 'ambiguous';
 
     // Frameworks disagree about backslashes, control characters, and some `;parameters`.
     if (loose.ambiguous && route?.match.pathMode !== 'exact') return 'ambiguous';
@@ -158,9 +166,13 @@ export class Router {
   #withLimitsOfReadings(route: Route, request: NormalizedRequest): Route | 'ambiguous' {
     const { method, host, spellings } = request;
     const readings = firstReadingsOf(spellings);
+    const mayHaveDots = mayHideDotSegment(spellings.match);
     const covering = [route];
     for (const path of readings) {
-      const normal = normalizeReading(path);
+      // One additional segment shows that a path is longer than a pattern.
+      const normal = mayHaveDots
+        ? normalizeReading(path)
+        : normalizeStartOfReading(path, this.#maxSegments + 1);
       const found =
         path === readings[0] ? route : normal && this.#routeOfReading(method, host, normal);
       if (normal === undefined || found === 'ambiguous') return 'ambiguous';
@@ -168,7 +180,7 @@ export class Router {
         covering.push(found);
         // The shorter path becomes the key only if it leads to another route. Otherwise,
         // `/hosts/10.0.0.1` and `/hosts/10.0.0.2` would be shortened to the same key.
-        request.countAs(found.name, normal);
+        request.countAs(found.name, path);
       }
       request.addReading(found?.match.path, normal);
       // The loop also visits the readings that are added here.
@@ -212,6 +224,7 @@ export class Router {
     // Applications handle HEAD like GET, so a route for GET also matches HEAD (RFC 9110, 9.3.2).
     const accepted = methods?.includes('GET') ? [...methods, 'HEAD'] : methods;
     const spelling = normalizePattern(path ?? '/*');
+    this.#maxSegments = Math.max(this.#maxSegments, spelling.split('/').length - 1);
     const loose = this.#loose.at(host, loosePattern(spelling));
     const exact = this.#exact.at(host, spelling);
     loose.spelling ??= spelling;

@@ -1,9 +1,10 @@
 /** Computes where a request goes: the path for the upstream, or the location of a redirect. */
 
 import { percentDecoded } from '../base/text/percent-decoding.ts';
+import type { NormalPath } from '../request/normalize-path.ts';
 import { HIDDEN_DOT_SEGMENT } from '../request/normalize-path.ts';
 import type { NormalizedRequest } from '../request/normalized-request.ts';
-import { allReadingsOf } from '../request/path-readings.ts';
+import { allReadingsOf, mayHideDotSegment } from '../request/path-readings.ts';
 import type { Route } from './router.ts';
 
 /**
@@ -55,9 +56,7 @@ export function targetPath(
  */
 function withSafeEscapes(request: NormalizedRequest, { match, limits }: Route): string {
   let path = request.escapedPath;
-  const isAmbiguous =
-    PADDED_FORMAT.test(path) ||
-    allReadingsOf(request.spellings).some((reading) => HIDDEN_DOT_SEGMENT.test(reading));
+  const isAmbiguous = PADDED_FORMAT.test(path) || hasReadingWithDotSegment(request.spellings);
   if (isAmbiguous) return request.forwardedPath;
 
   const pattern = percentDecoded(match.path ?? '/*');
@@ -66,6 +65,11 @@ function withSafeEscapes(request: NormalizedRequest, { match, limits }: Route): 
       path = path.replace(escaped, character);
   }
   return path;
+}
+
+function hasReadingWithDotSegment(path: NormalPath): boolean {
+  if (!mayHideDotSegment(path.match)) return false;
+  return allReadingsOf(path).some((reading) => HIDDEN_DOT_SEGMENT.test(reading));
 }
 
 /**

@@ -15,11 +15,16 @@
  * Many frameworks ignore case, trailing slashes or `;parameters`. `loose` has the spellings for
  * upstreams that compare paths in this way.
  */
-import { detached } from '../base/text/detached.ts';
 import type { PathMode } from '../base/text/patterns.ts';
 import { looseAscii, loosePath } from '../base/text/patterns.ts';
-import { hexValue } from '../http/characters.ts';
-import { escapeByte, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
+import { PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
+import {
+  canonicalEscapes,
+  decodeAndMergeSlashes,
+  decodeUnreserved,
+  mergeSlashes,
+  removeDotSegments,
+} from './path-rewrites.ts';
 
 /** The spellings of one path, as the comment of this file describes them. */
 export interface NormalPath {
@@ -58,21 +63,9 @@ export interface LoosePath {
   readonly ambiguous: boolean;
 }
 
-/**
- * These two characters are always refused: a NUL ends a string in C, and `$` of many regular
- * expressions matches before a line feed.
- */
-const NUL = 0;
-const LINE_FEED = '\n'.charCodeAt(0);
-const SPACE = ' '.charCodeAt(0);
-const HASH = '#'.charCodeAt(0);
-const PERCENT = '%'.charCodeAt(0);
 const DOT = '.'.charCodeAt(0);
 const SLASH = '/'.charCodeAt(0);
-const DELETE = 0x7f;
-const MAX_BYTE = 0xff;
-const ESCAPE_LENGTH = '%2F'.length;
-const DOT_SEGMENT = /\/\.\.?(?:\/|$)/;
+const ANY_SLASHES = /(?:\/|%2F|%5C)+/;
 const DOTS_WITH_PARAMETERS = /\/\.\.?;/;
 /** A dot segment that has parameters, or that an escaped slash delimits. */
 export const HIDDEN_DOT_SEGMENT = /(?:\/|%2F|%5C)\.\.?(?:$|;|\/|%2F|%5C)/;
@@ -113,8 +106,7 @@ export function normalizePath(path: string): NormalPath | undefined {
     return normal;
 
   const escaped = decodeUnreserved(path, UNRESERVED_WITHOUT_DOT_AND_TILDE);
-  // Until it is copied, a string that was built with `+=` keeps an object for each character.
-  return normal && escaped ? { ...normal, escaped: detached(escaped) } : normal;
+  return normal && escaped ? { ...normal, escaped } : normal;
 }
 
 /** Estimates the memory of the spellings of a path. Equal spellings usually share a string. */
@@ -144,6 +136,28 @@ export function normalizeReading(reading: string): NormalPath | undefined {
   return spellingsOf(resolved, resolved, looseAscii);
 }
 
+/**
+ * The fast path of {@link normalizeReading}, which does only what a comparison with patterns
+ * needs. The reading must have no dot segments, and must come from a path that is not ambiguous.
+ *
+ * @param segments how many segments to decode. The spelling `decoded` may end after these
+ *   segments, so it must not become a key.
+ */
+export function normalizeStartOfReading(reading: string, segments: number): NormalPath {
+  // The first result of `split` is the empty string before the leading slash.
+  const decoded = hasHiddenSlash(reading)
+    ? reading.split(ANY_SLASHES, 1 + segments).join('/')
+    : reading;
+  const looseMatch = looseAscii(reading);
+  const loose = {
+    forward: reading,
+    match: looseMatch,
+    decoded: decoded === reading ? looseMatch : looseAscii(decoded),
+    ambiguous: false,
+  };
+  return { forward: reading, match: reading, decoded, loose };
+}
+
 function spellingsOf(
   forward: string,
   canonicalForward: string,
@@ -162,7 +176,7 @@ function dotReadingsOf(
   toLoose: (path: string) => string,
 ): DotReadings {
   const inBothModes = (path: string): DotReading => ({ exact: path, loose: toLoose(path) });
-  const unresolved = mergeSlashes(match.replace(HIDDEN_SLASH, '/'));
+  const unresolved = decodeAndMergeSlashes(match);
   // Tomcat finds parameters before it decodes a path, but a proxy in front of it may decode first.
   const withParameters = [forward, decoded].filter((path) => DOTS_WITH_PARAMETERS.test(path));
   return {
@@ -245,75 +259,6 @@ function spellingOf(path: string): 'normal' | 'loose' | 'other' {
   return afterSlash && length > 1 ? 'loose' : spelling;
 }
 
-/**
- * Decodes unreserved characters, and escapes bytes that are invalid in a URI.
- *
- * @returns undefined if the path is invalid
- */
-function decodeUnreserved(path: string, unreserved = UNRESERVED): string | undefined {
-  let out = '';
-  for (let i = 0; i < path.length; i++) {
-    const c = path.charCodeAt(i);
-    if (c === PERCENT) {
-      const byte = escapedByte(path, i);
-      if (byte < 0 || byte === NUL || byte === LINE_FEED) return undefined;
-      out += unreserved[byte] === 1 ? String.fromCharCode(byte) : path.slice(i, i + ESCAPE_LENGTH);
-      i += ESCAPE_LENGTH - 1;
-    } else if (c <= SPACE || c === DELETE || c === HASH || c > MAX_BYTE) {
-      return undefined;
-    } else {
-      out += c > DELETE ? escapeByte(c) : path.charAt(i);
-    }
-  }
-  return out;
-}
-
-/** The byte that the escape at `i` stands for; -1 if it is invalid. */
-function escapedByte(path: string, i: number): number {
-  const high = hexValue(path.charCodeAt(i + 1));
-  const low = hexValue(path.charCodeAt(i + 2));
-  return high < 0 || low < 0 ? -1 : high * 16 + low;
-}
-
-/**
- * Resolves `.` and `..` (RFC 3986, 5.2.4) in a path that begins with a slash. Empty segments count
- * as segments.
- */
-function removeDotSegments(path: string): string {
-  if (!DOT_SEGMENT.test(path)) return path;
-  const out: string[] = [];
-  const segments = path.slice(1).split('/');
-  for (const segment of segments) {
-    if (segment === '..') out.pop();
-    else if (segment !== '.') out.push(segment);
-  }
-
-  // A path that ends with a dot segment names a directory, and keeps its trailing slash.
-  const last = segments.at(-1);
-  if (last === '.' || last === '..') out.push('');
-  return `/${out.join('/')}`;
-}
-
-/** Decodes characters that are valid in a segment, and escapes all other bytes in upper case. */
-export function canonicalEscapes(path: string): string {
-  let out = '';
-  for (let i = 0; i < path.length; i++) {
-    const c = path.charCodeAt(i);
-    if (c === PERCENT) {
-      const byte = escapedByte(path, i);
-      out += PATH_PLAIN[byte] === 1 ? String.fromCharCode(byte) : escapeByte(byte);
-      i += ESCAPE_LENGTH - 1;
-    } else {
-      out += c === SLASH || PATH_PLAIN[c] === 1 ? path.charAt(i) : escapeByte(c);
-    }
-  }
-  return out;
-}
-
-function mergeSlashes(path: string): string {
-  return path.includes('//') ? path.replace(/\/{2,}/g, '/') : path;
-}
-
 function hasHiddenSlash(canonicalPath: string): boolean {
   // In a path that is full of escapes, `includes` is several times slower.
   return /%2F|%5C/.test(canonicalPath);
@@ -327,9 +272,12 @@ const HIDDEN_SLASH = /%2F|%5C/g;
  * undefined unless every order has the same result.
  */
 function decodeHiddenSlashes(path: string): string | undefined {
+  const unresolved = decodeAndMergeSlashes(path);
+  if (!HIDDEN_DOT_SEGMENT.test(path)) return unresolved;
+
   const plain = path.replace(HIDDEN_SLASH, '/');
   const decoded = mergeSlashes(removeDotSegments(plain));
-  if (decoded === mergeSlashes(plain)) return decoded;
+  if (decoded === unresolved) return decoded;
 
   const bothKinds = path.includes('%2F') && path.includes('%5C');
   const readings = bothKinds
@@ -337,8 +285,7 @@ function decodeHiddenSlashes(path: string): string | undefined {
     : [plain];
   for (const reading of readings) {
     for (const order of [reading, mergeSlashes(reading)]) {
-      if (mergeSlashes(removeDotSegments(order).replace(HIDDEN_SLASH, '/')) !== decoded)
-        return undefined;
+      if (decodeAndMergeSlashes(removeDotSegments(order)) !== decoded) return undefined;
     }
   }
   return decoded;

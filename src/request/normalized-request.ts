@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import type { AddressFiles } from '../base/network/address-files.ts';
 import { nameAt, valueAt } from '../base/network/flat-fields.ts';
 import type { GeoIp } from '../base/network/geoip.ts';
@@ -15,7 +16,7 @@ import { readHost } from './host.ts';
 import type { LimitedRequest, RequestFields, SentField } from './limited-request.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
-import { normalizePath, pathFor, spellingBytes } from './normalize-path.ts';
+import { normalizePath, normalizeReading, pathFor, spellingBytes } from './normalize-path.ts';
 import type { RoutedPath } from './path-params.ts';
 import { paramValuesOf, sentParamOf } from './path-params.ts';
 import type { QueryParameter } from './query-parameters.ts';
@@ -182,8 +183,10 @@ export class NormalizedRequest implements LimitedRequest {
     this.#path = pathFor(paths, this.spellings);
   }
 
-  /** Called by the router if limits count the request as one for another route and path. */
-  countAs(route: string, path: NormalPath): void {
+  /** Called by the router if limits count the request toward the route of a reading. */
+  countAs(route: string, reading: string): void {
+    const path = normalizeReading(reading);
+    assert(path !== undefined, 'a reading that has a route is valid');
     this.route = route;
     this.#path = { ...this.#path, decoded: pathFor('loose', path).decoded };
   }

@@ -4,7 +4,8 @@
  */
 import { loosePath } from '../base/text/patterns.ts';
 import type { NormalPath } from './normalize-path.ts';
-import { canonicalEscapes } from './normalize-path.ts';
+import { canonicalEscapes } from './path-rewrites.ts';
+import { rememberedLast } from './remembered.ts';
 
 /**
  * Each function removes a part that frameworks ignore when they compare a path with their routes.
@@ -25,10 +26,25 @@ const READINGS_PER_SPELLING = 2 ** IGNORED_PARTS.length;
 /** The paths of files that pages load, such as styles, scripts, images and fonts. */
 const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
-/** Returns the loose spelling of a path in which a segment such as `;a` remains a segment. */
-export function withNamelessSegments(path: string): string {
-  return loosePath(path.replaceAll('/;', '/-;'));
+/** Matches a dot segment, or a segment that starts with two dots. A script can precede either. */
+const POSSIBLE_DOT_SEGMENT = /(?:\/|%2F|%5C|\.php)\.(?:$|[.;/]|%2F|%5C)/i;
+
+/**
+ * Whether a path with canonical escapes, or any of its readings, may have a dot segment. Removing
+ * an ignored part can create one: `/..json` is read as `/.`, and `/a.php../b` as `/../b`. If the
+ * result is false, no reading needs to be searched for dot segments.
+ */
+export function mayHideDotSegment(path: string): boolean {
+  return POSSIBLE_DOT_SEGMENT.test(path);
 }
+
+/**
+ * Returns the loose spelling of a path in which a segment such as `;a` remains a segment. The
+ * router needs the result twice for one request.
+ */
+export const withNamelessSegments = rememberedLast((path: string): string =>
+  loosePath(path.replaceAll('/;', '/-;')),
+);
 
 /** Returns the loose spellings from which {@link addShorterReadings} starts. */
 export function firstReadingsOf({ match, loose }: NormalPath): string[] {
@@ -98,8 +114,16 @@ function withoutFrontController(path: string): string {
   if (script === -1) return path;
 
   const start = path.lastIndexOf('/', script) + 1;
-  const rest = path.slice(start).replace(/^[^/]+\.php(?:\/|%2F|%5C)*(?!\/|%2F|%5C|$)/, '');
+  const slash = path.indexOf('/', script);
+  // The name of the script extends to the last `.php` of its segment that does not end the path.
+  const last = path.lastIndexOf('.php', slash === -1 ? path.length : slash);
+  const rest = afterScript(path, last) || afterScript(path, path.lastIndexOf('.php', last - 1));
   return path.slice(0, start) + rest;
+}
+
+/** Returns what follows the `.php` at an index, without leading slashes. */
+function afterScript(path: string, index: number): string {
+  return path.slice(index + '.php'.length).replace(/^(?:\/|%2F|%5C)+/, '');
 }
 
 /** Removes the format from `/login.json`. */
