@@ -17,6 +17,7 @@ import type { LimitedRequest, RequestFields, SentField } from './limited-request
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
 import { normalizePath, normalizeReading, pathFor, spellingBytes } from './normalize-path.ts';
+import { isTooComplex, MAX_UNCHECKED_LENGTH } from './path-complexity.ts';
 import type { RoutedPath } from './path-params.ts';
 import { paramValuesOf, sentParamOf } from './path-params.ts';
 import type { QueryParameter } from './query-parameters.ts';
@@ -125,6 +126,10 @@ export class NormalizedRequest implements LimitedRequest {
     this.host = host;
     this.authority = target.authority ?? head.host;
     this.search = target.query;
+    if (target.path.length > MAX_UNCHECKED_LENGTH && isTooComplex(target.path)) {
+      return HTTP_ERRORS.complexPath;
+    }
+
     const path = normalizePath(target.path);
     if (path === undefined) return HTTP_ERRORS.path;
     this.spellings = path;

@@ -34,8 +34,8 @@ import {
   until,
 } from '../proxy/helpers.ts';
 
-/** A request with this path takes a millisecond, because each of its bytes is escaped. */
-const LONG_PATH = `/${'\xff'.repeat(4_000)}`;
+/** The work for this path gets a high estimate, because the path is not ASCII. */
+const LONG_PATH = `/\xff${'a'.repeat(3_999)}`;
 /** The most requests with {@link LONG_PATH} that one address may begin in an iteration. */
 const LONG_PATHS_PER_ITERATION = 12;
 /** The limits take {@link SLOW_MS} for this path, although its estimate is small. */

@@ -8,6 +8,7 @@ import { createServer } from 'node:http';
 import { connect } from 'node:net';
 import { MAX_AUTH_HEADER_BYTES } from '../../src/extensions/forward-auth/forward-auth.ts';
 import { MAX_CONDITION_TEXT } from '../../src/request/body/field-values.ts';
+import { isTooComplex } from '../../src/request/path-complexity.ts';
 import { startAppWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
@@ -40,17 +41,20 @@ interface Place {
   /** The bytes that `fill` adds to each text. */
   readonly overhead: number;
   readonly maxParts?: number;
-  readonly encoding?: 'base64' | 'body';
+  readonly encoding?: 'base64' | 'body' | 'path';
   fill(texts: readonly string[], issuer: Issuer): Content | Promise<Content>;
 }
 
 const joined = (texts: readonly string[], template: string, separator: string): string =>
   texts.map((text) => template.replace('TEXT', () => text)).join(separator);
 
+const pathOf = (texts: readonly string[]): string => `/${texts.join('/')}`;
+
 const inPath = (source: string): Place => ({
   source,
   overhead: 1,
-  fill: (texts) => ({ target: `/${texts.join('/')}` }),
+  encoding: 'path',
+  fill: (texts) => ({ target: pathOf(texts) }),
 });
 
 const inQuery = (source: string, template: string): Place => ({
@@ -237,12 +241,21 @@ function hostOf(source: string, rules: string): string {
 }
 
 /** Returns the number of bytes that the texts of a request can have. */
-function bytesOf({ place, entry }: Shape): number {
+function bytesOf(shape: Shape): number {
+  const { place, entry } = shape;
   const { encoding } = PLACES[place];
   if (encoding === 'body') return BODY_BYTES;
 
   const bytes = (entry === 'proxy' ? MAX_HEADER_BYTES : MAX_AUTH_HEADER_BYTES) - RESERVED_BYTES;
+  if (encoding === 'path') return acceptedPathBytes(shape, bytes);
   return encoding === 'base64' ? (bytes * 3) / 4 : bytes;
+}
+
+/** Shortens a path in steps of 5% until it is accepted, because a refused path reaches no rule. */
+function acceptedPathBytes(shape: Shape, maxBytes: number): number {
+  let bytes = maxBytes;
+  while (isTooComplex(pathOf(textsOf(shape, bytes)))) bytes = Math.floor(bytes * 0.95);
+  return bytes;
 }
 
 function textsOf({ place, parts, piece, end }: Shape, bytes: number): readonly string[] {

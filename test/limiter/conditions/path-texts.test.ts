@@ -20,14 +20,14 @@ for (const source of ['path', 'param:id'] as const) {
     await using one = await startWithRules(rulesOn(source, 1));
     await using ten = await startWithRules(rulesOn(source, 10));
     const { mock } = t.mock.method(String.prototype, 'normalize');
-    const path = `/x${LIGATURE.repeat(1_000)}${'.a'.repeat(40)}`;
+    const path = `/x${LIGATURE.repeat(896)}${'.a'.repeat(40)}`;
 
     assert.equal(await one.statusOf(path), 200);
     const steps = mock.callCount();
     assert.equal(await ten.statusOf(path), 200);
     assert.equal(mock.callCount(), 2 * steps);
-    // One pass over the path takes 32 steps of 32 characters, and the path has 32 readings.
-    assert.ok(steps > 0 && steps <= 4 * 32, `${steps} steps`);
+    // One pass over the path takes 28 steps of 32 characters, and the path has 32 readings.
+    assert.ok(steps > 0 && steps <= 4 * 28, `${steps} steps`);
   });
 }
 
@@ -35,7 +35,7 @@ test('a long path keeps its readings', async () => {
   await using gateway = await startWithRules([{ path: '*/café' }, { 'param:id': '*école' }]);
 
   for (const piece of ['a', '\xffa', `${LIGATURE}.`]) {
-    const padding = piece.repeat(3_000);
+    const padding = piece.repeat(800);
     assert.equal(await gateway.statusOf(`/x${padding}/CAF%C3%89.json`), 403);
     assert.equal(await gateway.statusOf(`/x${padding}%C3%89cole.json`), 403);
     assert.equal(await gateway.statusOf(`/x${padding}/CAF%C3%89S.json`), 200);
