@@ -21,7 +21,7 @@ export function createProgram(name: string): Command {
 
 /** commander puts its suggestion on a second line; our errors have one. */
 function formatError(text: string, name: string): string {
-  const line = text.trim().replaceAll(/\s*\n\s*/g, ' ');
+  const line = text.trim().replaceAll(/(?<!\s)\s*\n\s*/g, ' ');
   return `${line.replace(/^error: /, 'sluice: ')} (try ${name} --help)\n`;
 }
 

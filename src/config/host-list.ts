@@ -33,7 +33,7 @@ export function parseHostList(text: string): HostList {
   const errors: HostListError[] = [];
   const lines = text.replace(BYTE_ORDER_MARK, '').split(/\r\n|\r|\n/);
   for (const [i, line] of lines.entries()) {
-    const hostPort = line.replace(/#.*$/, '').trim();
+    const hostPort = line.replace(/#.*/s, '').trim();
     if (hostPort === '') continue;
     if (addresses.size >= MAX_HOSTS) {
       const hint = 'this line and all following lines are ignored';

@@ -201,9 +201,10 @@ function isCookieField(name: string): boolean {
 
 /**
  * Separates cookies. ASP.NET Core also splits at a comma and finds `name=` after any character that
- * is invalid in a value; Python's http.cookies (aiohttp, Bottle) after a space.
+ * is invalid in a value; Python's http.cookies (aiohttp, Bottle) after a space. A name contains
+ * no separator, so the lookahead reads each name only once.
  */
-const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\s=;,"\\\x7f-\uffff]+[\s\x7f-\uffff]*=))/;
+const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\0- =;,"\\\x7f-\uffff]+[^!-~]*=))/;
 const NOT_IN_NAMES = /[^\w!#$%&'*+.^`|~-]+/;
 
 /** Splits a Cookie field into a list in which cookies and separators alternate. */

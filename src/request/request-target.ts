@@ -12,7 +12,7 @@ export interface Target {
 }
 
 /** Captures the authority of a target in absolute-form, and what follows it. */
-const ABSOLUTE_FORM = /^https?:\/\/([^/?]*)(.*)$/is;
+const ABSOLUTE_FORM = /^https?:\/\/([^/?]*)(.*)/is;
 
 /** The path segment `.` or `..`, also with escaped dots. */
 const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;

@@ -17,7 +17,7 @@ export function warnOfTrailingSlash(
   path: string,
   context: ValidationContext,
 ): void {
-  const onePath = example.replace(/\/+$/, '');
+  const onePath = example.replace(/(?<!\/)\/+$/, '');
   const message = 'the trailing slash has no effect: this matches one path, and nothing below it';
   const hint = `write ${onePath}/* for the prefix, or ${onePath} for the one path`;
   warner(context, 'trailing-slash').atValue(path, message, hint);

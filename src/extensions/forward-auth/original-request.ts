@@ -119,7 +119,7 @@ function sameHost(forwarded: string | undefined, original: string | undefined): 
 
 function parseOriginalUrl(url: string | undefined): { host: string; uri: string } | undefined {
   if (url === undefined) return undefined;
-  const [, host, uri] = /^https?:\/\/([^/?#]+)([^#]*)$/i.exec(url) ?? [];
+  const [, host, uri] = /^https?:\/\/([^/?#]+)([/?][^#]*)?$/i.exec(url) ?? [];
   if (host === undefined) throw ambiguous('X-Original-URL is not an absolute http URL');
   return { host, uri: uri?.startsWith('/') ? uri : `/${uri ?? ''}` };
 }

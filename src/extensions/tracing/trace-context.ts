@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Random } from '../../base/random.ts';
 import { detached } from '../../base/text/detached.ts';
+import { withoutBlanks } from '../../http/characters.ts';
 
 /** The span of the caller, as in W3C Trace Context (https://www.w3.org/TR/trace-context/). */
 export interface TraceContext {
@@ -94,7 +95,7 @@ function validState(state: string): string | undefined {
   if (state.length > MAX_STATE_LENGTH) return undefined;
   const members = state
     .split(',')
-    .map((member) => member.replace(/^[ \t]+|[ \t]+$/g, ''))
+    .map((member) => withoutBlanks(member))
     .filter((member) => member !== '');
   if (members.length === 0 || members.length > MAX_STATE_MEMBERS) return undefined;
   return members.every((member) => STATE_MEMBER.test(member)) ? members.join(',') : undefined;

@@ -34,7 +34,7 @@ export class PasswordFile {
   read(): { readonly password: string } | { readonly error: string } {
     const name = `redis.passwordFile ${this.path}`;
     try {
-      const password = readFileSync(this.path, 'utf8').replace(/[\r\n]+$/, '');
+      const password = readFileSync(this.path, 'utf8').replace(/(?<![\r\n])[\r\n]+$/, '');
       return password.trim() === '' ? { error: `${name} is empty` } : { password };
     } catch (error) {
       if (isOutOfFiles(error)) this.#watcher.forgetContent();

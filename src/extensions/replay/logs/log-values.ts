@@ -4,7 +4,7 @@ import { forwardedAddress } from '../../../request/trusted-proxies.ts';
 import type { LogEntry } from './log-entry.ts';
 import { isLoggedValue } from './log-entry.ts';
 
-const ABSOLUTE_URL = /^https?:\/\/([^/?]*)\/?(.*)$/is;
+const ABSOLUTE_URL = /^https?:\/\/([^/?]*)\/?(.*)/is;
 
 /** Reads an address that always ends with a port, so that IPv6 needs no brackets: `::1:5678`. */
 export function addressBeforePort(text: string): string | undefined {

@@ -8,7 +8,7 @@ import { expiryAfter, untilText } from './format.js';
 /** @typedef {import('./explain.js').Counter} Counter */
 
 /** Separates rates. A comma without a space can be part of a number. */
-const BETWEEN_RATES = /,\s+|\s+and\s+/;
+const BETWEEN_RATES = /,\s+|(?<!\s)\s+and\s+/;
 
 /** Sets and removes the override of the key that the dialog shows. */
 export class OwnRate {

@@ -149,7 +149,7 @@ export class Status {
  * @param {Problem} problem
  */
 function stableTitle({ title }) {
-  return title.replaceAll(/\d+%/g, 'some');
+  return title.replaceAll(/(?<!\d)\d+%/g, 'some');
 }
 
 /**
