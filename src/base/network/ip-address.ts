@@ -25,12 +25,21 @@ export function canonicalIp(text: string): string | undefined {
 
   const zone = text.indexOf('%');
   const plain = zone === -1 ? text : text.slice(0, zone);
-  if (!ipaddr.IPv6.isValid(plain)) return undefined;
+  const address = parseIpv6(plain);
+  if (address === undefined) return undefined;
 
-  const address = ipaddr.IPv6.parse(plain);
   return address.isIPv4MappedAddress()
     ? address.toIPv4Address().toString()
     : address.toRFC5952String();
+}
+
+/** Returns `undefined` for an invalid address. Asking `isValid` first would parse it twice. */
+function parseIpv6(text: string): ipaddr.IPv6 | undefined {
+  try {
+    return ipaddr.IPv6.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 /**
