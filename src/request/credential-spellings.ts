@@ -60,6 +60,9 @@ export class Cookie {
 
   /** Returns whether a server could read this cookie as `name`. */
   isReadAs(name: string): boolean {
+    // No reading lengthens a name, so thousands of short names need no decoding.
+    if (this.name.length < name.length) return false;
+
     this.#decodedName ??= percentDecoded(this.name);
     this.#bareName ??= bareName(this.name);
     return isReadAs(this.#decodedName, name) || isReadAs(this.#bareName, name);
@@ -72,7 +75,9 @@ export const cookiesIn = rememberedLast((fields: readonly string[]): readonly Co
   for (let field = 0; field < fields.length; field += 2) {
     if (!isCookieField(nameAt(fields, field))) continue;
     const pieces = splitCookies(valueAt(fields, field));
-    for (let i = 0; i < pieces.length; i += 2) cookies.push(new Cookie(pieces, i));
+    for (let i = 0; i < pieces.length; i += 2) {
+      if (pieces[i] !== '') cookies.push(new Cookie(pieces, i));
+    }
   }
   return cookies;
 });
@@ -147,8 +152,12 @@ function isInvisible(code: number): boolean {
  */
 function percentDecoded(encoded: string): string {
   if (!encoded.includes('%')) return encoded;
+  // `unescape` decodes byte by byte, and is much faster than a callback for each escape.
+  if (!/%u/i.test(encoded)) return decodedIfValid(encoded) ?? unescape(encoded);
+
   const text = encoded.replace(/%u([0-9a-f]{4})/gi, characterOf);
-  return decodedIfValid(text) ?? text.replace(/%([0-9a-f]{2})/gi, characterOf);
+  // `unescape` also knows `%u`, and must not decode it a second time.
+  return decodedIfValid(text) ?? unescape(text.replaceAll('%u', '%25u'));
 }
 
 function characterOf(_escape: string, hex: string): string {

@@ -3,20 +3,32 @@
  * and `querystring.unescape` catches that error. An exception takes as long as decoding several
  * kilobytes, and one request can have thousands of invalid parts.
  */
-import { isUtf8 } from 'node:buffer';
 
 const PERCENT = '%'.charCodeAt(0);
 const ESCAPE_LENGTH = '%2F'.length;
-const INCOMPLETE_ESCAPE = /%(?![0-9a-f]{2})/i;
 /** The value of each byte as a hexadecimal digit, or `NaN`. */
 const DIGITS = Array.from({ length: 256 }, (_, byte) =>
   Number.parseInt(String.fromCharCode(byte), 16),
 );
 
+/** Matches the escape of a byte that continues a character in UTF-8. */
+const TAIL = '%[89ab][0-9a-f]';
+/** Matches the escapes of one valid character of one to four bytes (RFC 3629, section 4). */
+const ESCAPED_CHARACTER = new RegExp(
+  [
+    '%[0-7][0-9a-f]',
+    `%(?:c[2-9a-f]|d[0-9a-f])${TAIL}`,
+    `%(?:e0%[ab][0-9a-f]|ed%[89][0-9a-f]|e[1-9abcef]${TAIL})${TAIL}`,
+    `%(?:f0%[9ab][0-9a-f]|f4%8[0-9a-f]|f[1-3]${TAIL})${TAIL}${TAIL}`,
+  ].join('|'),
+  'gi',
+);
+
 /** Like `decodeURIComponent`, but returns `undefined` where that function throws. */
 export function decodedIfValid(text: string): string | undefined {
   if (!text.includes('%')) return text;
-  const isValid = !INCOMPLETE_ESCAPE.test(text) && isUtf8(bytesOf(text));
+  // For a short string, this is several times as fast as `isUtf8`, which needs a buffer.
+  const isValid = !text.replace(ESCAPED_CHARACTER, '').includes('%');
   return isValid ? decodeURIComponent(text) : undefined;
 }
 

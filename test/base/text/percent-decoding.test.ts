@@ -1,5 +1,6 @@
 /** The decoders without exceptions have the results of those in Node.js. */
 import assert from 'node:assert/strict';
+import { isUtf8 } from 'node:buffer';
 import { unescape as lenientlyDecoded } from 'node:querystring';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -21,6 +22,18 @@ test('decodedIfValid returns undefined exactly where decodeURIComponent throws',
       else assert.equal(decoded, decodeURIComponent(text));
     }),
   );
+});
+
+test('decodedIfValid accepts exactly the byte sequences of UTF-8', () => {
+  const bounds = [0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0];
+  const rests = bounds.flatMap((second) => [[second], [second, 0x80], [second, 0xbf, 0x80]]);
+  for (let first = 0; first < 256; first++) {
+    for (const rest of rests) {
+      const bytes = Buffer.from([first, ...rest]);
+      const text = bytes.toString('hex').replace(/../g, '%$&');
+      assert.equal(decodedIfValid(text), isUtf8(bytes) ? bytes.toString() : undefined, text);
+    }
+  }
 });
 
 test('percentDecoded decodes like querystring.unescape', () => {
