@@ -1,5 +1,5 @@
 /** Splits the target of a request into authority, path and query (RFC 9112, 3.2). */
-import { escapeByte } from '../http/http-syntax.ts';
+import { percentEncoder } from '../base/text/percent-encoding.ts';
 
 /** A parsed request target (RFC 9112, 3.2). */
 export interface Target {
@@ -16,6 +16,11 @@ const ABSOLUTE_FORM = /^https?:\/\/([^/?]*)(.*)/is;
 
 /** The path segment `.` or `..`, also with escaped dots. */
 const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
+
+const HIGH_BYTE = /[\x80-\xff]/;
+const escapeHighBytes = percentEncoder(HIGH_BYTE);
+/** Matches all of a received target. Only a described request can have characters above U+00FF. */
+const BYTES = /[\0-\xff]+/g;
 
 /**
  * Parses the origin-form, the absolute-form with http or https, and `*` for OPTIONS. Returns
@@ -57,8 +62,8 @@ function splitAtQuery(authority: string | undefined, rest: string): Target | und
   const mark = rest.indexOf('?');
   const received = mark === -1 ? '' : rest.slice(mark);
   // Some clients send what users type. Escaped like the path, `é` and `%C3%A9` are one key.
-  const query = /[\x80-\xff]/.test(received)
-    ? received.replace(/[\x80-\xff]/g, (byte) => escapeByte(byte.charCodeAt(0)))
+  const query = HIGH_BYTE.test(received)
+    ? received.replace(BYTES, (bytes) => escapeHighBytes(Buffer.from(bytes, 'latin1')))
     : received;
   // Requests must not contain fragments (RFC 9110, 4.2.5). An upstream that removes one would see
   // another query.

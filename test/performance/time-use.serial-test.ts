@@ -16,6 +16,9 @@ import {
   parameterText,
   withoutOtherSpellings,
 } from '../../src/request/credential-spellings.ts';
+import { escapeValue } from '../../src/request/keys/key-text.ts';
+import { parametersOf } from '../../src/request/query-parameters.ts';
+import { parseTarget } from '../../src/request/request-target.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { among, TICK } from '../extensions/peers/membership/many-peers.ts';
 import { scrapeText } from '../support/instances/metrics.ts';
@@ -119,6 +122,30 @@ test('the spellings of credentials are read quickly, for any input', () => {
     }
   });
   assert.ok(cpuMs < 1_000, `${cpuMs} ms`);
+});
+
+/** Returns how many times as long `read` takes for 15 kB of `piece` as for 15 kB of `usual`. */
+function slowdownOf(read: (text: string) => unknown, piece: string, usual: string): number {
+  const cpuMsOf = (repeated: string): number => {
+    const text = repeated.repeat(15_000 / repeated.length);
+    return leastCpuMs(() => {
+      // Each string differs from the previous string, whose result may be cached.
+      for (let i = 0; i < 100; i++) read(`${i}${text}`);
+    });
+  };
+  return cpuMsOf(piece) / cpuMsOf(usual);
+}
+
+test('thousands of escapes cost little more than a few, in a key and in a query', () => {
+  for (const read of [escapeValue, (query: string) => parseTarget('GET', `/?${query}`)]) {
+    const ratio = slowdownOf(read, 'a\xff', `\xff${'a'.repeat(999)}`);
+    assert.ok(ratio < 8, `${ratio} times as long`);
+  }
+});
+
+test('invalid UTF-8 in the names of a query costs little more than letters', () => {
+  const ratio = slowdownOf(parametersOf, '%FF&', 'abc&');
+  assert.ok(ratio < 6, `${ratio} times as long`);
 });
 
 test('the metrics count the CPU time since the start of the process', async (t) => {

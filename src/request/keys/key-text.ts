@@ -1,15 +1,13 @@
 /** Percent-encodes values, so that the text of a key is printable ASCII and has one meaning. */
 
-import { ENCODED_IN_KEYS } from '../../base/text/key-format.ts';
+import { percentEncoder } from '../../base/text/percent-encoding.ts';
 import { rememberedLast } from '../remembered.ts';
 
 /** Matches what values must not contain: the separators of keys, and all but printable ASCII. */
 const UNSAFE = /[^!-~]|[,=%]/u;
-/**
- * Matches runs of the same characters as {@link UNSAFE}: the ranges are printable ASCII without
- * `%`, `,` and `=`. One class is faster than alternatives. `encodeURIComponent` escapes them all.
- */
-const UNSAFE_RUNS = /[^!-$&-+\--<>-~]+/g;
+const escapeBytes = percentEncoder(UNSAFE);
+/** Captures half of a surrogate pair whose other half is missing. */
+const UNPAIRED_SURROGATE = /(\p{Surrogate})/u;
 
 /** Matches characters that are invalid in the text of a key, and `%` without an escape. */
 const NOT_IN_KEYS = /[^!-~]|%(?![0-9A-Fa-f]{2}|u[Dd][89A-Fa-f][0-9A-Fa-f]{2})/gu;
@@ -32,11 +30,14 @@ export function escapeValue(value: string): string {
 }
 
 /** A path or header can have many kilobytes, so the limits that count by it escape it once. */
-const escapeUnsafe = rememberedLast((value: string): string =>
-  value.replace(UNSAFE_RUNS, (run) =>
-    run.isWellFormed() ? encodeURIComponent(run) : run.replace(ENCODED_IN_KEYS, escapeCharacter),
-  ),
-);
+const escapeUnsafe = rememberedLast((value: string): string => {
+  if (value.isWellFormed()) return escapeBytes(Buffer.from(value));
+
+  return value
+    .split(UNPAIRED_SURROGATE)
+    .map((part) => (part.isWellFormed() ? escapeBytes(Buffer.from(part)) : escapeCharacter(part)))
+    .join('');
+});
 
 /**
  * Encodes the characters of an operator's text that keys cannot contain, and writes the digits of

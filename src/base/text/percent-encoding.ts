@@ -1,0 +1,32 @@
+/**
+ * Writes percent escapes in one pass. A header can need thousands of them, and `replace` with a
+ * callback for each escape takes several times as long.
+ */
+
+const PERCENT = '%'.charCodeAt(0);
+const ESCAPE_LENGTH = '%2F'.length;
+const HEX_DIGITS = '0123456789ABCDEF';
+
+/**
+ * Creates a function that converts bytes to a string. It escapes each byte whose Latin-1 character
+ * matches `unsafe`, which must not have the flag `g`.
+ */
+export function percentEncoder(unsafe: RegExp): (bytes: Buffer) => string {
+  const isUnsafe = Array.from({ length: 256 }, (_, byte) => unsafe.test(String.fromCharCode(byte)));
+
+  return (bytes) => {
+    const encoded = Buffer.allocUnsafe(bytes.length * ESCAPE_LENGTH);
+    let length = 0;
+    for (let i = 0; i < bytes.length; i++) {
+      const byte = bytes[i] ?? 0;
+      if (isUnsafe[byte]) {
+        encoded[length++] = PERCENT;
+        encoded[length++] = HEX_DIGITS.charCodeAt(byte >> 4);
+        encoded[length++] = HEX_DIGITS.charCodeAt(byte & 0x0f);
+      } else {
+        encoded[length++] = byte;
+      }
+    }
+    return encoded.toString('latin1', 0, length);
+  };
+}
