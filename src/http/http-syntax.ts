@@ -347,14 +347,6 @@ export function parseDecimal(text: string): number {
   return value;
 }
 
-/** The digits of percent-encoding, by their value. */
-export const HEX_UPPER = '0123456789ABCDEF';
-
-/** Returns a byte in percent-encoding, such as `%2F` for 0x2f. */
-export function escapeByte(byte: number): string {
-  return `%${HEX_UPPER.charAt(byte >> 4)}${HEX_UPPER.charAt(byte & 0x0f)}`;
-}
-
 /** Idempotent methods (RFC 9110, 9.2.2). */
 export const IDEMPOTENT: ReadonlySet<string> = new Set([
   'GET',

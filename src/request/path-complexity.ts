@@ -6,8 +6,9 @@
  * resolved in up to seven ways. A reading cannot be skipped, because it might match a limit. So
  * two bounds on the length apply to the whole path, and with it to routes and conditions alike.
  */
+import { ESCAPE_LENGTH } from '../base/text/percent-encoding.ts';
 import { mayHideDotSegment } from './path-readings.ts';
-import { canonicalEscapes, ESCAPE_LENGTH, removeDotSegments } from './path-rewrites.ts';
+import { canonicalEscapes, removeDotSegments } from './path-rewrites.ts';
 
 /** The longest path in escaped form. By default, nginx accepts no longer request line. */
 const MAX_LENGTH = 8_192;

@@ -5,8 +5,9 @@
  * content. With `replace`, `split` or `+=`, a path that is full of slashes or escapes takes five to
  * ten times as long. Each character of a path stands for one byte, as in the received header.
  */
+import { ESCAPE_LENGTH, writeEscape } from '../base/text/percent-encoding.ts';
 import { hexValue } from '../http/characters.ts';
-import { HEX_UPPER, PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
+import { PATH_PLAIN, UNRESERVED } from '../http/http-syntax.ts';
 
 /**
  * These two characters are always refused: a NUL ends a string in C, and `$` of many regular
@@ -19,8 +20,6 @@ const DOT = '.'.charCodeAt(0);
 const SLASH = '/'.charCodeAt(0);
 const BACKSLASH = '\\'.charCodeAt(0);
 const MAX_ASCII = 0x7f;
-/** The number of characters that a byte has once it is escaped. */
-export const ESCAPE_LENGTH = '%2F'.length;
 
 /** Matches a control character, a space, a `#`, or a character that is not a byte. */
 const INVALID_CHARACTER = /[^!"$-~\x80-\xff]/;
@@ -151,12 +150,4 @@ function escapedByte(bytes: Buffer, index: number): number {
   const high = hexValue(byteAt(bytes, index + 1));
   const low = hexValue(byteAt(bytes, index + 2));
   return high < 0 || low < 0 ? -1 : high * 16 + low;
-}
-
-/** Writes the escape of a byte at `index`, and returns the index after the escape. */
-function writeEscape(out: Buffer, index: number, byte: number): number {
-  out[index] = PERCENT;
-  out[index + 1] = HEX_UPPER.charCodeAt(byte >> 4);
-  out[index + 2] = HEX_UPPER.charCodeAt(byte & 0x0f);
-  return index + ESCAPE_LENGTH;
 }

@@ -4,6 +4,7 @@
  */
 
 import { posix } from 'node:path';
+import { MULTIBYTE_CHARACTER } from './percent-decoding.ts';
 
 /** Why a pattern is invalid, and how to fix it. */
 export interface PatternError {
@@ -136,18 +137,14 @@ export function loosePattern(pattern: string): string {
 }
 
 const HIGH_BYTE = '%[89A-F][0-9A-F]';
-const TAIL_BYTE = '%[89AB][0-9A-F]';
-/** The escapes of a character with two, three or four bytes in UTF-8 (RFC 3629, 4). */
-const UTF8_CHARACTER = [
-  `(?:%C[2-9A-F]|%D[0-9A-F])${TAIL_BYTE}`,
-  `(?:%E0%[AB][0-9A-F]|%ED%[89][0-9A-F]|%E[1-9ABCEF]${TAIL_BYTE})${TAIL_BYTE}`,
-  `(?:%F0%[9AB][0-9A-F]|%F4%8[0-9A-F]|%F[1-3]${TAIL_BYTE})${TAIL_BYTE}${TAIL_BYTE}`,
-].join('|');
 /**
  * Matches a whole run of escapes outside ASCII, if it is valid UTF-8. The lookbehind allows only
  * one attempt for each run, so the time is linear.
  */
-const ESCAPED_UNICODE = new RegExp(`(?<!${HIGH_BYTE})(?:${UTF8_CHARACTER})+(?!${HIGH_BYTE})`, 'gi');
+const ESCAPED_UNICODE = new RegExp(
+  `(?<!${HIGH_BYTE})(?:${MULTIBYTE_CHARACTER})+(?!${HIGH_BYTE})`,
+  'gi',
+);
 
 /** `%C3%89` (É) becomes `%C3%A9` (é). The escapes must be valid UTF-8. */
 function lowerCaseEscapes(escapes: string): string {

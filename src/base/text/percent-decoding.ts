@@ -13,16 +13,17 @@ const DIGITS = Array.from({ length: 256 }, (_, byte) =>
 
 /** Matches the escape of a byte that continues a character in UTF-8. */
 const TAIL = '%[89ab][0-9a-f]';
-/** Matches the escapes of one valid character of one to four bytes (RFC 3629, section 4). */
-const ESCAPED_CHARACTER = new RegExp(
-  [
-    '%[0-7][0-9a-f]',
-    `%(?:c[2-9a-f]|d[0-9a-f])${TAIL}`,
-    `%(?:e0%[ab][0-9a-f]|ed%[89][0-9a-f]|e[1-9abcef]${TAIL})${TAIL}`,
-    `%(?:f0%[9ab][0-9a-f]|f4%8[0-9a-f]|f[1-3]${TAIL})${TAIL}${TAIL}`,
-  ].join('|'),
-  'gi',
-);
+/**
+ * The source of an expression for the escapes of one valid character of two, three or four bytes
+ * (RFC 3629, section 4). It needs the flag `i`.
+ */
+export const MULTIBYTE_CHARACTER = [
+  `%(?:c[2-9a-f]|d[0-9a-f])${TAIL}`,
+  `%(?:e0%[ab][0-9a-f]|ed%[89][0-9a-f]|e[1-9abcef]${TAIL})${TAIL}`,
+  `%(?:f0%[9ab][0-9a-f]|f4%8[0-9a-f]|f[1-3]${TAIL})${TAIL}${TAIL}`,
+].join('|');
+/** Matches the escapes of any valid character. */
+const ESCAPED_CHARACTER = new RegExp(`%[0-7][0-9a-f]|${MULTIBYTE_CHARACTER}`, 'gi');
 
 /** Like `decodeURIComponent`, but returns `undefined` where that function throws. */
 export function decodedIfValid(text: string): string | undefined {

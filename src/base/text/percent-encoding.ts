@@ -4,7 +4,8 @@
  */
 
 const PERCENT = '%'.charCodeAt(0);
-const ESCAPE_LENGTH = '%2F'.length;
+/** The number of characters that a byte has once it is escaped. */
+export const ESCAPE_LENGTH = '%2F'.length;
 const HEX_DIGITS = '0123456789ABCDEF';
 
 /**
@@ -19,14 +20,17 @@ export function percentEncoder(unsafe: RegExp): (bytes: Buffer) => string {
     let length = 0;
     for (let i = 0; i < bytes.length; i++) {
       const byte = bytes[i] ?? 0;
-      if (isUnsafe[byte]) {
-        encoded[length++] = PERCENT;
-        encoded[length++] = HEX_DIGITS.charCodeAt(byte >> 4);
-        encoded[length++] = HEX_DIGITS.charCodeAt(byte & 0x0f);
-      } else {
-        encoded[length++] = byte;
-      }
+      if (isUnsafe[byte]) length = writeEscape(encoded, length, byte);
+      else encoded[length++] = byte;
     }
     return encoded.toString('latin1', 0, length);
   };
+}
+
+/** Writes the escape of a byte at `index`, and returns the index after the escape. */
+export function writeEscape(out: Buffer, index: number, byte: number): number {
+  out[index] = PERCENT;
+  out[index + 1] = HEX_DIGITS.charCodeAt(byte >> 4);
+  out[index + 2] = HEX_DIGITS.charCodeAt(byte & 0x0f);
+  return index + ESCAPE_LENGTH;
 }
