@@ -42,7 +42,15 @@ import {
   POST,
   RawHttp2Client,
 } from '../http/http2/raw-client.ts';
-import { limitSet, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
+import {
+  exchange,
+  limitSet,
+  RawClient,
+  respondWith,
+  startGateway,
+  startRawUpstream,
+  until,
+} from '../proxy/helpers.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -369,3 +377,41 @@ test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes',
   };
   await until(isLittle, () => `less than ${growth} bytes`);
 });
+
+const PROXY_HEADER = 'PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\n';
+/** What a client sends to make Sluice wait for the rest of each kind of input. */
+const INCOMPLETE_INPUTS = {
+  'PROXY header': 'PROXY TCP4 ',
+  'HTTP/2 preface': `${PROXY_HEADER}PRI * HTTP/2.0\r\n\r\n`,
+  'response header': `${PROXY_HEADER}GET /incomplete HTTP/1.1\r\nHost: h\r\n\r\n`,
+};
+
+for (const [name, input] of Object.entries(INCOMPLETE_INPUTS)) {
+  test(`an incomplete ${name} does not keep Node's buffer pool in memory`, async (t) => {
+    const status = 'HTTP/1.1 204 No Content\r\n';
+    const upstream = await startRawUpstream(
+      t,
+      respondWith((head) => (head.includes('/incomplete') ? status : `${status}\r\n`)),
+    );
+    const { port } = await startGateway(t, {
+      servers: [upstream.origin],
+      server: { proxyProtocol: true },
+      trustedProxies: ['127.0.0.1'],
+    });
+
+    const pools: WeakRef<ArrayBufferLike>[] = [];
+    for (let i = 0; i < 20; i++) {
+      pools.push(new WeakRef(Buffer.allocUnsafe(1).buffer));
+      const client = await RawClient.open(t, port);
+      client.send(input);
+      // Sluice reads the input during this request. Other work then uses up the current pool.
+      await exchange(t, port, `${PROXY_HEADER}GET / HTTP/1.1\r\nHost: h\r\n\r\n`);
+      for (let part = 0; part < 4; part++) Buffer.allocUnsafe(Buffer.poolSize / 4);
+    }
+
+    collectGarbage();
+    // The first pool can also contain buffers that were allocated before this test.
+    const kept = pools.slice(1).filter((pool) => pool.deref() !== undefined);
+    assert.equal(kept.length, 0);
+  });
+}

@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import { canonicalIp } from '../../base/network/ip-address.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
+import { ownConcat } from '../read-buffer.ts';
 import { ArrivalTimer } from './arrival-timer.ts';
 import type { ClientConnection, ConnectionOwner, ConnectionProtocol } from './client-connection.ts';
 
@@ -59,7 +60,7 @@ export class ProxyProtocol implements ConnectionProtocol {
     const { socket } = this.#client;
     const chunk: Buffer | null = socket.read();
     if (chunk === null) return;
-    const input = Buffer.concat([this.#input, chunk]);
+    const input = ownConcat([this.#input, chunk]);
     const header = parseProxyHeader(input);
     if (header === 'invalid') this.#reject(HTTP_ERRORS.proxyHeader);
     else if (header === 'incomplete') this.#input = input;

@@ -30,7 +30,7 @@ import { listHas } from '../http-syntax.ts';
 import { PREFACE } from '../http2/frames.ts';
 import type { HttpError } from '../problems/http-errors.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
-import { ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
+import { ownConcat, ownCopy, SHARED_READ_BUFFER } from '../read-buffer.ts';
 import { BodyDecoder } from './body-decoder.ts';
 import type { RequestText } from './http1-parser.ts';
 import { parseRequest, requestFraming, startError, startOfMessage } from './http1-parser.ts';
@@ -101,7 +101,7 @@ export class Http1ServerConnection
     if (this.#isReadClosed) return;
 
     this.#owner.memory.added(chunk.length);
-    this.#input = this.#input === undefined ? chunk : Buffer.concat([this.#input, chunk]);
+    this.#input = this.#input === undefined ? chunk : ownConcat([this.#input, chunk]);
     this.#read();
     if (this.#input?.buffer === SHARED_READ_BUFFER.buffer) this.#input = ownCopy(this.#input);
   };

@@ -43,8 +43,12 @@ export class ClientHello {
 
   #append(chunk: Buffer): void {
     const length = this.#length + chunk.length;
-    if (length > this.#buffer.length)
-      this.#buffer = Buffer.concat([this.bytes], Math.max(length, 2 * this.#length));
+    if (length > this.#buffer.length) {
+      // Unlike `Buffer.concat`, `Buffer.alloc` does not keep a pool of 64 KiB in memory.
+      const larger = Buffer.alloc(Math.max(length, 2 * this.#length));
+      this.bytes.copy(larger);
+      this.#buffer = larger;
+    }
     chunk.copy(this.#buffer, this.#length);
     this.#length = length;
   }

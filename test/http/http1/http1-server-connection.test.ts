@@ -82,23 +82,31 @@ describe('a client connection', { concurrency: true }, () => {
     }
   });
 
-  test('needs little memory for the start of a header', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, {
-      servers: [upstream.origin],
-      connectionBytes: 1_000_000,
+  for (const { name, start } of [
+    { name: 'a header', start: '' },
+    { name: 'a header after a PROXY header', start: 'PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\n' },
+  ]) {
+    test(`needs little memory for the start of ${name}`, async (t) => {
+      const upstream = await startUpstream(t, echo);
+      const { port } = await startGateway(t, {
+        servers: [upstream.origin],
+        server: { proxyProtocol: start !== '' },
+        trustedProxies: ['127.0.0.1'],
+        connectionBytes: 1_000_000,
+      });
+      const body = 'x'.repeat(60_000);
+      const upload = `${start}POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 60000\r\n\r\n${body}`;
+      const clients = await Promise.all(Array.from({ length: 40 }, () => RawClient.open(t, port)));
+
+      for (const part of [`${start}GET /slow HTTP/1.1\r\n`, 'Host: h\r\n']) {
+        for (const client of clients) client.send(part);
+        // The memory of all connections is checked whenever an eighth of the limit has arrived.
+        for (let i = 0; i < 5; i++) assert.equal((await exchange(t, port, upload)).status, 200);
+      }
+      for (const client of clients) client.send('Connection: close\r\n\r\n');
+      for (const client of clients) assert.equal(parseResponse(await client.closed()).status, 200);
     });
-    const clients = await Promise.all(Array.from({ length: 40 }, () => RawClient.open(t, port)));
-    for (const client of clients) client.send('GET /slow HTTP/1.1\r\n');
-    // 1.2 MB in total, so that the memory of all connections is checked.
-    const body = 'x'.repeat(60_000);
-    for (let i = 0; i < 20; i++) {
-      const request = `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 60000\r\n\r\n${body}`;
-      assert.equal((await exchange(t, port, request)).status, 200);
-    }
-    for (const client of clients) client.send('Host: h\r\nConnection: close\r\n\r\n');
-    for (const client of clients) assert.equal(parseResponse(await client.closed()).status, 200);
-  });
+  }
 
   test('ignores data after the last request, or after an ambiguous end', async (t) => {
     const upstream = await startUpstream(t, echo);

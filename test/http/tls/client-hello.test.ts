@@ -34,6 +34,14 @@ describe('ClientHello', () => {
     }
   });
 
+  it('keeps at most twice its bytes in memory', () => {
+    const hello = new ClientHello();
+    for (const segment of split(record(MESSAGE), 50)) {
+      hello.add(segment);
+      assert.ok(hello.bytes.buffer.byteLength <= 2 * hello.bytes.length);
+    }
+  });
+
   it('keeps the bytes that follow it, up to a limit', () => {
     const hello = new ClientHello();
     const earlyData = record(Buffer.alloc(16_000), 23);

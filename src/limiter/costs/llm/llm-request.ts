@@ -13,6 +13,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
+import { ownConcat } from '../../../http/read-buffer.ts';
 import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
@@ -259,7 +260,7 @@ function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buf
   if (options === undefined) return content;
 
   const before = content.subarray(0, options.start);
-  return Buffer.concat([before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)]);
+  return ownConcat([before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)]);
 }
 
 /**
@@ -278,5 +279,5 @@ function extended(content: Buffer, members: string): Buffer {
   const before = content.subarray(0, end);
   const isEmpty = before.findLast((byte) => byte > SPACE) === OPENING_BRACE;
   const added = Buffer.from(isEmpty ? members.slice(1) : members);
-  return Buffer.concat([before, added, content.subarray(end)]);
+  return ownConcat([before, added, content.subarray(end)]);
 }

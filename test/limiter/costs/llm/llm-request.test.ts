@@ -65,6 +65,14 @@ test('every POST uses tokens, unless its path is exactly that of a free endpoint
   }
 });
 
+test('a changed body keeps only its own bytes in memory', () => {
+  for (const sent of ['{"stream":true}', '{"stream":true,"stream_options":{}}']) {
+    const { body } = chat(sent);
+    assert.ok(body);
+    assert.equal(body.buffer.byteLength, body.length, sent);
+  }
+});
+
 test('a maximum counts only in the spelling and type that its endpoint knows', () => {
   const options = { maxOutput: 50 };
   for (const field of [
