@@ -8,6 +8,7 @@ import {
   RawClient,
   startGateway,
   startRawUpstream,
+  stoppedClock,
   until,
 } from '../proxy/helpers.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
@@ -29,6 +30,8 @@ async function setup(
   });
   const closed: ConnectionCloseReason[] = [];
   const running = await startGateway(t, {
+    // After a pause of the process, new connections would count as idle, and close without a 503.
+    clock: stoppedClock().clock,
     servers: [upstream.origin],
     connectionBytes: LIMIT,
     telemetry: { connectionClosed: (reason) => void closed.push(reason) },

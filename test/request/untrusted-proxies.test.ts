@@ -1,14 +1,22 @@
 /** Tests the warnings about load balancers whose clients share one counter. */
 import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Logger } from '../../src/base/logger.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
-import { echo, exchange, startGateway, startUpstream } from '../proxy/helpers.ts';
+import { echo, exchange, RawClient, startGateway, startUpstream } from '../proxy/helpers.ts';
 
 const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
+
+/** Sends pipelined requests, and waits until the gateway has responded to all of them. */
+async function sendAll(t: TestContext, port: number, requests: string): Promise<void> {
+  const client = await RawClient.open(t, port);
+  client.send(requests + CLOSE);
+  await client.closed();
+}
 
 function warnings(): { logger: Logger; hints: string[] } {
   const hints: string[] = [];
@@ -58,13 +66,9 @@ describe('an untrusted address that forwards requests of many clients', () => {
     const from = (forwardedFor: string): string =>
       `GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: ${forwardedFor}\r\n\r\n`;
     const clients = Array.from({ length: 9 }, (_, i) => `192.0.2.${i}`);
-    await exchange(t, port, clients.map((client) => from(client)).join('') + CLOSE);
+    await sendAll(t, port, clients.map((client) => from(client)).join(''));
     assert.deepEqual(hints, []);
-    await exchange(
-      t,
-      port,
-      clients.map((client) => from(`${client}, 198.51.100.7`)).join('') + CLOSE,
-    );
+    await sendAll(t, port, clients.map((client) => from(`${client}, 198.51.100.7`)).join(''));
     assert.deepEqual(gateway.untrustedProxies, ['198.51.100.7']);
   });
 
@@ -106,7 +110,7 @@ describe('a trusted proxy that does not name its clients', () => {
     const trustedProxies = ['127.0.0.1'];
     const { port } = await startGateway(t, { routes: [], logger, trustedProxies });
     const send = (fields: string, count: number): Promise<unknown> =>
-      exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`.repeat(count) + CLOSE);
+      sendAll(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`.repeat(count));
     await send('X-Forwarded-For: 192.0.2.1\r\n', 150);
     assert.deepEqual(hints, []);
     await send('', 150);

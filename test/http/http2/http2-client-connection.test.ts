@@ -165,9 +165,12 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     };
     const begun = await upload('a'.repeat(1_000));
     await arrival('a', 1_000);
-    // The server never enlarges its windows, so these fill several connections.
-    for (let i = 1; i <= 6; i++) await upload('x'.repeat(200_000));
-    await arrival('x', 150_000);
+    // The server never enlarges its windows, so these fill three connections. Each upload takes
+    // three quarters of the remaining window, and must do so before the next one gets a connection.
+    for (const totalBytes of [48_000, 60_000, 109_000, 121_000, 171_000, 183_000]) {
+      await upload('x'.repeat(200_000));
+      await arrival('x', totalBytes);
+    }
     begun.send(`3e8\r\n${'a'.repeat(1_000)}\r\n`);
     await arrival('a', 2_000);
     await upload('b'.repeat(10_000));
