@@ -6,6 +6,7 @@ import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { ManualClock } from '../support/time/manual-clock.ts';
 import {
   echo,
   exchange,
@@ -125,12 +126,23 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('closes an idle connection after the keep-alive timeout', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, {
+    const clock = new ManualClock();
+    const { port, event } = await startGateway(t, {
+      clock,
       servers: [upstream.origin],
-      server: { keepAliveTimeoutMs: 50 },
+      server: { keepAliveTimeoutMs: 20_000 },
     });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
+    await event(0);
+
+    clock.advance(20_000);
+    raw.send(GET);
+    await raw.until((text) => text.split('200 OK').length === 3, 'the second response');
+    await event(1);
+
+    // Sluice adds a grace period, and checks its connections only once a second.
+    clock.advance(24_000);
     await raw.closed();
   });
 
