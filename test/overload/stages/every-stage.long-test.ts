@@ -26,6 +26,12 @@ const BOUNDS: Bounds = { inputMiB: 64, growthMiB: 48, stallMs: 250 };
  */
 const BOUNDS_OF_LONG_FLOOD: Bounds = { ...BOUNDS, inputMiB: 256, growthMiB: 96 };
 
+/**
+ * This flood may delay the visitor, but has to keep all other bounds. See "A hostile program at the
+ * address of a listed peer" in docs/reference/edge-cases.md.
+ */
+const DOCUMENTED_STALL = 'peers at a listed address / after the greeting / small frames';
+
 describe('a flood is bounded', { skip }, () => {
   let target: FloodTarget | undefined;
 
@@ -51,8 +57,9 @@ describe('a flood is bounded', { skip }, () => {
   after(stopTarget);
 
   for (const cell of FLOOD_CELLS) {
+    const mayStall = cell.socket.mayStall === true || cell.name === DOCUMENTED_STALL;
     const isAcceptable = ({ isBounded, outcome }: FloodResult): boolean =>
-      isBounded || (outcome === 'stalls the visitor' && cell.socket.mayStall === true);
+      isBounded || (outcome === 'stalls the visitor' && mayStall);
 
     it(cell.name, async (t) => {
       let result = await flood(cell, BOUNDS);
