@@ -57,8 +57,8 @@ export const serverSettings = section(
       { min: 1, default: 10_000 },
       'Maximum number of client connections. At the maximum, a new connection replaces ' +
         'the connection that has been idle longest. With `workers`, set it to two to three times ' +
-        'the expected number. On Linux, each process lowers its maximum to half of its limit of ' +
-        'open files if necessary.',
+        'the expected number. On Linux, each process lowers its maximum to just under half of ' +
+        'its limit of open files if necessary.',
     ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },

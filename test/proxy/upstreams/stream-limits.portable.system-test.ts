@@ -232,7 +232,7 @@ describe('the default limits', () => {
     const withManyFiles = fill(new StreamLimits(fitServerToOpenFiles(settings, 1_048_576)), String);
     assert.deepEqual(withManyFiles, { count: 7_500, code: 'stream_limit' });
     const withFewFiles = fill(new StreamLimits(fitServerToOpenFiles(settings, 4_096)), String);
-    assert.deepEqual(withFewFiles, { count: 1_536, code: 'stream_limit' });
+    assert.deepEqual(withFewFiles, { count: 1_488, code: 'stream_limit' });
   });
 
   test('leave streams to others while ten clients take all that they get', () => {
