@@ -1,4 +1,5 @@
 /** The log of the process: its format, and the buffer through which its lines are written. */
+import assert from 'node:assert/strict';
 import { closeSync, constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import type { Logger } from 'pino';
@@ -28,6 +29,8 @@ export interface LogSink {
   readonly writeAccess: ((line: string) => void) | undefined;
   /** Writes the buffer synchronously. Waits up to a second for a slow reader. */
   flush(): void;
+  /** Flushes after the write that is in progress, which keeps the last lines in order. */
+  drain(): Promise<void>;
   /** Flushes, and drops all further lines. */
   close(): void;
   /** Returns the number of lines that were lost to a slow or absent reader, or a full disk. */
@@ -91,6 +94,7 @@ export function createLogger(options: LoggerOptions): LogSink {
     logger,
     writeAccess: options.level === 'silent' ? undefined : writeLine,
     flush: writer.flush,
+    drain: () => writer.drain(),
     close: () => writer.close(),
     dropped: () => writer.dropped,
   };
@@ -108,19 +112,27 @@ function describeError(error: unknown): object {
  * and Linux never mixes writes of up to 4,096 bytes to a pipe, and of up to 32 KiB to a socket or
  * file.
  */
-const PIPE_BATCH_CHARACTERS = 4_000;
-const BATCH_CHARACTERS = 32_000;
+const PIPE_BATCH_BYTES = 4_000;
+const BATCH_BYTES = 32_000;
 /** Maximum time that a line stays in the buffer. */
 const FLUSH_INTERVAL_MS = 250;
 /** Lines that do not fit into the buffer are dropped. */
-const MAX_BUFFERED_CHARACTERS = 16 * 1024 * 1024;
+const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
 /** How long a synchronous flush waits for a slow reader. */
 const FLUSH_TIMEOUT_MS = 1_000;
 const RETRY_MS = 10;
+/** With more than one write for each new batch, a backlog shrinks even in a busy process. */
+const WRITES_PER_NEW_BATCH = 2;
+/** Bounds the time that a timer spends on a backlog before requests are served again. */
+const WRITES_PER_TIMER = 64;
+const NEWLINE = 0x0a;
 
 /**
- * Writes lines in batches: on a thread of libuv, or at once to a pipe that has space. A slow reader
- * or a full disk costs lines, but never blocks the gateway.
+ * Writes lines in batches. A slow reader or a full disk costs lines, but never blocks the gateway.
+ *
+ * A non-blocking pipe is written synchronously, because it takes a batch in less time than a thread
+ * needs to start. Any other destination could block, so a thread of libuv writes to it. That thread
+ * gets only one batch in each iteration of the event loop, which keeps the lines in order.
  *
  * Pino's own writer (sonic-boom 4) retries its last flush forever if the disk is full or the reader
  * of a pipe has left, so that `sluice | head` would not end. A line of the access log costs the
@@ -130,13 +142,20 @@ class LogWriter {
   readonly #clock: Clock;
   readonly #fd: number;
   readonly #ownsFd: boolean;
-  readonly #isPipe: boolean;
+  readonly #isNonBlocking: boolean;
+  readonly #maxBatchBytes: number;
   readonly #timer: Timer;
-  /** The batches that wait to be written. The last batch still takes lines. */
-  readonly #batches: string[] = [];
-  #characters = 0;
-  /** The monotonic time at which the current write started, if a write is in progress. */
-  #writingSince: number | undefined;
+  #retryTimer: Timer | undefined;
+  /** The latest lines, which do not fill a batch yet. */
+  #openBatch = '';
+  /**
+   * The batches that wait to be written, oldest first. They are bytes, because a joined string
+   * keeps its parts in memory, and the path of a request keeps the whole header.
+   */
+  readonly #batches: Buffer[] = [];
+  #waitingBytes = 0;
+  /** The write that a thread is working on, with its start on the monotonic clock. */
+  #backgroundWrite: { readonly startedAt: number; onEnd?: () => void } | undefined;
   #isEnded = false;
   #dropped = 0;
 
@@ -146,11 +165,17 @@ class LogWriter {
    */
   constructor(destination: number | string, clock: Clock) {
     this.#clock = clock;
-    this.#isPipe = typeof destination === 'number' && isPipe(destination);
+    const writesToPipe = typeof destination === 'number' && isPipe(destination);
     if (typeof destination === 'string') this.#fd = openSync(destination, 'a');
-    else this.#fd = this.#isPipe ? reopenNonBlocking(destination) : destination;
+    else this.#fd = writesToPipe ? reopenNonBlocking(destination) : destination;
     this.#ownsFd = this.#fd !== destination;
-    this.#timer = clock.every(FLUSH_INTERVAL_MS, () => this.#startWriting());
+    this.#isNonBlocking = writesToPipe && this.#ownsFd;
+    this.#maxBatchBytes = writesToPipe ? PIPE_BATCH_BYTES : BATCH_BYTES;
+    this.#timer = clock.every(FLUSH_INTERVAL_MS, () => {
+      // Behind a backlog, the open batch can still fill up.
+      if (this.#batches.length === 0) this.#closeBatch();
+      this.#writeBatches(WRITES_PER_TIMER);
+    });
     process.on('exit', this.flush);
   }
 
@@ -160,108 +185,174 @@ class LogWriter {
 
   /** Adds a line, which must end with a newline. Drops the line if the buffer is full. */
   write(line: string): void {
-    if (this.#isEnded || this.#characters + line.length > MAX_BUFFERED_CHARACTERS) {
+    // Counting bytes would copy each line. `#closeBatch` handles characters of several bytes.
+    const openLength = this.#openBatch.length + line.length;
+    if (this.#isEnded || this.#waitingBytes + openLength > MAX_BUFFERED_BYTES) {
       this.#dropped++;
       return;
     }
 
-    this.#characters += line.length;
-    const last = this.#batches.at(-1);
-    const maxBatch = this.#isPipe ? PIPE_BATCH_CHARACTERS : BATCH_CHARACTERS;
-    if (last !== undefined && last.length + line.length <= maxBatch) {
-      this.#batches[this.#batches.length - 1] = last + line;
+    if (openLength <= this.#maxBatchBytes) {
+      this.#openBatch += line;
       return;
     }
 
-    this.#batches.push(line);
-    // The previous batch is full.
-    if (last !== undefined) this.#startWriting();
+    const newBatches = this.#closeBatch();
+    this.#openBatch = line;
+    this.#writeBatches(newBatches * WRITES_PER_NEW_BATCH);
   }
 
-  /** Writes all batches synchronously. Gives up if the reader takes longer than a second. */
+  /** Writes all lines synchronously. Gives up if the reader takes longer than a second. */
   readonly flush = (): void => {
     const now = this.#clock.monotonic();
-    if (this.#writingSince !== undefined && now - this.#writingSince > FLUSH_TIMEOUT_MS) return;
+    if (this.#backgroundWrite && now - this.#backgroundWrite.startedAt >= FLUSH_TIMEOUT_MS) return;
 
-    let bytes = this.#takeBatch();
-    while (bytes.length > 0) {
-      try {
-        bytes = bytes.subarray(writeSync(this.#fd, bytes));
-        if (bytes.length === 0) bytes = this.#takeBatch();
-      } catch (error) {
-        if (!isBusy(error) || this.#clock.monotonic() - now > FLUSH_TIMEOUT_MS) {
-          this.#countLostLines(error, bytes.toString() + this.#batches.splice(0).join(''));
-          this.#characters = 0;
-          return;
-        }
-        blockThread(RETRY_MS);
-      }
+    this.#closeBatch();
+    while (this.#batches.length > 0) {
+      if (this.#writeSynchronously()) continue;
+      if (this.#clock.monotonic() - now > FLUSH_TIMEOUT_MS) this.#dropAll();
+      else blockThread(RETRY_MS);
     }
   };
+
+  /** Waits up to a second for the write of a thread, which a flush could overtake, and flushes. */
+  async drain(): Promise<void> {
+    const backgroundWrite = this.#backgroundWrite;
+    if (backgroundWrite !== undefined) {
+      await new Promise<void>((resolve) => {
+        backgroundWrite.onEnd = resolve;
+        this.#clock.after(FLUSH_TIMEOUT_MS, resolve);
+      });
+    }
+    if (this.#backgroundWrite === undefined) this.flush();
+  }
 
   close(): void {
     this.flush();
     this.#isEnded = true;
     this.#timer.cancel();
     process.off('exit', this.flush);
-    if (this.#ownsFd && this.#writingSince === undefined) closeSync(this.#fd);
+    if (this.#ownsFd && this.#backgroundWrite === undefined) closeSync(this.#fd);
   }
 
-  /** Starts to write the oldest batch, unless a write is in progress. */
-  #startWriting(): void {
-    if (this.#writingSince !== undefined || this.#isEnded) return;
-    const bytes = this.#takeBatch();
-    if (bytes.length === 0) return;
+  /** Queues the open batch as bytes, and returns the number of batches that they fill. */
+  #closeBatch(): number {
+    if (this.#openBatch === '') return 0;
 
-    const isNonBlockingPipe = this.#isPipe && this.#ownsFd;
-    const hasBacklog = this.#batches.length > 1;
-    const written = isNonBlockingPipe && !hasBacklog ? this.#writeAtOnce(bytes) : 0;
-    if (written === bytes.length) return;
+    // `Buffer.from` would use a pool of 64 KiB, and keep all other data in that pool in memory.
+    const bytes = Buffer.allocUnsafeSlow(Buffer.byteLength(this.#openBatch));
+    bytes.write(this.#openBatch);
+    this.#openBatch = '';
 
-    this.#writingSince = this.#clock.monotonic();
-    this.#writeInBackground(bytes.subarray(written));
+    const batches = splitBetweenLines(bytes, this.#maxBatchBytes);
+    this.#batches.push(...batches);
+    this.#waitingBytes += bytes.length;
+    return batches.length;
   }
 
-  /**
-   * Writes synchronously, because a pipe takes a batch in less time than a thread needs to start.
-   * Returns the number of bytes written, which is 0 after any error.
-   */
-  #writeAtOnce(bytes: Buffer): number {
-    try {
-      return writeSync(this.#fd, bytes);
-    } catch {
-      return 0;
+  /** Writes up to `maxWrites` of the oldest batches, and arranges for the others to follow. */
+  #writeBatches(maxWrites: number): void {
+    if (this.#isEnded || this.#batches.length === 0) return;
+    if (!this.#isNonBlocking) {
+      if (this.#backgroundWrite === undefined) this.#writeInBackground();
+      return;
     }
+
+    for (let i = 0; i < maxWrites && this.#batches.length > 0; i++) {
+      if (!this.#writeSynchronously()) break;
+    }
+    if (this.#batches.length > 0) this.#retryLater();
   }
 
-  /** Removes and returns the oldest batch. The result is empty if no batch waits. */
-  #takeBatch(): Buffer {
-    const text = this.#batches.shift() ?? '';
-    this.#characters -= text.length;
-    return Buffer.from(text);
-  }
-
-  #writeInBackground(bytes: Buffer): void {
-    write(this.#fd, bytes, (error, written) => {
-      if (error !== null && isBusy(error))
-        this.#clock.after(RETRY_MS, () => this.#writeInBackground(bytes));
-      else if (error === null && written < bytes.length)
-        this.#writeInBackground(bytes.subarray(written));
-      else {
-        this.#writingSince = undefined;
-        if (error !== null) this.#countLostLines(error, bytes.toString());
-        else if (this.#batches.length > 1) this.#startWriting();
-      }
+  #retryLater(): void {
+    this.#retryTimer ??= this.#clock.after(RETRY_MS, () => {
+      this.#retryTimer = undefined;
+      this.#writeBatches(WRITES_PER_TIMER);
     });
   }
 
-  #countLostLines(error: unknown, text: string): void {
-    this.#dropped += text.split('\n').length - 1;
+  /** Writes the oldest batch. Returns false if the reader has no room for it yet. */
+  #writeSynchronously(): boolean {
+    const batch = this.#takeBatch();
+    try {
+      this.#putBack(batch, writeSync(this.#fd, batch));
+      return true;
+    } catch (error) {
+      this.#handleFailedWrite(batch, error);
+      return !isBusy(error);
+    }
+  }
+
+  #writeInBackground(): void {
+    const batch = this.#takeBatch();
+    this.#backgroundWrite = { startedAt: this.#clock.monotonic() };
+    write(this.#fd, batch, (error, writtenBytes) => {
+      const onEnd = this.#backgroundWrite?.onEnd;
+      this.#backgroundWrite = undefined;
+      if (error === null) this.#putBack(batch, writtenBytes);
+      else this.#handleFailedWrite(batch, error);
+
+      if (onEnd !== undefined) onEnd();
+      else if (isBusy(error)) this.#retryLater();
+      else this.#writeBatches(1);
+    });
+  }
+
+  #takeBatch(): Buffer {
+    const batch = this.#batches.shift();
+    assert(batch !== undefined, 'a write starts only if a batch waits');
+    this.#waitingBytes -= batch.length;
+    return batch;
+  }
+
+  /** Returns the part of a batch that was not written to the front of the queue. */
+  #putBack(batch: Buffer, writtenBytes: number): void {
+    if (writtenBytes === batch.length) return;
+    this.#batches.unshift(batch.subarray(writtenBytes));
+    this.#waitingBytes += batch.length - writtenBytes;
+  }
+
+  #handleFailedWrite(batch: Buffer, error: unknown): void {
+    if (isBusy(error)) {
+      this.#putBack(batch, 0);
+      return;
+    }
+
+    this.#dropped += countLines(batch);
     // The reader has left, so no line can be written again. A full disk, in contrast, may have
     // space later.
     const code = codeOf(error);
-    if (code === 'EPIPE' || code === 'EBADF' || code === 'ECONNRESET') this.#isEnded = true;
+    if (code === 'EPIPE' || code === 'EBADF' || code === 'ECONNRESET') {
+      this.#isEnded = true;
+      this.#dropAll();
+    }
   }
+
+  #dropAll(): void {
+    this.#closeBatch();
+    for (const batch of this.#batches.splice(0)) this.#dropped += countLines(batch);
+    this.#waitingBytes = 0;
+  }
+}
+
+/** Splits lines into pieces of up to `maxBytes`. A longer line becomes a piece of its own. */
+function splitBetweenLines(lines: Buffer, maxBytes: number): Buffer[] {
+  const pieces: Buffer[] = [];
+  let rest = lines;
+  while (rest.length > maxBytes) {
+    const end = Math.max(rest.lastIndexOf(NEWLINE, maxBytes - 1), rest.indexOf(NEWLINE)) + 1;
+    assert(end > 0, 'each line ends with a newline');
+    pieces.push(rest.subarray(0, end));
+    rest = rest.subarray(end);
+  }
+  if (rest.length > 0) pieces.push(rest);
+  return pieces;
+}
+
+function countLines(bytes: Buffer): number {
+  let count = 0;
+  for (let at = bytes.indexOf(NEWLINE); at !== -1; at = bytes.indexOf(NEWLINE, at + 1)) count++;
+  return count;
 }
 
 /** Sleeps without returning to the event loop, which no longer runs when the process exits. */

@@ -51,7 +51,14 @@ export async function withInstance<T>(
     version: 'test',
     clock,
     random: seededRandom(1),
-    logs: { logger, writeAccess: undefined, flush() {}, close() {}, dropped: () => 0 },
+    logs: {
+      logger,
+      writeAccess: undefined,
+      flush() {},
+      async drain() {},
+      close() {},
+      dropped: () => 0,
+    },
     // A worker takes its strategies from outside, so the instance opens no connection.
     supervisorStrategies: new Map<SharingName, Strategy>([
       ['local', newStore()],
