@@ -1,6 +1,7 @@
 /** The spans of one sampled request, and their attributes. */
 
 import { FIRST_CLIENT_ERROR, FIRST_SERVER_ERROR } from '../../base/network/statuses.ts';
+import { detached } from '../../base/text/detached.ts';
 import { cutIfLong } from '../../base/text/long-text.ts';
 import type { FailurePolicy } from '../../base/vocabulary/limit-options.ts';
 import type { SharingName } from '../../base/vocabulary/sharings.ts';
@@ -244,11 +245,16 @@ const MAX_PATH_LENGTH = 256;
 const MAX_HOST_LENGTH = 253;
 const MAX_METHOD_LENGTH = 32;
 
+/** Copies a part of a request, so that a waiting span does not keep the whole header. */
+function attributeOf(sent: string, maxLength: number): string {
+  return detached(cutIfLong(sent, maxLength));
+}
+
 /** Returns the attributes of the span that covers the whole request. */
 export function serverAttributes(event: RequestEvent, request: TracedRequest): Attributes {
   const attributes: Attributes = {
     'url.scheme': request.scheme,
-    'url.path': cutIfLong(event.path, MAX_PATH_LENGTH),
+    'url.path': attributeOf(event.path, MAX_PATH_LENGTH),
     'network.protocol.version': request.httpVersion,
     'http.response.status_code': event.status,
     'sluice.outcome': event.outcome,
@@ -278,7 +284,7 @@ export function attemptAttributes(
   event: RequestEvent,
   index: number,
 ): Attributes {
-  const path = event.path === '*' ? '' : cutIfLong(event.path, MAX_PATH_LENGTH);
+  const path = event.path === '*' ? '' : attributeOf(event.path, MAX_PATH_LENGTH);
   const attributes: Attributes = { 'url.full': attempt.origin + path };
   addMethod(attributes, event.method);
   addServer(attributes, attempt.origin.replace(/^(?:unix:|https?:\/\/)/, ''));
@@ -295,7 +301,7 @@ function addMethod(attributes: Attributes, method: string): void {
   const isKnown = METHODS.has(method);
   attributes['http.request.method'] = isKnown ? method : '_OTHER';
   if (!isKnown && method !== '')
-    attributes['http.request.method_original'] = cutIfLong(method, MAX_METHOD_LENGTH);
+    attributes['http.request.method_original'] = attributeOf(method, MAX_METHOD_LENGTH);
 }
 
 /** Adds the address and port of the server, from a host with an optional port. */
@@ -306,6 +312,6 @@ function addServer(attributes: Attributes, authority: string): void {
   const host = port === '' ? authority : authority.slice(0, colon);
 
   // Brackets belong to the URL, not to the IPv6 address.
-  attributes['server.address'] = cutIfLong(host.replace(/^\[|\]$/g, ''), MAX_HOST_LENGTH);
+  attributes['server.address'] = attributeOf(host.replace(/^\[|\]$/g, ''), MAX_HOST_LENGTH);
   if (/^\d{1,5}$/.test(port)) attributes['server.port'] = Number(port);
 }

@@ -15,6 +15,8 @@ export interface TraceContext {
 
 /** Later versions than 00 may have more fields. */
 const TRACEPARENT = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
+/** The length of the four known fields, and of the dash that starts any additional fields. */
+const KNOWN_PARENT_LENGTH = 56;
 const INVALID_VERSION = 'ff';
 const TRACE_ID_DIGITS = 32;
 const SPAN_ID_DIGITS = 16;
@@ -52,7 +54,7 @@ export function readTraceContext(fields: readonly string[]): TraceContext | unde
   }
   if (parent === undefined) return undefined;
   // A trace can outlive its request, and must not keep the whole header in memory.
-  return parseContext(detached(parent), state && detached(state));
+  return parseContext(detached(parent.slice(0, KNOWN_PARENT_LENGTH)), state && detached(state));
 }
 
 /** Compares the length first, so that most names need no conversion to lower case. */
