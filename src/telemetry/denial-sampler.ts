@@ -2,6 +2,7 @@
 
 import { BoundedCache } from '../base/bounded-cache.ts';
 import type { Clock, Timer } from '../base/clock.ts';
+import { detached } from '../base/text/detached.ts';
 import type { RequestEvent } from '../base/vocabulary/telemetry.ts';
 
 /** The denials of one second that have no line in the access log. */
@@ -15,14 +16,17 @@ export interface LeftOutDenials {
 export interface DenialSamplerOptions {
   readonly maxPerSecond: number;
   readonly clock: Pick<Clock, 'now' | 'after'>;
-  /** Logs a denial that happened at `atMs`, in Unix milliseconds. */
-  readonly writeDenial: (event: RequestEvent, atMs: number) => void;
+  /** Returns the line of a denial that happened at `atMs`, in Unix milliseconds. */
+  readonly lineOf: (event: RequestEvent, atMs: number) => string;
+  readonly write: (line: string) => void;
   readonly writeSummary: (leftOut: LeftOutDenials) => void;
 }
 
 /** A denial that is logged at the end of its second if lines remain. */
 interface HeldDenial {
-  readonly event: RequestEvent;
+  /** A copy of the line. The event itself would keep the header of its request in memory. */
+  readonly line: string;
+  readonly violated: readonly string[];
   readonly atMs: number;
   /** The number of earlier denials of the same key. The lowest rank is logged first. */
   readonly rank: number;
@@ -74,7 +78,7 @@ export class DenialSampler {
 
   /** Logs a denial now or at the end of the second, or counts it for the summary. */
   add(event: RequestEvent): void {
-    const { clock, maxPerSecond, writeDenial } = this.#options;
+    const { clock, maxPerSecond, lineOf, write } = this.#options;
     const atMs = clock.now();
     this.#advanceTo(atMs);
 
@@ -82,7 +86,7 @@ export class DenialSampler {
     const history = this.#histories.get(key);
     const rank = history === undefined ? 0 : countDenial(history, atMs);
     if (this.#written >= maxPerSecond) {
-      this.#leaveOut(event);
+      this.#leaveOut(event.violated);
       return;
     }
     if (history === undefined) this.#histories.set(key, { denials: 1, lastAtMs: atMs });
@@ -91,24 +95,24 @@ export class DenialSampler {
     const hasSpareLines = !isFlooded && this.#written < maxPerSecond * IMMEDIATE_SHARE;
     if (rank === 0 || hasSpareLines) {
       this.#written += 1;
-      writeDenial(event, atMs);
+      write(lineOf(event, atMs));
     } else {
-      this.#hold({ event, atMs, rank });
+      this.#hold(event, atMs, rank);
     }
 
     const isOverfull = this.#written + this.#held.length > maxPerSecond;
     const displaced = isOverfull ? this.#held.pop() : undefined;
-    if (displaced !== undefined) this.#leaveOut(displaced.event);
+    if (displaced !== undefined) this.#leaveOut(displaced.violated);
   }
 
   /** Writes the held denials and the summary without waiting for the end of the second. */
   flush(): void {
-    const { writeDenial, writeSummary } = this.#options;
+    const { write, writeSummary } = this.#options;
     this.#timer?.cancel();
     this.#timer = undefined;
 
     this.#held.sort((a, b) => a.atMs - b.atMs);
-    for (const { event, atMs } of this.#held) writeDenial(event, atMs);
+    for (const { line } of this.#held) write(line);
     this.#written += this.#held.length;
     this.#held = [];
 
@@ -129,14 +133,22 @@ export class DenialSampler {
     this.#written = 0;
   }
 
-  #hold(denial: HeldDenial): void {
+  #hold(event: RequestEvent, atMs: number, rank: number): void {
+    const { maxPerSecond, lineOf } = this.#options;
+    const { violated } = event;
     // The search starts at the end, where the denials of a flooding key belong.
-    const previous = this.#held.findLastIndex(({ rank }) => rank <= denial.rank);
-    this.#held.splice(previous + 1, 0, denial);
+    const position = this.#held.findLastIndex((held) => held.rank <= rank) + 1;
+    // Most denials of a flood end here, without the cost of a line.
+    if (this.#written + position >= maxPerSecond) {
+      this.#leaveOut(violated);
+      return;
+    }
+
+    this.#held.splice(position, 0, { line: detached(lineOf(event, atMs)), violated, atMs, rank });
     this.#flushAtEndOfSecond();
   }
 
-  #leaveOut({ violated }: RequestEvent): void {
+  #leaveOut(violated: readonly string[]): void {
     this.#floodedSecond = this.#second;
     this.#leftOut += 1;
     for (const limit of violated) {

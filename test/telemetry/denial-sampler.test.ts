@@ -138,3 +138,16 @@ it('samples the refusals of a route like denials, but not the errors of an upstr
   );
   assert.equal(log.summaries()[0]?.leftOut, 29);
 });
+
+it('formats no line for the denials of a flood that it leaves out', () => {
+  const log = startLog();
+  let explanations = 0;
+  const explain = () => {
+    explanations++;
+    return { plan: undefined, rate: '1/1m', isFallback: false };
+  };
+  log.deny('a', 1_000, { keys: [{ limit: 'api', plain: 'a', hashed: 'a', explain }] });
+  log.flush();
+
+  assert.equal(explanations, 100);
+});

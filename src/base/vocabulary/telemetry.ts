@@ -244,12 +244,12 @@ export interface DeniedKey {
   readonly hashed: string;
   /**
    * Explains a denial by the counters of the limit or by its `onFailure`. It is a function, so that
-   * only denials that get a line in the log pay for the explanation.
+   * only denials that may get a line in the log pay for the explanation.
    */
   readonly explain?: () => DenialReason;
   /**
    * Returns the name that the dashboard shows for the key, if it has one. Only limits with
-   * `showKey` have this function. Like `explain`, it runs only for denials that get a line.
+   * `showKey` have this function. Like `explain`, it runs only for denials that may get a line.
    */
   readonly name?: () => string | undefined;
 }

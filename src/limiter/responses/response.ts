@@ -203,7 +203,6 @@ function deniedKeysOf({ limits }: Evaluation): DeniedKey[] {
   const keys: DeniedKey[] = [];
   for (const applied of limits) {
     if (denies(applied)) {
-      // The log may hold a key for a second, so `explain` must not keep the request in memory.
       const { limit, plan, key, keyId } = applied.demand;
       const { rates, isBanned = false, isPaused = false } = applied;
       const explain = () => reasonOfDenial({ plan, rates, isBanned, isPaused });
