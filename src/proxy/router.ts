@@ -125,12 +125,13 @@ export class Router {
     const route = this.#first(method, host, match, loose.match);
 
     // Servlet containers drop the segment `;a`. Others let it fill the `{id}` of another route.
-    // A search for one character is much faster in a path that is full of slashes.
+    // This runs for each reading, and the search for `/;` alone is slow among many slashes.
     if (match.includes(';') && match.includes('/;')) {
       const other = this.#first(method, host, match, withNamelessSegments(match));
       if (other !== route && other?.match.path?.includes('{')) return 'ambiguous';
     }
 
+    // Every path with a hidden `..` has `dots`, so other paths need no search.
     const hasHiddenParent = dots !== undefined && HIDDEN_PARENT.test(match);
     if (route !== undefined && hasHiddenParent && mayReplacePrefix(route)) return 'ambiguous';
 

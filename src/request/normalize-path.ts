@@ -141,7 +141,7 @@ export function normalizeReading(reading: string): NormalPath | undefined {
  * needs. The reading must have no dot segments, and must come from a path that is not ambiguous.
  *
  * @param segments how many segments to decode. The spelling `decoded` may end after these
- *   segments, so it must not become a key.
+ *   segments. That is enough to read the `{id}` of a pattern, but not for the key `path`.
  */
 export function normalizeStartOfReading(reading: string, segments: number): NormalPath {
   // The first result of `split` is the empty string before the leading slash.

@@ -11,6 +11,8 @@ import { rememberedLast } from './remembered.ts';
  * Each function removes a part that frameworks ignore when they compare a path with their routes.
  * Escaped slashes can surround the parts. The functions run for each reading of a path, so they
  * search for a literal first: an expression that starts with a lookbehind is much slower.
+ *
+ * If a new function can create a dot segment, extend {@link POSSIBLE_DOT_SEGMENT}.
  */
 const IGNORED_PARTS = [
   // This part comes first, because a request counts as its last reading that has a route:
@@ -26,7 +28,7 @@ const READINGS_PER_SPELLING = 2 ** IGNORED_PARTS.length;
 /** The paths of files that pages load, such as styles, scripts, images and fonts. */
 const ASSET = /\.(?:css|m?js|map|ico|svg|png|jpe?g|gif|webp|avif|woff2?|ttf)$/;
 
-/** Matches a dot segment, or a segment that starts with two dots. A script can precede either. */
+/** Matches a dot segment, or a name that starts with two dots, after a slash or after `.php`. */
 const POSSIBLE_DOT_SEGMENT = /(?:\/|%2F|%5C|\.php)\.(?:$|[.;/]|%2F|%5C)/i;
 
 /**
@@ -115,7 +117,8 @@ function withoutFrontController(path: string): string {
 
   const start = path.lastIndexOf('/', script) + 1;
   const slash = path.indexOf('/', script);
-  // The name of the script extends to the last `.php` of its segment that does not end the path.
+  // The name of the script extends to the last `.php` of its segment that does not end the path:
+  // `/a.phpb.php` is read as `/b.php`. The search above has shown that there is such a `.php`.
   const last = path.lastIndexOf('.php', slash === -1 ? path.length : slash);
   const rest = afterScript(path, last) || afterScript(path, path.lastIndexOf('.php', last - 1));
   return path.slice(0, start) + rest;

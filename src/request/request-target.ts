@@ -19,7 +19,7 @@ const DOT_SEGMENT = /\/(?:\.|%2e){1,2}(?:\/|$)/i;
 
 const HIGH_BYTE = /[\x80-\xff]/;
 const escapeHighBytes = percentEncoder(HIGH_BYTE);
-/** Matches all of a received target. Only a described request can have characters above U+00FF. */
+/** Matches a run of bytes. A query from a log or the library can also have other characters. */
 const BYTES = /[\0-\xff]+/g;
 
 /**

@@ -271,7 +271,7 @@ class LogWriter {
     });
   }
 
-  /** Writes the oldest batch. Returns false if the reader has no room for it yet. */
+  /** Writes the oldest batch, or drops it on an error. Returns false if the reader has no room. */
   #writeSynchronously(): boolean {
     const batch = this.#takeBatch();
     try {
@@ -292,6 +292,7 @@ class LogWriter {
       if (error === null) this.#putBack(batch, writtenBytes);
       else this.#handleFailedWrite(batch, error);
 
+      // If `drain` is waiting, it writes the remaining batches itself.
       if (onEnd !== undefined) onEnd();
       else if (isBusy(error)) this.#retryLater();
       else this.#writeBatches(1);

@@ -3,9 +3,9 @@
  * and `querystring.unescape` catches that error. An exception takes as long as decoding several
  * kilobytes, and one request can have thousands of invalid parts.
  */
+import { ESCAPE_LENGTH } from './percent-encoding.ts';
 
 const PERCENT = '%'.charCodeAt(0);
-const ESCAPE_LENGTH = '%2F'.length;
 /** The value of each byte as a hexadecimal digit, or `NaN`. */
 const DIGITS = Array.from({ length: 256 }, (_, byte) =>
   Number.parseInt(String.fromCharCode(byte), 16),
