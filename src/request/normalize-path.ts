@@ -280,13 +280,10 @@ function decodeHiddenSlashes(path: string): string | undefined {
   if (decoded === unresolved) return decoded;
 
   const bothKinds = path.includes('%2F') && path.includes('%5C');
-  const readings = bothKinds
-    ? [plain, path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')]
-    : [plain];
-  for (const reading of readings) {
-    for (const order of [reading, mergeSlashes(reading)]) {
-      if (decodeAndMergeSlashes(removeDotSegments(order)) !== decoded) return undefined;
-    }
-  }
-  return decoded;
+  const partlyDecoded = bothKinds ? [path.replaceAll('%2F', '/'), path.replaceAll('%5C', '/')] : [];
+  const orders = [plain, ...partlyDecoded].flatMap((reading) => [reading, mergeSlashes(reading)]);
+  // `plain` has been resolved above. Most paths have no other order.
+  const agrees = (order: string): boolean =>
+    order === plain || decodeAndMergeSlashes(removeDotSegments(order)) === decoded;
+  return orders.every(agrees) ? decoded : undefined;
 }
