@@ -18,7 +18,7 @@ const MAX_LENGTH = 8_192;
  */
 const MANY_SPECIAL_CHARACTERS = /^(?:[^.;%]*[.;%]){5}/;
 /** The longest path in escaped form that may hide a dot segment. */
-const MAX_LENGTH_WITH_HIDDEN_DOTS = 1_024;
+const MAX_LENGTH_WITH_HIDDEN_DOTS = 512;
 
 /** A received path of up to this length is within both bounds, even if every byte is escaped. */
 export const MAX_UNCHECKED_LENGTH = Math.floor(MAX_LENGTH_WITH_HIDDEN_DOTS / ESCAPE_LENGTH);

@@ -26,18 +26,18 @@ const ACCEPTED = {
   'coordinates with semicolons': pathOf(8_192, '13.38886,52.51703;', '.json'),
   'coordinates with escaped bars': pathOf(8_192, '13.38886,52.51703%7C'),
   'four dots, semicolons and escapes': pathOf(15_000, 'a', '.a.b%20;c'),
-  'an escaped dot segment': pathOf(1_024, 'a', '%2F..%2Fa.png'),
+  'an escaped dot segment': pathOf(512, 'a', '%2F..%2Fa.png'),
   'a long query': `/a%2F..%2Fb?q=${'%2F..'.repeat(3_000)}`,
 };
 
 const REFUSED = {
   'five dots, semicolons and escapes': pathOf(8_193, 'a', '.a.b.c%20;d'),
   'characters that grow when they are escaped': pathOf(3_000, '{'),
-  'an escaped dot segment': pathOf(1_025, 'a', '%2F..%2Fa.png'),
-  'a dot segment in another spelling': pathOf(350, '{', '\\%2e'),
-  'a dot segment with parameters': pathOf(1_025, 'a', '/..;/a'),
-  'a dot segment after a script': pathOf(1_025, 'a', '/a.PHP../b'),
-  'a dot segment before a format': pathOf(1_025, 'a', '%2F..json'),
+  'an escaped dot segment': pathOf(513, 'a', '%2F..%2Fa.png'),
+  'a dot segment in another spelling': pathOf(180, '{', '\\%2e'),
+  'a dot segment with parameters': pathOf(513, 'a', '/..;/a'),
+  'a dot segment after a script': pathOf(513, 'a', '/a.PHP../b'),
+  'a dot segment before a format': pathOf(513, 'a', '%2F..json'),
 };
 
 test('long paths of honest clients reach the upstream unchanged', async (t) => {
