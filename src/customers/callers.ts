@@ -289,6 +289,12 @@ export class Callers {
     return undefined;
   }
 
+  /** Returns the ID of the record of a customer whom {@link find} has identified. */
+  customerIdOf(request: LimitedRequest, caller: Caller): string | undefined {
+    const { records } = this.#deps;
+    return this.#customer(request, caller).find((id) => records.ofClient('customer', id));
+  }
+
   /** Returns whether the configuration or a record has the client of a request in this list. */
   #isListed(
     list: ListedClient['kind'],

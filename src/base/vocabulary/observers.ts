@@ -1,7 +1,7 @@
 /**
  * The interfaces through which the gateway reports keys and clients, in addition to the events of
- * `telemetry.ts`. The dashboard implements them. No decision depends on an observer. Observers run
- * on the request path, so they must be fast and must not throw.
+ * `telemetry.ts`. Extensions implement them. No decision depends on an observer. Observers run on
+ * the request path, so they must be fast and must not throw.
  */
 
 /** Whether a limit denies requests, or only counts the requests that it would deny. */
@@ -31,6 +31,16 @@ export interface LimitObserver {
   countUpstreamTime(keyId: string, ms: number, now: number): void;
   /** Remembers the readable name of a key, to show it next to the ID. */
   learnName(keyId: string, key: string, namer: { nameOf(key: string): string | undefined }): void;
+}
+
+/** Observes which limits deny registered customers. */
+export interface DenialObserver {
+  /**
+   * Counts a request that an enforced limit has denied, whatever that limit counts by.
+   * @param customer the ID of the customer's record, which has no credentials
+   * @param address the IP address from which the request came
+   */
+  countDenial(customer: string, limit: string, address: string): void;
 }
 
 /** Observes the address and the header fields of each request. */
