@@ -6,6 +6,8 @@ import type { ClientQuota, SearchMatch } from '../admin/search/search-schema.ts'
 import { formatMoney } from '../base/money.ts';
 import { printable } from '../base/text/printable.ts';
 import { formatDuration } from '../base/units.ts';
+import type { RecentDenials } from '../base/vocabulary/denials.ts';
+import { DENIAL_RETENTION_HOURS } from '../base/vocabulary/denials.ts';
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
@@ -34,6 +36,28 @@ export function matchLine({ client, matchedBy, customer, blocked, exempt }: Sear
   return printable(`${client}${details}, matched by ${MATCHED_BY[matchedBy]}`);
 }
 
+/** Returns one line for each limit that has denied a client recently, or says why there is none. */
+export function denialLines({ denials, denialsUnknown }: SearchMatch): string[] {
+  if (denialsUnknown !== undefined) {
+    return [printable(`earlier denials: see the log, because ${denialsUnknown}`)];
+  }
+  if (denials === undefined) return [];
+  if (denials.length === 0) {
+    return [`no denials recorded in the last ${DENIAL_RETENTION_HOURS} hours`];
+  }
+  return denials.map((each) => printable(`denied by ${each.limit}: ${denialsText(each)}`));
+}
+
+function denialsText({ count, firstAt, lastAt, lastAddress }: RecentDenials): string {
+  const last = `at ${withoutMilliseconds(lastAt)} from ${lastAddress}`;
+  if (count === 1) return `1 request, ${last}`;
+  return `${count} requests, first at ${withoutMilliseconds(firstAt)}, last ${last}`;
+}
+
+function withoutMilliseconds(time: string): string {
+  return time.replace(/\.\d+Z$/, 'Z');
+}
+
 /** Returns the name of a limit, with what the reader must know to understand its numbers. */
 export function limitTitle({ name, sharing, mode }: LimitSummary): string {
   const scope = sharing === 'local' ? ' (this instance only)' : '';
@@ -41,13 +65,16 @@ export function limitTitle({ name, sharing, mode }: LimitSummary): string {
 }
 
 /** Returns the line for a limit whose quota is unknown, but which may still apply to the client. */
-export function skippedLine({ client }: SearchMatch, limit: LimitSummary, reason: string): string {
+export function skippedLine(match: SearchMatch, limit: LimitSummary, reason: string): string {
+  const { client, denials } = match;
   const { name, key } = limit;
   const needsAddress = key.length === 1 && key[0] === 'ip' && !client.startsWith('ip=');
   if (!needsAddress) return `${name}: not shown, because ${reason}`;
-  return (
+
+  const address = denials?.find((each) => each.limit === name)?.lastAddress ?? 'ADDRESS';
+  return printable(
     `${name}: counts by IP address, and can also throttle this client ` +
-    `(look up its address with: sluice quota ADDRESS --limit ${name})`
+      `(look up its address with: sluice quota ${address} --limit ${name})`,
   );
 }
 

@@ -10,10 +10,11 @@ import { escapeControls } from '../base/text/printable.ts';
 import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
 import { searchTextOf } from './client-argument.ts';
 import { print, printError, usageError } from './program.ts';
-import { limitTitle, matchLine, quotaLines, skippedLine } from './quota-text.ts';
+import { denialLines, limitTitle, matchLine, quotaLines, skippedLine } from './quota-text.ts';
 
 const NO_MATCH = 'no customer and no counter matches';
 const NO_MATCH_HINT = 'check the spelling; a claim or a team needs its source, as in jwt:sub=42';
+const NO_HISTORY_HINT = 'for the denials of a client that is not registered, see the log';
 
 /** The flags of `sluice quota`. */
 export interface QuotaFlags {
@@ -83,6 +84,7 @@ async function printMatches(
   const matches = toReset === undefined ? result.matches : [toReset];
   const lines = matches.flatMap((match) => [
     matchLine(match),
+    ...denialLines(match),
     ...limits.flatMap((limit) => limitLines(match, limit, match === toReset)),
   ]);
   if (matches.length > 1) {
@@ -117,7 +119,9 @@ function checkComplete({ unavailable, lacksRecords, named, matches }: SearchResu
   }
 
   const isOtherClientFound = matches.some(({ client }) => client !== named?.client);
-  if (named?.counted === false && !isOtherClientFound) {
+  // The history of a customer is an answer, even if all limits count by something else.
+  const isCustomer = matches.some(({ customer }) => customer !== undefined);
+  if (named?.counted === false && !isOtherClientFound && !isCustomer) {
     const [source] = named.client.split('=');
     throw new Error(
       `no selected limit counts only by ${source} ` +
@@ -129,8 +133,8 @@ function checkComplete({ unavailable, lacksRecords, named, matches }: SearchResu
 /** @throws Error if nothing matches, unless the text names a client that has merely used nothing */
 async function checkFound({ matches, named }: SearchResult, { json }: QuotaFlags): Promise<void> {
   if (matches.length > 0) return;
-  if (named === undefined) throw new Error(`${NO_MATCH} (${NO_MATCH_HINT})`);
-  if (!json) await print(`${NO_MATCH}\n`);
+  if (named === undefined) throw new Error(`${NO_MATCH} (${NO_MATCH_HINT}; ${NO_HISTORY_HINT})`);
+  if (!json) await print(`${NO_MATCH} (${NO_HISTORY_HINT})\n`);
 }
 
 /**

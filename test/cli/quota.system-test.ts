@@ -118,9 +118,13 @@ describe('sluice quota', () => {
       [`${ACME.replace('credential=', '')}  banned`, 'hash'],
     ] as const) {
       const { code, stdout, stderr } = await quota(text);
-      const [who, counter = '', ban = ''] = stdout.split('\n');
+      const [who, denials, counter = '', ban = ''] = stdout.split('\n');
       assert.deepEqual([code, stderr], [0, '']);
       assert.equal(who, `${ACME} (Acme (EU), plan pro), matched by ${matchedBy}`);
+      assert.equal(
+        denials,
+        'earlier denials: see the log, because they are recorded only with Redis',
+      );
       assert.match(counter, /^api .*: 0 of 2 left .*, plan pro$/);
       assert.match(ban, /^api .*: banned for /);
       outputs.push(stdout);
@@ -135,7 +139,7 @@ describe('sluice quota', () => {
     assert.deepEqual([mistyped.code, unused.code, likeOption.code, reset.code], [1, 0, 2, 0]);
     assert.equal(mistyped.stdout, '');
     assert.match(mistyped.stderr, /no customer and no counter matches/);
-    assert.equal(unused.stdout, 'no customer and no counter matches\n');
+    assert.match(unused.stdout, /^no customer and no counter matches \(.*see the log\)\n$/);
     assert.match(reset.stdout, /reset the quota of credential=\S+, and ended its ban\n$/);
     assert.equal(await status(KEY), 200);
 

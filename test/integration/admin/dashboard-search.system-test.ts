@@ -8,13 +8,15 @@ import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const KEY = 'sk.live-Secret';
 
 /** Starts an instance on which Acme Corp is banned, and Acme staging has sent nothing. */
-async function startWithCustomers(): Promise<RunningApp> {
+async function startWithCustomers(settings: object = {}): Promise<RunningApp> {
   const app = await startApp({
+    ...settings,
     log: { level: 'debug' },
     customers: 'header:x-api-key',
     routes: [{ respond: {}, limits: ['api', 'address'] }],
@@ -58,6 +60,27 @@ describe('the search on the dashboard', () => {
     browser = await startBrowser();
   });
   after(() => browser.close());
+
+  it('shows first which limits have denied a customer', async () => {
+    await using redis = await startRedis();
+    await using app = await startWithCustomers({ redis: { url: redis.url } });
+    const viewport = { width: 390, height: 844 };
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`, { viewport });
+    const { page } = watched;
+    await eventually('the history in Redis', async () =>
+      (await redis.cli('KEYS', '*')).includes('denials'),
+    );
+
+    await search(page, 'Acme Corp');
+    const shown = /Denied by api: 1 request, at .* UTC from 127\.0\.0\.1 .* 0 of 2 left/;
+    await expectText(page, '#search-matches', shown);
+
+    await search(page, 'Acme staging');
+    await expectText(page, '#search-matches', /No denials recorded in the last 24 hours/);
+
+    await search(page, '127.0.0.1');
+    await expectText(page, '#search-matches', /see the log, .* only for registered customers/);
+  });
 
   it('finds a client by label, key, hash and address, and fits a phone', async () => {
     await using app = await startWithCustomers();

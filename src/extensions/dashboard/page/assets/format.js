@@ -256,6 +256,14 @@ export function expiryAfter(hours) {
 
 /**
  * @param {string} iso
+ * @returns {string} 2026-12-24 18:00:05 UTC
+ */
+export function utcText(iso) {
+  return `${new Date(iso).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+}
+
+/**
+ * @param {string} iso
  * @returns {string} until 2026-12-24 18:00 UTC
  */
 export function untilText(iso) {

@@ -6,6 +6,7 @@ import { callApi } from './api.js';
 import { openClient } from './client.js';
 import { byId, el, setText } from './dom.js';
 import { stateItems } from './explain.js';
+import { plural, utcText } from './format.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../admin/search/search-schema.ts').SearchResult} SearchResult */
@@ -92,6 +93,7 @@ function matchItem(match, limits) {
   if (name !== client) item.append(el('p', { class: 'quiet' }, client));
   if (blocked) item.append(el('p', { class: 'error' }, 'This client is blocked on all routes.'));
   if (quotas === undefined) item.append(button('Show quota', name, () => void select(client)));
+  else item.append(denialsSection(match));
 
   for (const quota of quotas ?? []) {
     const limit = limits.find((each) => each.name === quota.limit);
@@ -102,6 +104,28 @@ function matchItem(match, limits) {
     item.append(el('p', { class: 'quota quiet' }, `${limit}: not shown, because ${reason}`));
   }
   return item;
+}
+
+/**
+ * Shows which limits have denied a client recently, or why that is not known.
+ * @param {Match} match
+ */
+function denialsSection({ denials = [], denialsUnknown }) {
+  if (denialsUnknown !== undefined) {
+    const text = `Earlier denials: see the log, because ${denialsUnknown}`;
+    return el('p', { class: 'quota quiet' }, text);
+  }
+  if (denials.length === 0) {
+    return el('p', { class: 'quota quiet' }, 'No denials recorded in the last 24 hours');
+  }
+
+  const items = denials.map(({ limit, count, firstAt, lastAt, lastAddress }) => {
+    const last = `at ${utcText(lastAt)} from ${lastAddress}`;
+    const times = count === 1 ? last : `first at ${utcText(firstAt)}, last ${last}`;
+    return el('li', {}, `Denied by ${limit}: ${plural(count, 'request')}, ${times}`);
+  });
+  const title = el('p', {}, el('strong', {}, 'Recent denials'));
+  return el('div', { class: 'quota' }, title, el('ul', { class: 'counters' }, ...items));
 }
 
 /**

@@ -1,0 +1,65 @@
+/** `sluice quota` says why a customer was throttled, on a Redis Cluster and with workers. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
+import { request } from '../../support/clients/http.ts';
+import { startApp } from '../../support/instances/app.ts';
+import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { eventually } from '../../support/time/eventually.ts';
+
+const KEY = 'key-of-acme';
+const ACME = `credential=${hashText(KEY)}`;
+const TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g;
+
+/** The only limit counts by IP address, and in memory, so that its quota needs no Redis. */
+function configOf({ nodes }: RedisCluster) {
+  return {
+    redis: { cluster: nodes.map(({ url }) => url) },
+    customers: 'header:x-api-key',
+    routes: [{ respond: {}, limits: ['per-address'] }],
+    limits: { 'per-address': { key: 'ip', rate: '1/1h', sharing: 'local' } },
+  };
+}
+
+function sluice({ adminPort }: { adminPort: number }, args: readonly string[], input?: string) {
+  return runSluice([...args, '--admin', `127.0.0.1:${adminPort}`], input ? { input } : {});
+}
+
+describe('sluice quota', () => {
+  it('shows the denials of all workers after a restart, and says if it cannot', async () => {
+    await using cluster = await startRedisCluster({ replicas: 0 });
+    await using old = await startGateway({ config: { ...configOf(cluster), workers: 2 } });
+    await using current = await startApp(configOf(cluster));
+    assert.equal((await sluice(old, ['customer', 'add', '--label', 'Acme'], KEY)).code, 0);
+    await eventually('the other instance to know the customer', async () => {
+      const { stdout } = await sluice(current, ['quota', 'Acme']);
+      return stdout.includes('\nno denials recorded in the last 24 hours\n');
+    });
+
+    const statuses = [];
+    for (let i = 0; i < 6; i++) {
+      statuses.push((await request({ port: old.port, headers: { 'x-api-key': KEY } })).status);
+    }
+    assert.deepEqual(statuses, [200, 429, 429, 429, 429, 429]);
+    await old.stop();
+
+    const shown = await sluice(current, ['quota', ACME]);
+    assert.deepEqual([shown.code, shown.stderr], [0, '']);
+    assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(1), [
+      'denied by per-address: 5 requests, first at TIME, last at TIME from 127.0.0.1',
+      'per-address: counts by IP address, and can also throttle this client ' +
+        '(look up its address with: sluice quota 127.0.0.1 --limit per-address)',
+      '',
+    ]);
+
+    const node = await cluster.primaryOf(redisKeys('sluice').denials(ACME));
+    node.freeze();
+    const unknown = await sluice(current, ['quota', ACME]);
+    node.thaw();
+    assert.equal(unknown.code, 0);
+    assert.match(unknown.stdout, /^earlier denials: see the log, because they could not be read/m);
+  });
+});

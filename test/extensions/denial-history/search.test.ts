@@ -1,0 +1,135 @@
+/** Which denials of real requests `POST /v1/search` reports for a customer. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { SearchMatch, SearchResult } from '../../../src/admin/search/search-schema.ts';
+import { startInstance } from '../../admin/instance.ts';
+import { request } from '../../support/clients/http.ts';
+import type { Redis } from '../../support/servers/redis.ts';
+import { startRedis } from '../../support/servers/redis.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
+
+type Instance = Awaited<ReturnType<typeof startInstance>>;
+
+const KEY = 'key-of-acme';
+const BY_KEY = 'header:x-api-key';
+
+/** Each limit has a route with its name as the path. */
+const LIMITS = {
+  'per-key': { key: BY_KEY, rate: '1/1h' },
+  'per-address': { key: 'ip', rate: '1/1h' },
+  shadow: { key: BY_KEY, rate: '1/1h', mode: 'shadow' },
+  ban: { key: 'ip', rate: '1/1h', ban: '2h' },
+  rule: { deny: true, match: { method: 'GET' } },
+  strict: { key: BY_KEY, rate: '100/1h', onFailure: 'deny' },
+};
+
+function configOf(redis: Redis | undefined) {
+  const routes = Object.keys(LIMITS).map((name) => ({
+    match: { path: `/${name}` },
+    respond: {},
+    limits: [name],
+  }));
+  const otherwise = { respond: { status: 202 } };
+  return {
+    ...(redis && { redis: { url: redis.url, timeout: PATIENCE } }),
+    customers: BY_KEY,
+    trustedProxies: ['127.0.0.1'],
+    limits: { ...LIMITS, premium: { key: BY_KEY, rate: '1/1h' } },
+    routes: [
+      ...routes,
+      { match: { path: '/premium' }, respond: {}, limits: [{ limit: 'premium', otherwise }] },
+    ],
+  };
+}
+
+async function startWithCustomer(redis: Redis | undefined): Promise<Instance> {
+  const instance = await startInstance(configOf(redis));
+  const customers = { [KEY]: { label: 'Acme' } };
+  assert.equal((await instance.admin('PUT', '/v1/customers', { customers })).status, 200);
+  return instance;
+}
+
+/** Sends requests one after the other, and returns their statuses. */
+async function send({ app }: Instance, path: string, times: number, key = KEY): Promise<number[]> {
+  const headers = { 'x-api-key': key, 'x-forwarded-for': '203.0.113.7' };
+  const statuses = [];
+  for (let i = 0; i < times; i++) {
+    statuses.push((await request({ port: app.port, path, headers })).status);
+  }
+  return statuses;
+}
+
+async function find(instance: Instance, search: object): Promise<SearchMatch> {
+  const reply = await instance.admin('POST', '/v1/search', search);
+  const [match] = (reply.json() as SearchResult).matches;
+  assert.ok(match);
+  return match;
+}
+
+function countsOf({ denials = [] }: SearchMatch): Record<string, number> {
+  return Object.fromEntries(denials.map(({ limit, count }) => [limit, count]));
+}
+
+describe('the denials of a customer', { concurrency: true }, () => {
+  it('include each enforced limit, and survive the instance that has seen them', async () => {
+    await using redis = await startRedis();
+    await using old = await startWithCustomer(redis);
+    assert.deepEqual((await find(old, { text: 'Acme' })).denials, []);
+
+    assert.deepEqual(await send(old, '/per-key', 2), [200, 429]);
+    assert.deepEqual(await send(old, '/per-address', 4), [200, 429, 429, 429]);
+    assert.deepEqual(await send(old, '/shadow', 2), [200, 200]);
+    assert.deepEqual(await send(old, '/ban', 3), [200, 429, 429]);
+    assert.deepEqual(await send(old, '/rule', 1), [403]);
+    assert.deepEqual(await send(old, '/premium', 2), [200, 202]);
+    await old.app.stop();
+
+    await using current = await startInstance(configOf(redis));
+    await eventually('the customer', () => find(current, { text: 'Acme' }));
+    const match = await find(current, { text: 'Acme', limit: 'per-key' });
+    const counts = { 'per-key': 1, 'per-address': 3, ban: 2, rule: 1, premium: 1 };
+    assert.deepEqual(countsOf(match), counts);
+    for (const { firstAt, lastAt, lastAddress } of match.denials ?? []) {
+      assert.ok(firstAt <= lastAt);
+      assert.equal(lastAddress, '203.0.113.7');
+    }
+  });
+
+  it('are not stored for allowed requests, or for a key that is not registered', async () => {
+    await using redis = await startRedis();
+    await using instance = await startWithCustomer(redis);
+
+    assert.deepEqual(await send(instance, '/per-key', 1), [200]);
+    assert.deepEqual(await send(instance, '/per-key', 2, 'stranger'), [200, 429]);
+    const { denials, denialsUnknown } = await find(instance, { text: 'stranger' });
+    await instance.app.stop();
+
+    assert.equal(denials, undefined);
+    assert.match(String(denialsUnknown), /only for registered customers/);
+    assert.doesNotMatch(await redis.cli('KEYS', '*'), /denials/);
+  });
+
+  it('do not include the 503 of a limit whose store fails', async () => {
+    await using redis = await startRedis();
+    await using instance = await startWithCustomer(redis);
+
+    await redis.cli('CONFIG', 'SET', 'maxmemory', '1');
+    assert.deepEqual(await send(instance, '/strict', 1), [503]);
+    await redis.cli('CONFIG', 'SET', 'maxmemory', '0');
+    assert.deepEqual(await send(instance, '/rule', 1), [403]);
+
+    const counts = await eventually('a denial', async () => {
+      const match = await find(instance, { text: 'Acme' });
+      return match.denials?.length !== 0 && countsOf(match);
+    });
+    assert.deepEqual(counts, { rule: 1 });
+  });
+
+  it('are reported as unknown without Redis', async () => {
+    await using instance = await startWithCustomer(undefined);
+    const { denials, denialsUnknown } = await find(instance, { text: 'Acme' });
+    assert.equal(denials, undefined);
+    assert.match(String(denialsUnknown), /only with Redis/);
+  });
+});
