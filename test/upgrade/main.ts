@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { program } from 'commander';
+import type { SearchResult } from '../../src/admin/search/search-schema.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { FROM_SOURCES } from '../support/instances/gateway-process.ts';
 import { installServers } from '../support/servers/install-servers.ts';
@@ -63,6 +64,11 @@ const BANS: Scenario = {
   limit: { ...QUOTAS.limit, ban: '1h' },
   writes: [writeBan],
 };
+
+/** Only Redis keeps the history of denials. */
+const DENIALS: Scenario = { name: 'denials', limit: QUOTAS.limit, writes: [writeDenial] };
+
+const SCENARIOS = { redis: [QUOTAS, BANS, DENIALS], peers: [QUOTAS, BANS] };
 
 interface KeyState {
   readonly counters: readonly { readonly limit: number; readonly remaining: number }[];
@@ -129,6 +135,17 @@ async function writeBan(fleet: Fleet, writer: Gateway, name: string): Promise<Ex
   return async (instance) => {
     const { bannedMs = 0 } = await readKey(instance, apiKey);
     assert.ok(bannedMs > 0, `${apiKey} is not banned`);
+  };
+}
+
+async function writeDenial(fleet: Fleet, writer: Gateway, name: string): Promise<Expectation> {
+  const apiKey = `denied-${name}`;
+  await callAdmin(writer, 'PUT', `/v1/customers/${apiKey}`, {});
+  await spend(fleet, writer, apiKey, QUOTA);
+  assert.equal(await fleet.send(apiKey, writer), 429);
+  return async (instance) => {
+    const found = await callAdmin<SearchResult>(instance, 'POST', '/v1/search', { text: apiKey });
+    assert.equal(found.matches[0]?.denials?.[0]?.count, 1, `${apiKey} has lost its denial`);
   };
 }
 
@@ -251,7 +268,7 @@ process.env['NODE_COMPILE_CACHE'] = join(folder.path, 'compile-cache');
 
 describe(`an upgrade from ${ref} and its rollback`, () => {
   for (const sharing of ['redis', 'peers'] as const) {
-    for (const scenario of [QUOTAS, BANS]) {
+    for (const scenario of SCENARIOS[sharing]) {
       it(`keep ${scenario.name} with ${sharing}`, async () => {
         await using fleet = new Fleet(sharing);
         await upgradeAndRollBack(fleet, scenario, earlier);
