@@ -75,9 +75,8 @@ export async function rollOutALimit(release: Release): Promise<void> {
     await terminal.waitFor(podsInShadowMode.replaceAll(', shadow mode', ''));
     await terminal.check(allAreThrottled);
 
-    const [lookUp, searchLog, reset, passesAgain] = ROLL_OUT.section('5. ');
-    await terminal.check(lookUp);
-    await terminal.waitFor(searchLog);
+    const [lookUp, reset, passesAgain] = ROLL_OUT.section('5. ');
+    await terminal.waitFor(lookUp);
     await terminal.check(reset);
     await terminal.waitFor(passesAgain);
 

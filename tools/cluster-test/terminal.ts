@@ -10,6 +10,7 @@ import { waitUntil } from './wait.ts';
 function normalize(output: string): string {
   return output
     .replaceAll(/\b(last|full in) \d+ ?[smh]\b/g, '$1 TIME')
+    .replaceAll(/\bat \d{4}-\S+Z\b/g, 'at TIME')
     .replaceAll(/^(sluice_\S+) [1-9]\d*$/gm, '$1 VALUE')
     .replaceAll(/\s+/g, ' ')
     .trim();
