@@ -9,6 +9,7 @@ import { runSluice, startGateway } from '../../support/instances/gateway-process
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const KEY = 'key-of-acme';
 const ACME = `credential=${hashText(KEY)}`;
@@ -17,7 +18,7 @@ const TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g;
 /** The only limit counts by IP address, and in memory, so that its quota needs no Redis. */
 function configOf({ nodes }: RedisCluster) {
   return {
-    redis: { cluster: nodes.map(({ url }) => url) },
+    redis: { cluster: nodes.map(({ url }) => url), timeout: PATIENCE },
     customers: 'header:x-api-key',
     routes: [{ respond: {}, limits: ['per-address'] }],
     limits: { 'per-address': { key: 'ip', rate: '1/1h', sharing: 'local' } },
@@ -46,6 +47,10 @@ describe('sluice quota', () => {
     assert.deepEqual(statuses, [200, 429, 429, 429, 429, 429]);
     await old.stop();
 
+    await eventually('the last write', async () => {
+      const { stdout } = await sluice(current, ['quota', 'Acme']);
+      return stdout.includes(': 5 requests');
+    });
     const shown = await sluice(current, ['quota', ACME]);
     assert.deepEqual([shown.code, shown.stderr], [0, '']);
     assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(1), [
@@ -56,9 +61,8 @@ describe('sluice quota', () => {
     ]);
 
     const node = await cluster.primaryOf(redisKeys('sluice').denials(ACME));
-    node.freeze();
+    await node.kill9();
     const unknown = await sluice(current, ['quota', ACME]);
-    node.thaw();
     assert.equal(unknown.code, 0);
     assert.match(unknown.stdout, /^earlier denials: see the log, because they could not be read/m);
   });

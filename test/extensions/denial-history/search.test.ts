@@ -38,6 +38,8 @@ function configOf(redis: Redis | undefined) {
     limits: { ...LIMITS, premium: { key: BY_KEY, rate: '1/1h' } },
     routes: [
       ...routes,
+      { match: { path: '/both' }, respond: {}, limits: ['shadow', 'per-key'] },
+      { match: { path: '/diverted' }, respond: {}, limits: [{ limit: 'rule', otherwise }] },
       { match: { path: '/premium' }, respond: {}, limits: [{ limit: 'premium', otherwise }] },
     ],
   };
@@ -80,6 +82,8 @@ describe('the denials of a customer', { concurrency: true }, () => {
     assert.deepEqual(await send(old, '/per-key', 2), [200, 429]);
     assert.deepEqual(await send(old, '/per-address', 4), [200, 429, 429, 429]);
     assert.deepEqual(await send(old, '/shadow', 2), [200, 200]);
+    assert.deepEqual(await send(old, '/both', 1), [429]);
+    assert.deepEqual(await send(old, '/diverted', 1), [202]);
     assert.deepEqual(await send(old, '/ban', 3), [200, 429, 429]);
     assert.deepEqual(await send(old, '/rule', 1), [403]);
     assert.deepEqual(await send(old, '/premium', 2), [200, 202]);
@@ -88,7 +92,7 @@ describe('the denials of a customer', { concurrency: true }, () => {
     await using current = await startInstance(configOf(redis));
     await eventually('the customer', () => find(current, { text: 'Acme' }));
     const match = await find(current, { text: 'Acme', limit: 'per-key' });
-    const counts = { 'per-key': 1, 'per-address': 3, ban: 2, rule: 1, premium: 1 };
+    const counts = { 'per-key': 2, 'per-address': 3, ban: 2, rule: 2, premium: 1 };
     assert.deepEqual(countsOf(match), counts);
     for (const { firstAt, lastAt, lastAddress } of match.denials ?? []) {
       assert.ok(firstAt <= lastAt);
