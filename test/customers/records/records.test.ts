@@ -156,3 +156,18 @@ test('without Redis, a deletion wins over the later updates of a peer that misse
   a.replica.merge([...c.replica.versions()]);
   assert.deepEqual(a.read(id), { label: 'again' });
 });
+
+test('without Redis, an expired key that is registered again wins over its deletion', async () => {
+  const clock = new VirtualClock(Date.parse('2026-01-01'));
+  const [a, b] = [new Records(clock), new Records(clock)];
+  const id = { kind: 'customer', client: '1' } as const;
+  await a.put([{ ...id, value: { expires: '2026-01-02T00:00:00Z' } }]);
+  b.replica.merge([...a.replica.versions()]);
+  await a.put([{ ...id, value: null }]);
+
+  clock.advance(2 * DAY);
+  await b.updateCustomer(id.client, () => ({ label: 'again' }));
+  a.replica.merge([...b.replica.versions()]);
+
+  assert.deepEqual(a.read(id), { label: 'again' });
+});

@@ -171,3 +171,25 @@ test('an update is computed from changes that its instance has not received yet'
   await assert.rejects(update, /it is deleted/);
   assert.equal((await join(t, redis, clock)).read(id), undefined);
 });
+
+test('an update fails if Redis has restored a version that the instance cannot read', async (t) => {
+  await using redis = await startRedis();
+  // This clock stands still, so the instance does not sync by itself.
+  const a = await join(t, redis, new VirtualClock());
+  const clients = ['first', 'second', 'third'];
+  await a.put(clients.map((client) => ({ kind: 'customer', client, value: {} })));
+
+  // Another instance writes back a deletion that is older than the last record that `a` has read.
+  await join(t, redis, systemClock, [['c:first', a.replica.versionOf('c:second'), null]]);
+  await eventually('Redis has the deletion', async () =>
+    (await membersIn(redis)).includes('c:first null'),
+  );
+
+  let attempts = 0;
+  const update = a.updateCustomer('first', () => {
+    assert.ok(++attempts < 10, 'the update is repeated endlessly');
+    return { plan: 'pro' };
+  });
+  await assert.rejects(update, /its records are being restored/);
+  assert.match(await membersIn(redis), /c:first null/);
+});
