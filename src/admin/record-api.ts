@@ -38,12 +38,15 @@ export const Outcome = Type.Object({
   ),
 });
 
+/** The ID of the last record of a page. */
+const Cursor = Type.Optional(Type.String());
+
 /** The query of a list. `after` is the field `next` of the previous page. */
-export const PageQuery = Type.Object({ after: Text }, closed);
+export const PageQuery = Type.Object({ after: Cursor }, closed);
 
 /** What a page of a list has in addition to its records. */
 export const PageEnd = Type.Object({
-  next: Text,
+  next: Cursor,
   warning: Type.Optional(
     Type.String({ description: 'Present if the instance has not loaded its records yet.' }),
   ),

@@ -47,6 +47,9 @@ describe('the list of overrides', () => {
     const { next } = (await instance.admin('GET', PATH)).json() as { next: string };
     const second = await instance.admin('GET', `${PATH}?after=${encodeURIComponent(next)}`);
 
-    assert.deepEqual(second.json(), { overrides: [{ key: hashText('1000'), deny: true }] });
+    const last = Array.from({ length: 1_001 }, (_, i) => hashText(String(i)))
+      .sort()
+      .at(-1);
+    assert.deepEqual(second.json(), { overrides: [{ key: last, deny: true }] });
   });
 });

@@ -132,8 +132,8 @@ describe('sluice customer', () => {
 
     const { clients } = JSON.parse(stdout) as { clients: { label: string }[] };
     assert.deepEqual(
-      clients.map(({ label }) => label),
-      labels,
+      clients.map(({ label }) => label).sort(),
+      labels.sort(),
     );
   });
 });

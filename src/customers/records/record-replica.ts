@@ -21,7 +21,7 @@ export const RECORDS_PER_ITERATION = 5_000;
  */
 export class RecordReplica {
   readonly #clock: Clock;
-  /** By stored ID, in the order in which the IDs became known. Paging relies on that order. */
+  /** By stored ID, in the order in which the IDs became known. Peers fetch pages in this order. */
   readonly #versions = new Map<string, RecordVersion>();
   readonly #changeListeners: ((changed: readonly RecordVersion[]) => void)[] = [];
   readonly #removalListeners: ((storedId: string) => void)[] = [];

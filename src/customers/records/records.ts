@@ -267,6 +267,7 @@ export class Records {
 
   /**
    * Returns a page of up to `count` valid records of a kind. Requests are served in between.
+   * The records are sorted by their ID, so the next page can come from any instance.
    *
    * @param after the last client of the previous page, or an empty text for the first page
    */
@@ -275,8 +276,7 @@ export class Records {
     after: string,
     count: number,
   ): Promise<ListedRecord<ClientRecordId>[]> {
-    const cursor = after === '' ? '' : formatRecordId({ kind, client: after });
-    return this.#page(cursor, count, (id): id is ClientRecordId => id.kind === kind);
+    return this.#page(this.#clients[kind], after, count, (client) => ({ kind, client }));
   }
 
   /**
@@ -285,29 +285,29 @@ export class Records {
    * @param after the last key of the previous page, or an empty string for the first page
    */
   listOverrides(limit: string, after: string, count: number): Promise<ListedRecord<OverrideId>[]> {
-    const cursor = after === '' ? '' : formatRecordId({ kind: 'override', limit, key: after });
-    const isOfLimit = (id: RecordId): id is OverrideId =>
-      id.kind === 'override' && id.limit === limit;
-    return this.#page(cursor, count, isOfLimit);
+    const overrides = this.#overrides.get(limit) ?? new Map<string, OverrideRecord>();
+    return this.#page(overrides, after, count, (key) => ({ kind: 'override', limit, key }));
   }
 
+  /** Searches all values for each page, which saves the memory of a sorted index. */
   async #page<Id extends RecordId>(
-    cursor: string,
+    values: ReadonlyMap<string, RecordValue>,
+    after: string,
     count: number,
-    isWanted: (id: RecordId) => id is Id,
+    idOf: (name: string) => Id,
   ): Promise<ListedRecord<Id>[]> {
-    const pages = yieldingPages(this.#clock, this.replica.versions(cursor), RECORDS_PER_ITERATION);
+    let lowest: (readonly [name: string, value: RecordValue])[] = [];
+    for await (const entries of yieldingPages(this.#clock, values, RECORDS_PER_ITERATION)) {
+      const [end] = lowest[count - 1] ?? [];
+      const found = entries
+        .filter(([name]) => name > after && (end === undefined || name < end))
+        .filter(([, value]) => !hasExpired(value, this.#clock));
 
-    const listed: ListedRecord<Id>[] = [];
-    for await (const page of pages) {
-      for (const [storedId, , value] of page) {
-        const id = parseRecordId(storedId);
-        const isValid = value !== null && !hasExpired(value, this.#clock);
-        if (isValid && id !== undefined && isWanted(id)) listed.push({ ...id, value });
-      }
-      if (listed.length >= count) break;
+      // A record that is deleted and created again during the search is visited twice.
+      const distinct = new Map([...lowest, ...found]);
+      lowest = [...distinct].sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, count);
     }
-    return listed.slice(0, count);
+    return lowest.map(([name, value]) => ({ ...idOf(name), value }));
   }
 
   /** Calls `listener` after a record was set or deleted, on whichever instance. */

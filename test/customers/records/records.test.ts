@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
@@ -44,15 +45,33 @@ test('pages have only existing records of the kind', async () => {
   assert.deepEqual(await Promise.all(['', '3', '4'].map(idsAfter)), [['c:1', 'c:3'], ['c:4'], []]);
 });
 
+test('a list is complete if its pages come from instances with different histories', async () => {
+  const clients = Array.from({ length: 12_000 }, (_, i) => String(i));
+  const [a, b] = [new Records(systemClock), new Records(systemClock)];
+  await a.put(clients.map(customer));
+  await b.put(clients.toReversed().map(customer));
+
+  const first = await a.list('customer', '', 5_000);
+  const second = await b.list('customer', first.at(-1)?.client ?? '', 5_000);
+  const third = await a.list('customer', second.at(-1)?.client ?? '', 5_000);
+
+  const listed = [...first, ...second, ...third].map(({ client }) => client);
+  assert.ok(isDeepStrictEqual(listed, clients.toSorted()), `${new Set(listed).size} are listed`);
+});
+
+test('a list continues after a record that its instance has not received', async () => {
+  const records = new Records(new VirtualClock());
+  await records.put([{ kind: 'override', limit: 'api', key: 'b', value: { deny: true } }]);
+
+  assert.deepEqual((await records.listOverrides('api', 'a', 2)).map(formatRecordId), ['o:api:b']);
+});
+
 test('a search through many records lets other work run', async () => {
   const records = new Records(systemClock);
-  await records.put([
-    ...Array.from({ length: 20_000 }, (_, i) => customer(String(i))),
-    { kind: 'block', client: '1', value: {} },
-  ]);
-  const listed = records.list('block', '', 10);
+  await records.put(Array.from({ length: 20_000 }, (_, i) => customer(String(i))));
+  const listed = records.list('customer', '', 1);
   assert.equal(await Promise.race([listed, nextIteration('other work')]), 'other work');
-  assert.deepEqual((await listed).map(formatRecordId), ['b:1']);
+  assert.deepEqual((await listed).map(formatRecordId), ['c:0']);
 });
 
 test('expired records are removed after 30 days', async () => {
