@@ -5,6 +5,7 @@ import { yieldingPages } from '../base/pages.ts';
 import type { AdminScope } from '../base/vocabulary/admin-scopes.ts';
 import type { RecordChange } from '../customers/records/record.ts';
 import { formatRecordId } from '../customers/records/record-format.ts';
+import { ProblemError } from '../http/problems/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { problems } from './openapi-problems.ts';
 import { Expires } from './schemas.ts';
@@ -56,6 +57,31 @@ export const PageEnd = Type.Object({
 export function warningOfList({ records }: AdminDeps): string | undefined {
   if (!records.awaitsFirstSync) return undefined;
   return 'the list may be incomplete, because this instance has not loaded its records yet';
+}
+
+/**
+ * Creates the error that replaces a 404 or a 409 if the records may be outdated.
+ * @param outcome what has happened, if the request was carried out in part
+ */
+export function outdatedRecords(outcome = 'nothing was changed'): ProblemError {
+  return new ProblemError({
+    status: 503,
+    detail: `${outcome}, because this instance cannot fetch the latest changes of records`,
+    hint: 'try again, or check its connection to Redis or to its peers',
+  });
+}
+
+/**
+ * Fetches the latest changes unless the records meet a condition. Behind a load balancer, the
+ * previous request may have changed a record on another instance a moment ago.
+ *
+ * @throws ProblemError 503 if the condition is not met, and changes may still be missing
+ */
+export async function catchUpUnless(isMet: () => boolean, { records }: AdminDeps): Promise<void> {
+  if (isMet()) return;
+
+  const isUpToDate = await records.catchUp();
+  if (!isUpToDate && !isMet()) throw outdatedRecords();
 }
 
 /**

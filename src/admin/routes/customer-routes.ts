@@ -19,6 +19,7 @@ import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import {
   Customer,
+  catchUpUnless,
   closed,
   logAndSave,
   Outcome,
@@ -96,6 +97,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     const source = sourceNamed(sourceName, deps.config());
     const client = idOfKey(source, key);
     checkFields(client, value, deps);
+    await catchUpUnless(() => !isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
       if (current !== undefined) throw alreadyRegistered(client);
@@ -115,18 +117,24 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
     body: Search,
   });
 
-  app.post('/v1/customers/search', options, ({ body: { text } }) => {
+  app.post('/v1/customers/search', options, async ({ body: { text } }) => {
     requireRecords(deps);
-    const { records } = deps;
-    const hasExactLabel = (client: string) => records.ofClient('customer', client)?.label === text;
-    const labeled = records.customersWithLabel(text).filter(hasExactLabel);
-    const ids = new Set([...idsOf(text, deps.config()), ...labeled]);
-    const clients = ids.values().flatMap((client) => {
-      const value = records.ofClient('customer', client);
-      return value === undefined ? [] : [{ client, ...value }];
-    });
-    return { clients: clients.take(PAGE_SIZE).toArray() };
+    await catchUpUnless(() => customersNamed(text, deps).length > 0, deps);
+    return { clients: customersNamed(text, deps) };
   });
+}
+
+/** Returns up to one page of the customers that have exactly this label, ID or hash. */
+function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCustomer>[] {
+  const { records } = deps;
+  const hasExactLabel = (client: string) => records.ofClient('customer', client)?.label === text;
+  const labeled = records.customersWithLabel(text).filter(hasExactLabel);
+  const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
+  const clients = ids.values().flatMap((client) => {
+    const value = records.ofClient('customer', client);
+    return value === undefined ? [] : [{ client, ...value }];
+  });
+  return clients.take(PAGE_SIZE).toArray();
 }
 
 function addPatch(app: AdminApp, deps: AdminDeps): void {
@@ -141,6 +149,7 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
     const { client } = idOfClient('customer', params.client, undefined, deps);
     // The other fields are not checked, so a plan that no limit has anymore prevents no change.
     checkFields(client, withoutNulls(body), deps);
+    await catchUpUnless(() => isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
       if (current !== undefined) return withoutNulls({ ...current, ...body });
@@ -165,6 +174,10 @@ function requireRecords({ records }: AdminDeps): void {
     detail: 'this instance has not loaded its records yet',
     hint: 'try again, or check its connection to Redis or to its peers',
   });
+}
+
+function isRegistered(client: string, { records }: AdminDeps): boolean {
+  return records.ofClient('customer', client) !== undefined;
 }
 
 function alreadyRegistered(client: string): ProblemError {

@@ -16,6 +16,13 @@ export interface RecordStore {
   put(changes: readonly StoredChange[]): Promise<void>;
   /** Fetches the changes of other instances. Rejects if the store is unavailable. */
   sync(): Promise<void>;
+  /**
+   * Fetches every change that any instance has stored so far, which one sync does not promise.
+   * Without this method, the replica is always up to date.
+   *
+   * @throws StoreError if Redis is unavailable; PeerError if a peer is unreachable
+   */
+  catchUp?(): Promise<void>;
   /** Returns whether a regular sync is needed. Without this method, it always is. */
   needsSync?(): boolean;
   /** Calls `listener` when the store has heard that the replica may be outdated. */

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock, Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
-import { reasonOf, StoreError } from '../../base/errors.ts';
+import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { LabelIndex } from './label-index.ts';
@@ -30,6 +30,8 @@ const SYNC_EVERY_MS = 500;
 const CLEAN_EVERY_MS = 86_400_000;
 /** The maximum wait for the first sync. */
 const START_WAIT_MS = 2_000;
+/** The maximum wait for the latest changes. It is shorter than the timeouts of the commands. */
+const CATCH_UP_WAIT_MS = 2_000;
 
 const NOT_RECEIVED = 'records: not received yet, so customers, blocks and overrides may be missing';
 const NOT_RECEIVED_HINT =
@@ -150,6 +152,24 @@ export class Records {
   /** Stops syncing. The records can still be read. */
   stop(): void {
     for (const timer of this.#timers) timer.cancel();
+  }
+
+  /**
+   * Fetches the latest changes of other instances, which otherwise take up to a second to arrive.
+   * Resolves with false if Redis or a peer does not respond, so that changes may still be missing.
+   */
+  async catchUp(): Promise<boolean> {
+    const fetched = this.#store.catchUp?.();
+    if (fetched === undefined) return true;
+
+    try {
+      const late = () => new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
+      await withDeadline(this.#clock, CATCH_UP_WAIT_MS, fetched, late);
+      return true;
+    } catch (error) {
+      if (error instanceof StoreError || error instanceof PeerError) return false;
+      throw error;
+    }
   }
 
   /**

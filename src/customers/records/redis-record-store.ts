@@ -79,6 +79,10 @@ export class RedisRecordStore implements RecordStore {
     return this.#write(changes.values().map(writeOfChange));
   }
 
+  async catchUp(): Promise<void> {
+    await this.#exchange([]);
+  }
+
   needsSync(): boolean {
     const { clock, heartbeat } = this.#options;
     return heartbeat?.isRunning !== true || clock.monotonic() >= this.#restoreAt;

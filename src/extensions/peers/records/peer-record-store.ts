@@ -87,6 +87,15 @@ export class PeerRecordStore implements RecordStore {
     if (peer !== undefined) await this.#fetchOnce(peer);
   }
 
+  async catchUp(): Promise<void> {
+    // Each peer whose records differ sends all of them. One peer is therefore asked first, after
+    // which most of the others have nothing to send.
+    await this.sync().catch(ignoreStoppedPeer);
+
+    const { peers } = this.#options.membership;
+    await Promise.all(peers.map((peer) => this.#fetchOnce(peer).catch(ignoreStoppedPeer)));
+  }
+
   /**
    * Fetches the records of the peers that have run the longest, which a rolling restart has not
    * replaced yet. Resolves with whether there are such peers and all of them have responded.
@@ -151,6 +160,11 @@ export class PeerRecordStore implements RecordStore {
     if (digest === this.replica.digest) return [];
     return this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray();
   }
+}
+
+/** A peer that has stopped has no changes to send. Other errors are thrown again. */
+function ignoreStoppedPeer(error: unknown): void {
+  if (!(error instanceof PeerError && error.refused)) throw error;
 }
 
 function encodeRequest({ changes, digest, after, hasRedis }: SyncRequest): Buffer {

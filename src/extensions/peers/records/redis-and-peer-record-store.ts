@@ -39,6 +39,10 @@ export class RedisAndPeerRecordStore implements RecordStore {
     }
   }
 
+  catchUp(): Promise<void> {
+    return this.#redis.catchUp();
+  }
+
   needsSync(): boolean {
     return this.#redis.needsSync() || (!this.#hasCarriedOver && this.#peers.hasPeers);
   }

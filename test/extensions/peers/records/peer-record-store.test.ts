@@ -104,3 +104,25 @@ test('an unreachable oldest peer does not hold back the records of the others', 
   assert.equal(await fetched, false, 'the fetch has to be repeated');
   assert.deepEqual(new Records(clock, store).ofClient('customer', 'jwt:sub=1'), PRO);
 });
+
+test('an instance catches up with a change that only one of its peers has', async () => {
+  const net = new PeerNet();
+  const [first, second] = [net.host('a:1'), net.host('b:1')];
+  const others = Array.from({ length: 8 }, (_, i) => net.host(`other-${i}:1`));
+  const [a, b] = [await join(net, first), await join(net, second)];
+  for (const host of others) (await join(net, host)).stop();
+  a.stop();
+  b.stop();
+  await a.put([{ kind: 'customer', client: 'jwt:sub=1', value: PRO }]);
+  net.meet(first, second, ...others);
+
+  const caughtUp = b.catchUp();
+  await net.advance(100);
+  assert.equal(await caughtUp, true);
+  assert.deepEqual(b.ofClient('customer', 'jwt:sub=1'), PRO);
+
+  net.partition([first], [second, ...others]);
+  const withoutPeer = b.catchUp();
+  await net.advance(5_000, 50);
+  assert.equal(await withoutPeer, false);
+});
