@@ -8,6 +8,7 @@ import { formatRecordId } from '../customers/records/record-format.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { problems } from './openapi-problems.ts';
+import { whyWithoutEffect } from './record-warnings.ts';
 import { Expires } from './schemas.ts';
 
 /** The maximum number of records in a response. */
@@ -34,7 +35,8 @@ export const Outcome = Type.Object({
   warning: Type.Optional(
     Type.String({
       description:
-        'Present if the change was applied but will not survive a restart. Explains why.',
+        'Present if the change was stored, but has no effect or will not survive a restart. ' +
+        'Explains why.',
     }),
   ),
 });
@@ -117,21 +119,32 @@ export function responsesOf(result: TObject) {
 
 /**
  * Logs each stored change with the name of the token `by` which it was made, and saves the records.
- * A failed save is only a warning, because the changes apply nevertheless.
+ * A failed save and a record without effect are only warnings, because the changes are stored.
  */
 export async function logAndSave(
-  { saveRecords, logger, clock }: AdminDeps,
+  deps: AdminDeps,
   by: string | undefined,
   changes: readonly RecordChange[],
 ): Promise<Static<typeof Outcome>> {
+  const { saveRecords, logger, clock } = deps;
+  const withoutEffect: string[] = [];
   for await (const page of yieldingPages(clock, changes, RECORDS_PER_ITERATION)) {
     for (const change of page) {
       logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
+
+      const reason = whyWithoutEffect(change, deps.config(), clock);
+      const name = change.kind === 'override' ? change.key : change.client;
+      if (reason !== undefined) withoutEffect.push(`${name}: ${reason}`);
     }
   }
 
+  const warnings = withoutEffect.slice(0, 1);
+  const more = withoutEffect.length - 1;
+  if (more > 0)
+    warnings.push(`${more} more ${more === 1 ? 'record has' : 'records have'} a warning`);
+
   const failure = await saveRecords();
-  if (failure === undefined) return {};
-  const effect = 'the change applies, but will not survive a restart unless a later save succeeds';
-  return { warning: `${effect}: ${failure}` };
+  const unsaved = 'the change applies, but will not survive a restart unless a later save succeeds';
+  if (failure !== undefined) warnings.push(`${unsaved}: ${failure}`);
+  return warnings.length === 0 ? {} : { warning: warnings.join('; ') };
 }

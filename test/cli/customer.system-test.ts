@@ -34,7 +34,9 @@ describe('sluice customer', () => {
     assert.deepEqual(await shop.add(`${KEY}\r\n`, '--label', 'ACME Corp', '--first-day', '5'), {
       code: 0,
       stdout: `added ${ID} (ACME Corp, first-day 5)\n`,
-      stderr: '',
+      stderr:
+        `sluice: warning: ${ID}: firstDay has no effect until a limit has a monthly rate and ` +
+        'does not count by team\n',
     });
 
     const set = await shop.run('set', 'ACME Corp', '--plan', 'pro', '--clear', 'first-day');
@@ -131,9 +133,6 @@ describe('sluice customer', () => {
     const { stdout } = await shop.run('list', '--json');
 
     const { clients } = JSON.parse(stdout) as { clients: { label: string }[] };
-    assert.deepEqual(
-      clients.map(({ label }) => label).sort(),
-      labels.sort(),
-    );
+    assert.deepEqual(clients.map(({ label }) => label).sort(), labels.sort());
   });
 });

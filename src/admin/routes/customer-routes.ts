@@ -27,7 +27,7 @@ import {
   responsesOf,
   routeOptions,
 } from '../record-api.ts';
-import { checkPlan, idOfClient, invalid } from '../record-checks.ts';
+import { checkFields, idOfClient, invalid } from '../record-checks.ts';
 
 const MAX_KEY_LENGTH = 8_192;
 
@@ -96,7 +96,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     const key = written.trim();
     const source = sourceNamed(sourceName, deps.config());
     const client = idOfKey(source, key);
-    checkFields(client, value, deps);
+    checkNewFields(client, value, deps);
     await catchUpUnless(() => !isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
@@ -148,7 +148,7 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
     requireRecords(deps);
     const { client } = idOfClient('customer', params.client, undefined, deps);
     // The other fields are not checked, so a plan that no limit has anymore prevents no change.
-    checkFields(client, withoutNulls(body), deps);
+    checkNewFields(client, withoutNulls(body), deps);
     await catchUpUnless(() => isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
@@ -188,9 +188,9 @@ function alreadyRegistered(client: string): ProblemError {
   });
 }
 
-/** @throws ProblemError 400 if the plan is unknown, or the record would disappear immediately */
-function checkFields(client: string, fields: Static<typeof Customer>, deps: AdminDeps): void {
-  if (fields.plan !== undefined) checkPlan(fields.plan, client, deps.config());
+/** @throws ProblemError 400 if a field is invalid, or the record would disappear immediately */
+function checkNewFields(client: string, fields: Static<typeof Customer>, deps: AdminDeps): void {
+  checkFields(client, fields, deps.config());
   if (hasExpired(fields, deps.clock)) {
     throw invalid('expires is in the past', 'use a time in the future, or remove the customer');
   }

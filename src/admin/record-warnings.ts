@@ -1,0 +1,75 @@
+/**
+ * Explains why a stored record has no effect now. Such a record is not refused, because a record
+ * may precede its configuration, and one expired customer must not make an import fail.
+ */
+import type { Clock } from '../base/clock.ts';
+import type { Config, LimitConfig } from '../config/config.ts';
+import { hasTrustedProxies } from '../config/config.ts';
+import { separateIssuersOf } from '../config/issuers.ts';
+import { formatPart, KEY_SOURCES, readSource } from '../config/key-sources.ts';
+import { isReadFrom } from '../customers/client-id.ts';
+import type { ClientRecordId, Customer, RecordChange } from '../customers/records/record.ts';
+import { hasExpired } from '../customers/records/record-replica.ts';
+import { usageUnitOf } from '../limiter/plans/usage-periods.ts';
+
+/** Returns why a change sets a record or a field without effect, or `undefined` if it does not. */
+export function whyWithoutEffect(
+  change: RecordChange,
+  config: Config,
+  clock: Clock,
+): string | undefined {
+  if (change.value === null) return undefined;
+  if (hasExpired(change.value, clock)) return 'expires is in the past, so the record has ended';
+  if (change.kind === 'override') return undefined;
+  if (change.kind === 'customer') return whyCustomerIsUnused(change.client, change.value, config);
+  return whyClientIsNotFound(change, config);
+}
+
+function whyCustomerIsUnused(
+  client: string,
+  { team, firstDay }: Customer,
+  { customers = [], limits }: Config,
+): string | undefined {
+  if (!customers.some((source) => isReadFrom(client, source))) {
+    // Reports and billing months also use the record of any client by which a limit counts.
+    const sources = limits.values().flatMap(({ key }) => key.flat());
+    const isCounted = client.startsWith('ip=') || sources.some((each) => isReadFrom(client, each));
+    if (team !== undefined || !isCounted) {
+      const cause =
+        customers.length === 0
+          ? 'the configuration has no customers setting'
+          : `customers are identified by ${formatPart(customers)}`;
+      return `no request is recognized as this customer, because ${cause}`;
+    }
+  }
+
+  if (firstDay === undefined || limits.values().some(usesFirstDayOfCustomer)) return undefined;
+  return 'firstDay has no effect until a limit has a monthly rate and does not count by team';
+}
+
+function usesFirstDayOfCustomer(limit: LimitConfig): boolean {
+  const isByTeam = limit.key.flat().some(({ kind }) => kind === 'customer');
+  return usageUnitOf(limit) === 'mo' && !isByTeam;
+}
+
+/** Returns why no request can match a block or an exemption, as `sluice check` does for a file. */
+function whyClientIsNotFound({ kind, client }: ClientRecordId, config: Config): string | undefined {
+  // The sources of `credential=…` need no setting.
+  const source = readSource(client.slice(0, client.indexOf('=')));
+  if (typeof source === 'string') return undefined;
+
+  const noEffect = `the ${kind} has no effect`;
+  if (source.kind === 'jwt') {
+    const { issuer } = source;
+    if (config.jwt === undefined) return `${noEffect}, because JWT claims require the jwt block`;
+    if (issuer === undefined || separateIssuersOf(config.jwt).includes(issuer)) return undefined;
+    return `${noEffect}, because jwt.otherIssuers has no entry "${issuer}" without sameAs`;
+  }
+  if (source.kind === 'certificate' && config.tls?.clientCa === undefined) {
+    return `${noEffect}, because client certificates require tls.clientCa`;
+  }
+
+  const isSentByClient = KEY_SOURCES[source.kind].choice === 'free';
+  if (kind !== 'exemption' || !isSentByClient || hasTrustedProxies(config)) return undefined;
+  return `${noEffect} without trustedProxies, because any client can send this value`;
+}
