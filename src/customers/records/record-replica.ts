@@ -172,8 +172,13 @@ export class RecordReplica {
   }
 
   #isObsolete([, , value]: RecordVersion): boolean {
-    return value !== null && hasExpired(value, this.#clock, KEEP_MS);
+    return isObsolete(value, this.#clock);
   }
+}
+
+/** Returns whether a record has expired so long ago that replicas remove it. */
+export function isObsolete(value: RecordValue | null, clock: Clock): boolean {
+  return value !== null && hasExpired(value, clock, KEEP_MS);
 }
 
 /** Returns whether a record has expired at least `sinceMs` milliseconds ago. */

@@ -20,7 +20,7 @@ import type {
 } from './record.ts';
 import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
-import { hasExpired, RECORDS_PER_ITERATION } from './record-replica.ts';
+import { hasExpired, isObsolete, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore } from './record-store.ts';
 import { TeamIndex } from './team-index.ts';
@@ -178,7 +178,12 @@ export class Records {
    * @throws StoreError if the store is unavailable
    */
   put(changes: readonly RecordChange[]): Promise<void> {
-    const stored = changes.map((each) => ({ storedId: formatRecordId(each), value: each.value }));
+    const stored = changes.map((change) => {
+      const storedId = formatRecordId(change);
+      // An obsolete value is removed immediately, so an older version could return in its place.
+      const isDeletion = isObsolete(change.value, this.#clock) && this.replica.has(storedId);
+      return { storedId, value: isDeletion ? null : change.value };
+    });
     return this.#store.put(stored);
   }
 

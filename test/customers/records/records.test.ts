@@ -190,3 +190,16 @@ test('without Redis, an expired key that is registered again wins over its delet
 
   assert.deepEqual(a.read(id), { label: 'again' });
 });
+
+test('a record that is ended by an expiry long ago does not come back from a copy', async () => {
+  const records = new Records(new VirtualClock(Date.parse('2026-01-01')));
+  const id = { kind: 'customer', client: '1' } as const;
+  await records.put([{ ...id, value: {} }]);
+  const copy = [...records.replica.versions()];
+
+  await records.put([{ ...id, value: { expires: '2020-01-01T00:00:00Z' } }]);
+  await records.replica.removeObsolete();
+  records.replica.merge(copy);
+
+  assert.equal(records.read(id), undefined);
+});
