@@ -4,6 +4,9 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { LimitConfig } from '../../src/config/config.ts';
+import { Records } from '../../src/customers/records/records.ts';
+import { hashLong } from '../../src/request/keys/key-hash.ts';
+import { escapeValue } from '../../src/request/keys/key-text.ts';
 import { limit } from '../limiter/setup.ts';
 import { request } from '../support/clients/http.ts';
 import type { Running } from './harness.ts';
@@ -119,6 +122,42 @@ describe('GET /v1/limits/{limit}/usage', () => {
     const { usage } = (await admin.call({ path })).json() as { usage: object[] };
     assert.partialDeepStrictEqual(usage[0], rows[0]);
     assert.equal(problemOf(await admin.call({ path: `${path}s` })).status, 400);
+  });
+
+  it('has the plain name of a team as its label, unless the key names a customer', async () => {
+    const team = { kind: 'customer', name: 'team' } as const;
+    const user = { kind: 'jwt', name: 'sub' } as const;
+    const longName = 'Общество с ограниченной ответственностью';
+    const records = new Records(systemClock);
+    await records.put([
+      { kind: 'customer', client: 'jwt:sub=42', value: { team: longName, label: 'Ada' } },
+    ]);
+
+    for (const [key, labelsByKey] of [
+      [
+        [[team, { kind: 'ip' }]],
+        {
+          'ACME%20Corp': 'ACME Corp',
+          [hashLong(escapeValue(longName))]: longName,
+          [hashLong('a team without members'.repeat(3))]: '',
+          '%uD800': '%uD800',
+          'ip=192.0.2.7': '',
+        },
+      ],
+      [[[user, team]], { 'customer:team=M%C3%BCller': 'Müller', '43': '' }],
+      [[[user], [team]], { '42,a%2Cb': 'Ada', '43,a%2Cb': 'a,b' }],
+    ] as const) {
+      await using admin = await startAdmin({
+        records,
+        config: () => ({ limits: new Map([[MONTHLY.name, { ...MONTHLY, key }]]) }) as never,
+        usage: { read: async () => Object.keys(labelsByKey).map(usageOf), completeness },
+      });
+
+      const reply = await admin.call({ path: '/v1/limits/monthly/usage' });
+
+      const { usage } = reply.json() as { usage: { key: string; label: string }[] };
+      assert.deepEqual(Object.fromEntries(usage.map((row) => [row.key, row.label])), labelsByKey);
+    }
   });
 
   it('explains which limits have it', async () => {

@@ -5,6 +5,8 @@ import { withDeadline } from '../../base/clock.ts';
 import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { yieldingPages } from '../../base/pages.ts';
+import { HASHED } from '../../base/text/key-format.ts';
+import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import { LabelIndex } from './label-index.ts';
 import type {
   ClientRecordId,
@@ -245,11 +247,28 @@ export class Records {
    * @param team the team as a key writes it, or its hash if it is long
    */
   plansOfTeam(team: string): (string | undefined)[] {
+    const isValid = (client: string) => this.ofClient('customer', client) !== undefined;
+    return this.#teamIndex().plansOf(team, isValid);
+  }
+
+  /**
+   * Returns the plain name of a team. A hash has no name once all members have been removed.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  nameOfTeam(team: string): string | undefined {
+    if (!HASHED.test(team)) return percentDecoded(team);
+
+    const member = this.#teamIndex().anyMemberOf(team);
+    return member === undefined ? undefined : this.#clients.customer.get(member)?.team;
+  }
+
+  #teamIndex(): TeamIndex {
     if (this.#teams === undefined) {
       this.#teams = new TeamIndex();
       for (const [client, customer] of this.#clients.customer) this.#teams.add(client, customer);
     }
-    return this.#teams.plansOf(team, (client) => this.ofClient('customer', client) !== undefined);
+    return this.#teams;
   }
 
   /** Returns the IDs of the unexpired customers that have this label, ignoring case. */

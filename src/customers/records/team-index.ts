@@ -32,6 +32,17 @@ export class TeamIndex {
   }
 
   /**
+   * Returns the ID of any member of a team, or `undefined` if the team has no members.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  anyMemberOf(team: string): string | undefined {
+    const [clients] = this.#teams.get(hashLong(team))?.values() ?? [];
+    const [client] = clients ?? [];
+    return client;
+  }
+
+  /**
    * Returns the names of the plans that the valid members of a team have.
    *
    * @param team the team as a key writes it, or its hash if it is long
