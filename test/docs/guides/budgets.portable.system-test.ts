@@ -150,6 +150,8 @@ for (const { title, text } of readSteps(GUIDE)) {
 
       await team.admin('PUT', '/v1/limits/budget/overrides/sk-ada', { rate: '$200/1mo' });
       await team.chat('sk-ada');
+      await team.admin('PUT', '/v1/blocked/header:authorization=sk-bob', { reason: 'revoked' });
+      await assert.rejects(team.chat('sk-bob'), { status: 403 });
       await eventually('the usage lists what each person has spent', async () => {
         const reply = await team.admin('GET', '/v1/limits/budget/usage?by=model');
         const { usage } = reply.json() as { usage: UsageRow[] };
@@ -159,6 +161,7 @@ for (const { title, text } of readSteps(GUIDE)) {
       });
 
       await team.admin('DELETE', '/v1/customers/sk-bob');
+      await team.admin('DELETE', '/v1/blocked/header:authorization=sk-bob');
       await assert.rejects(team.chat('sk-bob'), AuthenticationError);
       assertOnlyTeamKey(team, 4);
     });

@@ -111,7 +111,13 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
         /^"per-key";q=100;w=60, "per-address";q=300;w=60/,
       );
 
+      const block = { port: app.adminPort, path: '/v1/blocked/header:authorization=abc' };
+      const headers = { 'Content-Type': 'application/json' };
+      await request({ ...block, method: 'PUT', headers, body: '{"reason":"revoked"}' });
+      assert.deepEqual(await statusesOf(app, 'abc'), [403]);
+
       await request({ port: app.adminPort, method: 'DELETE', path: '/v1/customers/abc' });
+      await request({ ...block, method: 'DELETE' });
       assert.deepEqual(await statusesOf(app, 'abc'), [401]);
     });
 
