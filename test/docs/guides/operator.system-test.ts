@@ -167,7 +167,7 @@ it('an operator who sells an API sees what a paying team sees', async () => {
   const monthly = quotaInHeaders(reply, 'monthly');
   assert.deepEqual(monthly, { limit: 100_000, remaining: 99_980 });
   await assertLookedUp(app, 'monthly', [team.key], monthly);
-  await assertBilled(app, 'monthly', team, monthly);
+  await assertBilled(app, 'monthly', { ...team, label: 'acme' }, monthly);
 
   const shop = { key: hashText('abc'), label: 'Shop', plan: 'plan pro' };
   await assertLookedUp(app, 'per-key', [shop.key, 'abc'], quotaInHeaders(reply, 'per-key'));
