@@ -86,6 +86,11 @@ export function scopesOf({ scopes = ['all'] }: FastifyContextConfig): readonly A
   return scopes;
 }
 
+/** Returns whether a request has `all`, or one of the scopes. */
+export function hasScope({ may }: FastifyRequest, scopes: readonly AdminScope[]): boolean {
+  return may.some((scope) => scope === 'all' || scopes.includes(scope));
+}
+
 /**
  * Refuses and logs a request whose token has neither `all` nor one of the scopes.
  *
@@ -93,13 +98,14 @@ export function scopesOf({ scopes = ['all'] }: FastifyContextConfig): readonly A
  * @throws ProblemError 403 that names the missing scope
  */
 export function requireScope(
-  { by, may, method, routeOptions }: FastifyRequest,
+  request: FastifyRequest,
   scopes: readonly AdminScope[],
   logger: Logger,
   because?: string,
 ): void {
-  if (may.some((scope) => scope === 'all' || scopes.includes(scope))) return;
+  if (hasScope(request, scopes)) return;
 
+  const { by, method, routeOptions } = request;
   const missing = scopes.map((scope) => `"${scope}"`).join(' or ');
   const lack = `the token ${by} lacks the scope ${missing}`;
   const detail = because === undefined ? lack : `${lack}, which is needed because ${because}`;

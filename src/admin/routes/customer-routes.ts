@@ -10,6 +10,7 @@ import { HASHED } from '../../base/text/key-format.ts';
 import type { Config, KeySource } from '../../config/config.ts';
 import { formatSource, identifiesClient, readSource } from '../../config/key-sources.ts';
 import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
+import { isSameLabel } from '../../customers/records/label-index.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
@@ -113,7 +114,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
 /** The search is a POST, because logs record URLs, and operators may send a key by mistake. */
 function addSearch(app: AdminApp, deps: AdminDeps): void {
   const summary = 'Find customers by their exact label, ID or full hash';
-  const options = routeOptions('search customers', summary, ['customers'], Found, {
+  const options = routeOptions('search customers', summary, ['read', 'customers'], Found, {
     body: Search,
   });
 
@@ -127,8 +128,12 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
 /** Returns up to one page of the customers that have exactly this label, ID or hash. */
 function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCustomer>[] {
   const { records } = deps;
-  const hasExactLabel = (client: string) => records.ofClient('customer', client)?.label === text;
-  const labeled = records.customersWithLabel(text).filter(hasExactLabel);
+  // An IP address or an ID wins over a label, even if no customer has it.
+  const isId = 'value' in parseClient(text);
+  const similar = isId ? [] : records.customersWithLabel(text);
+  const labeled = similar.filter((client) =>
+    isSameLabel(records.ofClient('customer', client)?.label ?? '', text),
+  );
   const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
   const clients = ids.values().flatMap((client) => {
     const value = records.ofClient('customer', client);

@@ -6,6 +6,11 @@ export function comparableLabel(label: string): string {
   return label.trim().normalize().toLowerCase();
 }
 
+/** Returns whether two labels look the same, including their case. */
+export function isSameLabel(a: string, b: string): boolean {
+  return a.trim().normalize() === b.trim().normalize();
+}
+
 /**
  * Groups customers by their {@link comparableLabel}. An expired customer stays until its record is
  * removed.

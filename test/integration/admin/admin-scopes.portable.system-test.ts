@@ -37,7 +37,7 @@ function scopesFor(method: string, path: string): readonly AdminScope[] {
   if (['/healthz', '/readyz', '/metrics'].includes(path)) return ADMIN_SCOPES;
 
   const scopes: AdminScope[] = [];
-  const isQuery = ['/v1/explain', '/v1/search'].includes(path);
+  const isQuery = ['/v1/explain', '/v1/search', '/v1/customers/search'].includes(path);
   if (['GET', 'HEAD'].includes(method) || isQuery) scopes.push('read');
   if (path.startsWith('/v1/customers')) scopes.push('customers');
   if (path.startsWith('/v1/blocked') || path.endsWith('/ban')) scopes.push('block');
