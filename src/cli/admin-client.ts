@@ -1,13 +1,9 @@
 /** Sends requests to the admin listener of a running instance, for commands. */
 import { systemClock } from '../base/clock.ts';
-import { reasonOf } from '../base/errors.ts';
+import { codeOf, reasonOf } from '../base/errors.ts';
 import { request } from '../base/network/http.ts';
-import { isWildcard, readAddress } from '../config/addresses.ts';
-import type { Address } from '../config/config.ts';
-import { usageError } from './program.ts';
+import type { AdminListener } from './admin-listener.ts';
 
-/** The default of `admin.listen`. */
-export const DEFAULT_ADMIN_ADDRESS: Address = { host: '127.0.0.1', port: 9088 };
 /** Less than container runtimes wait for a health check. */
 const TIMEOUT_MS = 3_000;
 /** An instance responds to a change when it is saved, or after 8 s. */
@@ -18,25 +14,10 @@ const PAGE_TIMEOUT_MS = 10_000;
 const MAX_BODY_MIB = 64;
 const MIB = 1024 * 1024;
 const MAX_DETAIL_CHARACTERS = 300;
-
-/**
- * Returns the address that `--admin` names, or the default address without the flag.
- * @throws SluiceError SLUICE_USAGE if the address is invalid
- */
-export function parseAdminFlag(text: string | undefined): Address {
-  if (text === undefined) return DEFAULT_ADMIN_ADDRESS;
-  const reading = readAddress(text);
-  if ('value' in reading && reading.value.port !== 0) return reading.value;
-  const why = 'error' in reading ? reading.error.message : 'port 0 is not a valid port';
-  throw usageError(`--admin: ${why} (host:port, for example 127.0.0.1:9088)`);
-}
-
-/** Returns the URL of a listener. A listener on all addresses is reached over loopback. */
-export function adminUrl({ host, port }: Address): string {
-  const loopback = host.includes(':') ? '::1' : '127.0.0.1';
-  const name = isWildcard(host) ? loopback : host;
-  return `http://${name.includes(':') ? `[${name}]` : name}:${port}`;
-}
+/** Matches the characters that the configuration accepts in a token. */
+const VISIBLE_ASCII = /^[!-~]+$/;
+/** Matches the codes with which Node.js rejects a certificate. */
+const CERTIFICATE_ERROR = /CERT|UNABLE_TO_VERIFY/;
 
 /** An error response of the admin API. */
 export class AdminResponseError extends Error {
@@ -56,15 +37,19 @@ export class AdminResponseError extends Error {
  * @throws Error with a message of one line if there is no successful response
  */
 export async function callAdmin(
-  url: string,
+  admin: AdminListener,
   path: string,
   options?: CallOptions,
 ): Promise<unknown> {
-  const { status, body } = await getAdmin(
-    url + path,
-    process.env['SLUICE_ADMIN_TOKEN'] || undefined,
-    options,
-  );
+  const { url } = admin;
+  const token = readToken();
+  const { status, body } = await getAdmin(admin, path, token, options);
+  if (status === 401 && token !== undefined) {
+    throw new Error(
+      `${url} refused the token in SLUICE_ADMIN_TOKEN ` +
+        '(use a current token from its setting admin.token or admin.tokens)',
+    );
+  }
   if (status === 401) throw new Error(`${url} requires a token: set SLUICE_ADMIN_TOKEN`);
   if (status !== 200) throw new AdminResponseError(url, status, body);
   try {
@@ -75,15 +60,28 @@ export async function callAdmin(
 }
 
 /**
+ * Returns the token in `SLUICE_ADMIN_TOKEN`, without the line ending that a file may have left.
+ * @throws Error if no instance could accept the token
+ */
+function readToken(): string | undefined {
+  const token = process.env['SLUICE_ADMIN_TOKEN']?.trim() || undefined;
+  if (token === undefined || VISIBLE_ASCII.test(token)) return token;
+  throw new Error(
+    'SLUICE_ADMIN_TOKEN contains a character that no token has, such as a space ' +
+      '(set it to the token alone)',
+  );
+}
+
+/**
  * Returns the clients on all pages of a list, such as `/v1/blocked` or `/v1/customers`.
  * @throws Error with a message of one line if a page cannot be read, or may be incomplete
  */
-export async function listClients<Client>(url: string, path: string): Promise<Client[]> {
+export async function listClients<Client>(admin: AdminListener, path: string): Promise<Client[]> {
   const pages: (readonly Client[])[] = [];
   let after: string | undefined;
   do {
     const query = after === undefined ? '' : `?after=${encodeURIComponent(after)}`;
-    const response = await callAdmin(url, path + query, { timeoutMs: PAGE_TIMEOUT_MS });
+    const response = await callAdmin(admin, path + query, { timeoutMs: PAGE_TIMEOUT_MS });
     const { clients, next, warning } = response as Page<Client>;
     if (warning !== undefined) throw new Error(`${warning} (sluice status may show why)`);
 
@@ -119,17 +117,22 @@ interface CallOptions {
  * response in time: by default within 3 s, or 10 s for a change or a search.
  */
 export async function getAdmin(
-  url: string,
+  admin: AdminListener,
+  path: string,
   token?: string,
   { method, body, timeoutMs = method ? CHANGE_TIMEOUT_MS : TIMEOUT_MS }: CallOptions = {},
 ): Promise<{ readonly status: number; readonly body: string }> {
-  // A listener without a token accepts no other host.
-  const headers: Record<string, string> = { host: 'localhost' };
+  const url = admin.url + path;
+  const headers: Record<string, string> = { host: admin.host };
   if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
   if (body !== undefined) headers['content-type'] = 'application/json';
 
   const { promise, resolve, reject } = Promise.withResolvers<{ status: number; body: string }>();
-  const sent = request(url, { method, headers, agent: false }, (response) => {
+  // Only a command that needs TLS takes the time to load it.
+  const send = url.startsWith('https:') ? process.getBuiltinModule('node:https').request : request;
+  // The request carries a token, so NODE_TLS_REJECT_UNAUTHORIZED must not turn off verification.
+  const options = { method, headers, agent: false, rejectUnauthorized: true };
+  const sent = send(url, options, (response) => {
     readBody(response).then((body) => resolve({ status: response.statusCode ?? 0, body }), reject);
   });
   sent.on('error', reject);
@@ -142,9 +145,20 @@ export async function getAdmin(
   try {
     return await promise;
   } catch (error) {
-    const failure = error instanceof RangeError ? 'cannot be read' : 'cannot be reached';
-    throw new Error(`${url} ${failure}: ${reasonOf(error)}`, { cause: error });
+    throw new Error(`${url} ${describeFailure(error)}`, { cause: error });
   }
+}
+
+/** Returns the end of a sentence about a URL whose request has failed. */
+function describeFailure(error: unknown): string {
+  const reason = reasonOf(error);
+  if (error instanceof RangeError) return `cannot be read: ${reason}`;
+  if (reason.includes('wrong version number')) return 'does not use TLS (use http://)';
+  if (!CERTIFICATE_ERROR.test(codeOf(error) ?? '')) return `cannot be reached: ${reason}`;
+  return (
+    `has a certificate that cannot be verified: ${reason} ` +
+    '(check the host name; to trust a private authority, set NODE_EXTRA_CA_CERTS to its PEM file)'
+  );
 }
 
 /** @throws RangeError if the body is too large */

@@ -1,14 +1,15 @@
 /** `sluice block --list`: shows who is blocked, through a running instance. */
-import { adminUrl, listClients, parseAdminFlag } from './admin-client.ts';
+import { listClients } from './admin-client.ts';
+import { parseAdminFlag } from './admin-listener.ts';
 import { print, printError } from './program.ts';
 import { shellWord } from './shell-word.ts';
 import { formatTable } from './table.ts';
 
-const HEADINGS = ['client', 'ends', 'reason'];
-
 /** An entry in the response to `GET /v1/blocked`. */
 interface Block {
   readonly client: string;
+  /** It is missing if the token may not read customers. */
+  readonly label?: string;
   readonly source?: 'file';
   readonly expires?: string;
   readonly reason?: string;
@@ -18,12 +19,11 @@ interface Block {
  * Prints all blocks. Returns the exit code, which is 1 if a page of the list cannot be read.
  * @throws SluiceError SLUICE_USAGE if the address of the admin listener is invalid
  */
-export async function blockListCommand(admin: string | undefined): Promise<number> {
-  const url = adminUrl(parseAdminFlag(admin));
+export async function blockListCommand(adminFlag: string | undefined): Promise<number> {
+  const admin = parseAdminFlag(adminFlag);
   try {
-    const blocks = await listClients<Block>(url, '/v1/blocked');
-    const rows = blocks.map(rowOf);
-    await print(rows.length === 0 ? 'no client is blocked\n' : formatTable(HEADINGS, rows));
+    const blocks = await listClients<Block>(admin, '/v1/blocked');
+    await print(blocks.length === 0 ? 'no client is blocked\n' : tableOf(blocks));
     return 0;
   } catch (error) {
     printError(error);
@@ -31,8 +31,17 @@ export async function blockListCommand(admin: string | undefined): Promise<numbe
   }
 }
 
-function rowOf({ client, source, expires = 'never', reason = '' }: Block): string[] {
+function tableOf(blocks: readonly Block[]): string {
+  const hasLabels = blocks.some(({ label }) => label !== undefined);
+  const headings = ['client', ...(hasLabels ? ['label'] : []), 'ends', 'reason'];
+  const rows = blocks.map((block) => rowOf(block, hasLabels));
+  return formatTable(headings, rows);
+}
+
+function rowOf(block: Block, hasLabels: boolean): string[] {
+  const { client, label = '-', source, expires = 'never', reason = '' } = block;
   // `sluice unblock` trims its arguments, but a pattern may end with a space.
   const argument = shellWord(client.replace(/ $/, '%20'));
-  return [argument, expires, source === 'file' ? '(in the configuration file)' : reason];
+  const note = source === 'file' ? '(in the configuration file)' : reason;
+  return [argument, ...(hasLabels ? [label] : []), expires, note];
 }

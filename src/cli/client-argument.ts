@@ -1,5 +1,7 @@
-/** Reads the argument that names a client in `sluice block`, `unblock` and `quota`. */
+/** Reads the argument that names a client in `sluice block`, `unblock`, `quota` and `customer`. */
 
+import assert from 'node:assert/strict';
+import type { SluiceError } from '../base/errors.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern } from '../config/config.ts';
 import { INVALID_HASH } from '../config/copied-keys.ts';
@@ -17,6 +19,8 @@ const LONG_NUMBER = /[\da-f]{8}/i;
 const BAN_MARK = / {2}(?:would be )?banned$/;
 /** Matches the label of a customer, which `sluice top` prints in parentheses after a key. */
 const LABEL = / \(.*\)$/;
+/** Matches a hash, with or without its source, and the notes that `sluice top` prints after it. */
+const HASH_WITH_NOTES = /^((?:[^ =]+=)?sha256=[\w-]{22}) \(.*\)$/;
 /** The values of this source often end with parentheses of their own. */
 const USER_AGENT = /^header:user-agent=/i;
 
@@ -25,7 +29,7 @@ const USER_AGENT = /^header:user-agent=/i;
  * @throws SluiceError SLUICE_USAGE if the text is empty, or has a mistake after its source
  */
 export function searchTextOf(typed: string): string {
-  const text = withoutBanMark(typed);
+  const text = withoutNotes(typed);
   if (text === '')
     throw usageError('the client is empty (use a label, a key, a hash or an address)');
 
@@ -50,23 +54,20 @@ function isLikeAddress(text: string): boolean {
   return LIKE_ADDRESS.test(text) && !LONG_NUMBER.test(text);
 }
 
-function withoutBanMark(typed: string): string {
-  return typed.trim().replace(BAN_MARK, '');
+/**
+ * Removes what `sluice top` prints after a key. A label is only removed after a hash, because
+ * parentheses can belong to any other value.
+ */
+export function withoutNotes(typed: string): string {
+  return typed.trim().replace(BAN_MARK, '').replace(HASH_WITH_NOTES, '$1');
 }
 
 /**
- * Returns the client that the text names. `sluice top` prints most keys without their
- * source, which is not guessed: a block by the wrong source would succeed and stop nobody.
+ * Returns the client that an IP address, an ID or `source=value` names.
  * @throws SluiceError SLUICE_USAGE with the way to write the client, and without credentials
  */
-export function clientOf(typed: string): ClientPattern {
-  const text = withoutBanMark(typed);
-  const hash = FROM_HASH.exec(text)?.[0];
-  if (hash !== undefined && !HASHED.test(hash)) {
-    const { message, hint } = /,\S/.test(text) ? SEVERAL_PARTS : INVALID_HASH;
-    throw usageError(`${message} (${hint})`);
-  }
-
+export function clientOf(text: string): ClientPattern {
+  if (hasInvalidHash(text)) throw invalidHashError(text);
   if (LABEL.test(text) && !USER_AGENT.test(text)) {
     throw usageError(
       'the text in parentheses looks like the label of a customer (leave out the label, or use ' +
@@ -75,17 +76,42 @@ export function clientOf(typed: string): ClientPattern {
   }
 
   const client = readClientOrId(text);
-  if ('value' in client) return client.value;
+  assert('value' in client, 'callers look up any other text as the name of a customer');
+  return client.value;
+}
 
-  const { message, hint } = client.error;
-  if (isLikeAddress(text) || message === SEVERAL_PARTS.message) {
-    throw usageError(`${message} (${hint})`);
+/**
+ * Returns the error for a text that names no client. `sluice top` prints most keys without their
+ * source, which is not guessed: a block by the wrong source would succeed and stop nobody.
+ * @param cause why the text names no customer
+ */
+export function unknownClientError(text: string, cause: string): SluiceError {
+  if (hasInvalidHash(text)) return invalidHashError(text);
+
+  const client = readClientOrId(text);
+  if ('error' in client) {
+    const { message, hint } = client.error;
+    if (isLikeAddress(text) || message === SEVERAL_PARTS.message) {
+      return usageError(`${message} (${hint})`);
+    }
   }
 
-  const example = text === hash ? `header:x-api-key=${hash}` : 'header:x-tenant=acme or jwt:sub=42';
-  throw usageError(
-    'a client is an address, an address block, or one value with its source (sluice top ' +
-      'shows the source after "by"; a key without a prefix is from the first source; ' +
+  const example = HASHED.test(text)
+    ? `header:x-api-key=${text}`
+    : 'header:x-tenant=acme or jwt:sub=42';
+  return usageError(
+    `${cause} (any other client is an IP address, a network, or one value with its source; ` +
+      'sluice top shows the source after "by"; a key without a prefix is from the first source; ' +
       `write source=value, such as ${example})`,
   );
+}
+
+function hasInvalidHash(text: string): boolean {
+  const hash = FROM_HASH.exec(text)?.[0];
+  return hash !== undefined && !HASHED.test(hash);
+}
+
+function invalidHashError(text: string): SluiceError {
+  const { message, hint } = /,\S/.test(text) ? SEVERAL_PARTS : INVALID_HASH;
+  return usageError(`${message} (${hint})`);
 }

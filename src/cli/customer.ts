@@ -5,7 +5,11 @@
  */
 import { escapeControls, printable } from '../base/text/printable.ts';
 import type { Customer } from '../customers/records/record.ts';
-import { adminUrl, callAdmin, listClients, parseAdminFlag, warnIfUnsaved } from './admin-client.ts';
+import { callAdmin, listClients, warnIfUnsaved } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
+import type { ListedCustomer } from './customer-lookup.ts';
+import { findCustomers } from './customer-lookup.ts';
 import { print, printError, usageError } from './program.ts';
 import { readSecretLine } from './secret-line.ts';
 import { formatTable } from './table.ts';
@@ -17,11 +21,6 @@ export interface CustomerFlags extends Readonly<Partial<Record<keyof Customer, s
   /** The fields to remove, by the names of their flags. */
   readonly clear?: readonly string[];
   readonly json?: boolean;
-}
-
-/** A customer with its ID, as the admin API lists it. */
-interface ListedCustomer extends Customer {
-  readonly client: string;
 }
 
 /** The new values of some fields. `null` removes a field. */
@@ -38,15 +37,16 @@ const FIELDS: readonly { readonly field: keyof Customer; readonly flag: string }
 const FLAG_NAMES = FIELDS.map(({ flag }) => flag);
 
 const LAST_DAY_OF_MONTH = 31;
+const DATE = /^\d{4}-\d\d-\d\d$/;
 /** Matches a date and time with a time zone (RFC 3339). */
 const DATE_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/;
 
 /**
  * Registers the key on standard input.
- * @throws SluiceError SLUICE_USAGE if a flag is wrong, or the key is empty
+ * @throws SluiceError SLUICE_USAGE if a flag is wrong, or the input is not one key
  */
 export async function addCustomerCommand(flags: CustomerFlags): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   const fields = changesOf(flags);
   const key = await readSecretLine('API key: ');
   if (key.trim() === '') {
@@ -58,7 +58,7 @@ export async function addCustomerCommand(flags: CustomerFlags): Promise<number> 
 
   return printResult(async () => {
     const body = { key, source: flags.source, ...fields };
-    const added = await callAdmin(url, '/v1/customers', { method: 'POST', body });
+    const added = await callAdmin(admin, '/v1/customers', { method: 'POST', body });
     warnIfUnsaved(added);
     return `added ${describe(added as ListedCustomer)}\n`;
   });
@@ -69,7 +69,7 @@ export async function addCustomerCommand(flags: CustomerFlags): Promise<number> 
  * @throws SluiceError SLUICE_USAGE if a flag is wrong, or no field is given
  */
 export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   const body = changesOf(flags);
   const given = FIELDS.filter(({ field }) => field in body);
   if (given.length === 0) {
@@ -77,8 +77,8 @@ export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<
   }
 
   return printResult(async () => {
-    const client = await findCustomer(url, name);
-    const response = await callAdmin(url, pathOf(client), { method: 'PATCH', body });
+    const client = await findCustomer(admin, name);
+    const response = await callAdmin(admin, pathOf(client), { method: 'PATCH', body });
     warnIfUnsaved(response);
 
     const { before, after } = response as Record<'before' | 'after', Customer>;
@@ -91,10 +91,10 @@ export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<
 
 /** Removes a customer, and prints the fields that it had. */
 export function removeCustomerCommand(name: string, flags: CustomerFlags): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   return printResult(async () => {
-    const client = await findCustomer(url, name);
-    const removed = await callAdmin(url, pathOf(client), { method: 'DELETE' });
+    const client = await findCustomer(admin, name);
+    const removed = await callAdmin(admin, pathOf(client), { method: 'DELETE' });
     warnIfUnsaved(removed);
     return `removed ${describe({ client, ...(removed as Customer) })}\n`;
   });
@@ -102,9 +102,9 @@ export function removeCustomerCommand(name: string, flags: CustomerFlags): Promi
 
 /** Prints all customers. If any page fails, it prints none, so that no list is cut short. */
 export function listCustomersCommand(flags: CustomerFlags): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   return printResult(async () => {
-    const clients = await listClients<ListedCustomer>(url, '/v1/customers');
+    const clients = await listClients<ListedCustomer>(admin, '/v1/customers');
     if (flags.json) return `${escapeControls(JSON.stringify({ clients }))}\n`;
     return clients.length === 0 ? 'no customers are registered\n' : tableOf(clients);
   });
@@ -138,9 +138,8 @@ class AmbiguousName extends Error {
  * Returns the ID of the customer that has this label, ID or hash.
  * @throws Error unless exactly one customer matches
  */
-async function findCustomer(url: string, text: string): Promise<string> {
-  const response = await callAdmin(url, '/v1/customers/search', { method: 'POST', body: { text } });
-  const { clients } = response as { readonly clients: readonly ListedCustomer[] };
+async function findCustomer(admin: AdminListener, text: string): Promise<string> {
+  const clients = await findCustomers(admin, text);
   if (clients.length > 1) throw new AmbiguousName(clients);
   if (clients[0] !== undefined) return clients[0].client;
 
@@ -177,14 +176,25 @@ function changesOf(flags: CustomerFlags): Changes {
 
 /** @throws SluiceError SLUICE_USAGE if the text is not a value of this field */
 function parseField(field: keyof Customer, text: string): string | number {
-  if (field === 'expires' && !DATE_TIME.test(text)) {
-    throw usageError('--expires: use a date and time with a zone, such as 2030-01-31T00:00:00Z');
-  }
+  if (field === 'expires') return parseExpires(text);
   if (field !== 'firstDay') return text;
 
   const day = Number(text);
   if (Number.isInteger(day) && day >= 1 && day <= LAST_DAY_OF_MONTH) return day;
   throw usageError(`--first-day: use a whole number from 1 to ${LAST_DAY_OF_MONTH}`);
+}
+
+/**
+ * Returns a time with its zone. A date alone stands for 00:00 UTC, the start of that day.
+ * @throws SluiceError SLUICE_USAGE if the text has another format
+ */
+function parseExpires(text: string): string {
+  if (DATE.test(text)) return `${text}T00:00:00Z`;
+  if (DATE_TIME.test(text)) return text;
+  throw usageError(
+    '--expires: use a date, such as 2030-01-31 for 00:00 UTC on that day, ' +
+      'or a time with a zone, such as 2030-01-31T18:00:00+01:00',
+  );
 }
 
 /** Returns the ID and the fields of a customer, such as `jwt:sub=42 (ACME, plan pro)`. */

@@ -16,12 +16,13 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   top: ['--fleet', '--limit per-client --once --json'],
   block: [
     '203.0.113.7 --for 1h --reason scraping',
+    "'ACME Corp'",
     '192.0.2.9 198.51.100.0/24',
     'header:x-api-key=sha256=ungWv48Bz-pBQUDeXa4iIw',
     'jwt:sub=42',
     '--list',
   ],
-  unblock: ['203.0.113.7', '192.0.2.9 198.51.100.0/24'],
+  unblock: ['203.0.113.7', "'ACME Corp'", '192.0.2.9 198.51.100.0/24'],
   quota: ['203.0.113.7', 'header:x-api-key=abc --limit monthly --reset'],
   customer: [
     "add --label 'ACME Corp' --plan pro < key.txt",

@@ -7,13 +7,9 @@ import { reasonOf } from '../base/errors.ts';
 import { readAddress } from '../config/addresses.ts';
 import type { AdminAddress } from '../config/quick-config.ts';
 import { metricsAddressOf, WILDCARD_HOST } from '../extensions/envoy/config/metrics-address.ts';
-import {
-  adminUrl,
-  DEFAULT_ADMIN_ADDRESS,
-  getAdmin,
-  parseAdminFlag,
-  problemDetail,
-} from './admin-client.ts';
+import { getAdmin, problemDetail } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { DEFAULT_ADMIN_ADDRESS, listenerAt, parseAdminFlag } from './admin-listener.ts';
 import { print } from './program.ts';
 
 /** The flags of `sluice healthcheck`. Each of them tells where the admin listener is. */
@@ -29,11 +25,16 @@ export interface HealthcheckFlags {
  * @throws SluiceError SLUICE_USAGE if `--admin` is invalid
  */
 export async function healthcheckCommand(flags: HealthcheckFlags): Promise<number> {
+  if (flags.admin !== undefined) return checkReadiness(parseAdminFlag(flags.admin));
+
   const found = await findAdmin(flags);
-  if ('error' in found) return unhealthy(found.error);
-  const url = `${adminUrl(found.address)}/readyz`;
+  return 'error' in found ? unhealthy(found.error) : checkReadiness(listenerAt(found.address));
+}
+
+async function checkReadiness(admin: AdminListener): Promise<number> {
+  const url = `${admin.url}/readyz`;
   try {
-    const { status, body } = await getAdmin(url);
+    const { status, body } = await getAdmin(admin, '/readyz');
     if (status !== 200) return unhealthy(`${url} responded with ${status}${problemDetail(body)}`);
     await print(`healthy: ${url} responded with 200\n`);
     return 0;
@@ -43,7 +44,6 @@ export async function healthcheckCommand(flags: HealthcheckFlags): Promise<numbe
 }
 
 async function findAdmin(flags: HealthcheckFlags): Promise<AdminAddress> {
-  if (flags.admin !== undefined) return { address: parseAdminFlag(flags.admin) };
   if (flags.config === undefined) return findAdminWithoutFlags();
   // Loading the schema takes longer than a check without it.
   const { adminAddressOf } = await import('../config/quick-config.ts');

@@ -47,6 +47,7 @@ export async function runProgram(program: Command, exit: (code: number) => never
   try {
     const words = withHelpAsFlag(process.argv.slice(2));
     checkCommandName(program, words[0]);
+    checkCommandIsFirst(program, words);
     await program.parseAsync(words, { from: 'user' });
   } catch (error) {
     if (error instanceof CommanderError) exit(error.exitCode === 0 ? 0 : EXIT_CODE_OF_USAGE);
@@ -78,7 +79,25 @@ function checkCommandName(program: Command, word: string | undefined): void {
   const hint = word.includes('://')
     ? 'to protect a service, use --upstream'
     : didYouMean(word, names);
-  throw usageError(`unknown command ${JSON.stringify(word)} (${hint})`);
+  // Anything but a plain word may be an API key, or a URL with a password.
+  const shown = /^[a-z]{1,12}$/.test(word) ? ` "${word}"` : '';
+  throw usageError(`unknown command${shown} (${hint})`);
+}
+
+/**
+ * After a flag, commander would take a command for an argument of the default command.
+ * @throws SluiceError SLUICE_USAGE if the words start with a flag, and a command follows
+ */
+function checkCommandIsFirst(program: Command, words: readonly string[]): void {
+  if (!words[0]?.startsWith('-')) return;
+
+  const names = program.commands.map((command) => command.name());
+  const mayBeValue = (index: number): boolean => /^-[^=]*$/.test(words[index - 1] ?? '');
+  const name = words.find((word, index) => names.includes(word) && !mayBeValue(index));
+  if (name === undefined) return;
+  throw usageError(
+    `a flag comes before the command (write the command first, as in: ${program.name()} ${name} …)`,
+  );
 }
 
 /** Prints why a request has failed, without the control characters that a server may have sent. */

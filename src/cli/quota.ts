@@ -7,7 +7,9 @@
 import type { LimitSummary } from '../admin/schemas.ts';
 import type { SearchMatch, SearchResult } from '../admin/search/search-schema.ts';
 import { escapeControls } from '../base/text/printable.ts';
-import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
+import { callAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
 import { searchTextOf } from './client-argument.ts';
 import { print, printError, usageError } from './program.ts';
 import { denialLines, limitTitle, matchLine, quotaLines, skippedLine } from './quota-text.ts';
@@ -15,6 +17,7 @@ import { denialLines, limitTitle, matchLine, quotaLines, skippedLine } from './q
 const NO_MATCH = 'no customer and no counter matches';
 const NO_MATCH_HINT = 'check the spelling; a claim or a team needs its source, as in jwt:sub=42';
 const NO_HISTORY_HINT = 'for the denials of a client that is not registered, see the log';
+const LABEL_MATCHES: readonly string[] = ['label', 'partOfLabel'];
 
 /** The flags of `sluice quota`. */
 export interface QuotaFlags {
@@ -34,16 +37,16 @@ export async function quotaCommand(typed: string, flags: QuotaFlags): Promise<nu
   if (flags.reset && flags.limit === undefined) {
     throw usageError('--reset needs --limit (run the command without --reset to list the limits)');
   }
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
 
   try {
-    const limits = await selectedLimits(url, flags.limit);
+    const limits = await selectedLimits(admin, flags.limit);
     const body = { text, limit: flags.limit };
-    const result = (await callAdmin(url, '/v1/search', { method: 'POST', body })) as SearchResult;
+    const result = (await callAdmin(admin, '/v1/search', { method: 'POST', body })) as SearchResult;
     if (flags.json) await print(`${escapeControls(JSON.stringify(result))}\n`);
     else await printMatches(result, limits, flags.reset ? certainMatch(result) : undefined);
     checkComplete(result);
-    if (flags.reset) await reset(url, result, limits[0]);
+    if (flags.reset) await reset(admin, result, limits[0]);
     else await checkFound(result, flags);
     return 0;
   } catch (error) {
@@ -54,10 +57,10 @@ export async function quotaCommand(typed: string, flags: QuotaFlags): Promise<nu
 
 /** @throws Error if the instance has no such limit */
 async function selectedLimits(
-  url: string,
+  admin: AdminListener,
   name: string | undefined,
 ): Promise<[LimitSummary, ...LimitSummary[]]> {
-  const { limits } = (await callAdmin(url, '/v1/limits')) as { limits: LimitSummary[] };
+  const { limits } = (await callAdmin(admin, '/v1/limits')) as { limits: LimitSummary[] };
   const [first, ...others] = limits.filter((limit) => name === undefined || limit.name === name);
   if (first !== undefined) return [first, ...others];
 
@@ -67,7 +70,9 @@ async function selectedLimits(
 
 /** Returns the client that the text certainly means. A part of a label is never certain. */
 function certainMatch({ matches, named, lacksRecords }: SearchResult): SearchMatch | undefined {
-  const [match, ...others] = matches.filter(({ matchedBy }) => matchedBy !== 'partOfLabel');
+  // An IP address wins over a label.
+  const weaker = named === undefined ? ['partOfLabel'] : LABEL_MATCHES;
+  const [match, ...others] = matches.filter(({ matchedBy }) => !weaker.includes(matchedBy));
   if (others.length > 0) return undefined;
   // An unused IP address must not select a client who has sent that address as a key.
   if (named !== undefined) return match?.client === named.client ? match : undefined;
@@ -141,15 +146,19 @@ async function checkFound({ matches, named }: SearchResult, { json }: QuotaFlags
  * Resets one key of one limit.
  * @throws Error if it is not certain which key is meant, or the key has no counter
  */
-async function reset(url: string, result: SearchResult, limit: LimitSummary): Promise<void> {
+async function reset(
+  admin: AdminListener,
+  result: SearchResult,
+  limit: LimitSummary,
+): Promise<void> {
   const title = limitTitle(limit);
   const hasNoCounter = (client: string): Error =>
     new Error(`${title}: nothing to reset, because ${client} has no counter`);
 
   const { matches, named } = result;
-  if (matches.length === 0) {
-    throw named ? hasNoCounter(named.client) : new Error(`nothing was reset: ${NO_MATCH}`);
-  }
+  const hasOnlyLabels = matches.every(({ matchedBy }) => LABEL_MATCHES.includes(matchedBy));
+  if (named !== undefined && hasOnlyLabels) throw hasNoCounter(named.client);
+  if (matches.length === 0) throw new Error(`nothing was reset: ${NO_MATCH}`);
 
   const match = certainMatch(result);
   if (match === undefined) {
@@ -166,7 +175,7 @@ async function reset(url: string, result: SearchResult, limit: LimitSummary): Pr
 
   const key = encodeURIComponent(quota.key);
   const path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${key}?exact=true`;
-  const { existed } = (await callAdmin(url, path, { method: 'DELETE' })) as { existed: boolean };
+  const { existed } = (await callAdmin(admin, path, { method: 'DELETE' })) as { existed: boolean };
   if (!existed) throw hasNoCounter(match.client);
 
   const group = quota.sharedBy === undefined ? '' : ` and the rest of its ${quota.sharedBy}`;

@@ -1,7 +1,9 @@
 /** `sluice status`: prints what the top of the dashboard says about a running instance. */
 import { escapeControls } from '../base/text/printable.ts';
 import type { Snapshot } from '../extensions/dashboard/snapshot/snapshot-schema.ts';
-import { AdminResponseError, adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
+import { AdminResponseError, callAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
 import { print, printError } from './program.ts';
 import type { StatusReport } from './status-report.ts';
 import { statusReport, statusText } from './status-report.ts';
@@ -20,12 +22,12 @@ export interface StatusFlags {
  * @throws SluiceError SLUICE_USAGE if a flag is wrong
  */
 export async function statusCommand(flags: StatusFlags, version: string): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   const asksFleet = flags.fleet === true;
 
   let snapshot: Snapshot;
   try {
-    snapshot = await fetchSnapshot(url, asksFleet);
+    snapshot = await fetchSnapshot(admin, asksFleet);
   } catch (error) {
     printError(error);
     return 1;
@@ -33,12 +35,12 @@ export async function statusCommand(flags: StatusFlags, version: string): Promis
 
   let report: StatusReport;
   try {
-    report = statusReport(snapshot, url, asksFleet);
+    report = statusReport(snapshot, admin.url, asksFleet);
   } catch (error) {
     // The format of a snapshot may change in any release. Within one release, this is a bug.
     if (snapshot.version === version) throw error;
     printError(
-      `${url} runs Sluice ${snapshot.version}, whose status version ${version} cannot read ` +
+      `${admin.url} runs Sluice ${snapshot.version}, whose status version ${version} cannot read ` +
         '(use the same version as the instance)',
     );
     return 1;
@@ -49,13 +51,13 @@ export async function statusCommand(flags: StatusFlags, version: string): Promis
   return report.level === 'bad' ? 1 : 0;
 }
 
-async function fetchSnapshot(url: string, asksFleet: boolean): Promise<Snapshot> {
-  const wrongAddress = `${url} is not the admin listener of Sluice (check --admin)`;
+async function fetchSnapshot(admin: AdminListener, asksFleet: boolean): Promise<Snapshot> {
+  const wrongAddress = `${admin.url} is not the admin listener of Sluice (check --admin)`;
   const options = asksFleet ? { timeoutMs: FLEET_TIMEOUT_MS } : {};
 
   let body: unknown;
   try {
-    body = await callAdmin(url, `/v1/snapshot?fleet=${asksFleet}`, options);
+    body = await callAdmin(admin, `/v1/snapshot?fleet=${asksFleet}`, options);
   } catch (error) {
     const lacksRoute = error instanceof AdminResponseError && error.status === 404;
     throw lacksRoute ? new Error(wrongAddress, { cause: error }) : error;

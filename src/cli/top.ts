@@ -6,7 +6,9 @@ import { systemClock } from '../base/clock.ts';
 import { reasonOf, SluiceError } from '../base/errors.ts';
 import { printable } from '../base/text/printable.ts';
 import { DURATION_HINT, parseDuration } from '../base/units.ts';
-import { adminUrl, callAdmin, parseAdminFlag } from './admin-client.ts';
+import { callAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
 import type { ShownCrowd } from './crowd-table.ts';
 import { crowdLines, LINES_AROUND_GROUPS } from './crowd-table.ts';
 import { print, printError, usageError } from './program.ts';
@@ -56,7 +58,7 @@ const LINES_AROUND_KEYS = 3;
  * @throws SluiceError SLUICE_USAGE if a flag is wrong
  */
 export async function topCommand(flags: TopFlags): Promise<number> {
-  const url = adminUrl(parseAdminFlag(flags.admin));
+  const admin = parseAdminFlag(flags.admin);
   const intervalMs = parseDuration(flags.interval);
   if (intervalMs === undefined || intervalMs < MIN_INTERVAL_MS) {
     throw usageError(`--interval: at least ${MIN_INTERVAL_MS}ms (${DURATION_HINT})`);
@@ -67,14 +69,14 @@ export async function topCommand(flags: TopFlags): Promise<number> {
 
   let view: View;
   try {
-    view = await fetchView(url, flags);
+    view = await fetchView(admin, flags);
   } catch (error) {
     printError(error);
     return 1;
   }
 
   if (process.stdout.isTTY && flags.once !== true && flags.json !== true) {
-    await showOnScreen(url, view, flags, intervalMs);
+    await showOnScreen(admin, view, flags, intervalMs);
     return 0;
   }
 
@@ -85,7 +87,7 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   );
   await repeat(intervalMs, outputClosed, async () => {
     try {
-      await print((await fetchView(url, flags)).plainText());
+      await print((await fetchView(admin, flags)).plainText());
     } catch (error) {
       if (error instanceof SluiceError) throw error;
       // The instance may be restarting.
@@ -95,23 +97,24 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   return 0;
 }
 
-async function fetchView(url: string, flags: TopFlags): Promise<View> {
-  if (flags.crowd === true) return fetchCrowd(url, flags);
+async function fetchView(admin: AdminListener, flags: TopFlags): Promise<View> {
+  if (flags.crowd === true) return fetchCrowd(admin, flags);
 
-  const limits = await fetchTop(url, flags);
+  const limits = await fetchTop(admin, flags);
   return {
     plainText: () => plainText(limits, flags),
     screenLines: (columns, rows) => limitLines(limits, columns, rows),
   };
 }
 
-async function fetchCrowd(url: string, { fleet, json }: TopFlags): Promise<View> {
+async function fetchCrowd(admin: AdminListener, { fleet, json }: TopFlags): Promise<View> {
   const response =
     fleet === true
-      ? callAdmin(url, '/v1/crowd?fleet=true', { timeoutMs: FLEET_TIMEOUT_MS })
-      : callAdmin(url, '/v1/crowd');
+      ? callAdmin(admin, '/v1/crowd?fleet=true', { timeoutMs: FLEET_TIMEOUT_MS })
+      : callAdmin(admin, '/v1/crowd');
   const crowd = (await response) as ShownCrowd;
-  if (crowd.networks === undefined) throw new Error(`${url} is not the admin listener of Sluice`);
+  if (crowd.networks === undefined)
+    throw new Error(`${admin.url} is not the admin listener of Sluice`);
 
   return {
     plainText: () =>
@@ -123,14 +126,14 @@ async function fetchCrowd(url: string, { fleet, json }: TopFlags): Promise<View>
   };
 }
 
-async function fetchTop(url: string, flags: TopFlags): Promise<readonly LimitTop[]> {
-  const get = (path: string): Promise<unknown> => callAdmin(url, path);
+async function fetchTop(admin: AdminListener, flags: TopFlags): Promise<readonly LimitTop[]> {
+  const get = (path: string): Promise<unknown> => callAdmin(admin, path);
   const { limits } = (await get('/v1/limits')) as { readonly limits?: readonly ShownLimit[] };
-  if (limits === undefined) throw new Error(`${url} is not the admin listener of Sluice`);
+  if (limits === undefined) throw new Error(`${admin.url} is not the admin listener of Sluice`);
   const getTop = (name: string): Promise<unknown> => {
     const path = `/v1/top?limit=${encodeURIComponent(name)}&count=${MAX_KEYS}`;
     if (flags.fleet !== true) return get(path);
-    return callAdmin(url, `${path}&fleet=true`, { timeoutMs: FLEET_TIMEOUT_MS });
+    return callAdmin(admin, `${path}&fleet=true`, { timeoutMs: FLEET_TIMEOUT_MS });
   };
   const chosen = limits.filter(({ name }) => flags.limit === undefined || name === flags.limit);
   // For an unknown name, the error of the admin API suggests a similar one.
@@ -155,7 +158,7 @@ function rowsOf({ upstreamMs }: Top): number {
 
 /** Fills the terminal, and refreshes it until the user quits. An error keeps the last keys. */
 async function showOnScreen(
-  url: string,
+  admin: AdminListener,
   first: View,
   flags: TopFlags,
   intervalMs: number,
@@ -167,7 +170,7 @@ async function showOnScreen(
     const rows = stdout.rows || DEFAULT_ROWS;
     // In a line that fills the last column, the command that clears the rest would delete the last
     // character.
-    const lines = frameLines(url, view, error, (stdout.columns || DEFAULT_COLUMNS) - 1, rows);
+    const lines = frameLines(admin, view, error, (stdout.columns || DEFAULT_COLUMNS) - 1, rows);
     stdout.write(frameText(lines.slice(0, rows)));
   };
 
@@ -178,7 +181,7 @@ async function showOnScreen(
     draw();
     await repeat(intervalMs, keyboard.quit, async () => {
       try {
-        view = await fetchView(url, flags);
+        view = await fetchView(admin, flags);
         error = '';
       } catch (reason) {
         error = `! ${printable(reasonOf(reason))}`;
@@ -192,7 +195,7 @@ async function showOnScreen(
 }
 
 function frameLines(
-  url: string,
+  admin: AdminListener,
   view: View,
   error: string,
   columns: number,
@@ -201,7 +204,7 @@ function frameLines(
   const time = new Date(systemClock.now())
     .toISOString()
     .slice('YYYY-MM-DDT'.length, -'.000Z'.length);
-  const head = [`sluice top  ${url}  ${time} UTC  q: quit`, error].map((line) =>
+  const head = [`sluice top  ${admin.url}  ${time} UTC  q: quit`, error].map((line) =>
     line.slice(0, columns),
   );
   return [...head, ...view.screenLines(columns, rows - head.length)];

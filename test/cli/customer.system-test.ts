@@ -70,6 +70,21 @@ describe('sluice customer', () => {
     assert.equal((await shop.run('list')).stdout, table);
   });
 
+  it('takes a date alone as 00:00 UTC, and prints that time', async () => {
+    await using shop = await start();
+    const { stdout } = await shop.add(KEY, '--expires', '2099-01-31');
+    assert.match(stdout, /\(expires 2099-01-31T00:00:00(\.000)?Z\)\n$/);
+    assert.notEqual((await shop.run('set', ID, '--expires', '2099-02-30')).code, 0);
+  });
+
+  it('refuses several keys, instead of registering only the first', async () => {
+    await using shop = await start();
+    const { code, stderr } = await shop.add(`${KEY}\nsecond-secret\n`);
+    assert.match(stderr, /^(?!.*secret).*more than one line/);
+    assert.deepEqual([code, await shop.statusOf(KEY)], [2, 401]);
+    assert.equal((await shop.add(`${KEY}\r\n\r\n`)).code, 0);
+  });
+
   it('explains mistakes without repeating a key', async () => {
     await using shop = await start();
 

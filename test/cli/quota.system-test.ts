@@ -218,13 +218,4 @@ describe('sluice quota', () => {
     const unknown = await running.quota('Globex', '--json');
     assert.deepEqual([unknown.code, JSON.parse(unknown.stdout).matches], [1, []]);
   });
-
-  it('leaves sluice block to demand the source', async () => {
-    for (const text of [KEY, 'Acme', hashText('a')]) {
-      const { code, stderr } = await runSluice(['block', text]);
-      assert.equal(code, 2);
-      assert.match(stderr, /write source=value/);
-      assert.doesNotMatch(stderr, /Secret/);
-    }
-  });
 });

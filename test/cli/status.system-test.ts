@@ -176,7 +176,7 @@ describe('sluice status', () => {
     await using hanging = await startUpstream(() => {});
     await assertError(hanging.port, /no response within 3000 ms/);
     await using locked = await startAdmin({ token: 'a-different-admin-token' });
-    await assertError(locked.port, /set SLUICE_ADMIN_TOKEN/);
+    await assertError(locked.port, /refused the token in SLUICE_ADMIN_TOKEN/);
 
     for (const body of [null, { version: '1', ready: true }]) {
       await using foreign = await startJsonServer(body);

@@ -129,10 +129,7 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
           'top, block, unblock, quota, customer, replay, suggest\\)',
       ),
     ],
-    [
-      ['http://localhost:3000'],
-      /unknown command "http:\/\/localhost:3000" \(to protect a service, use --upstream\)$/,
-    ],
+    [['http://localhost:3000'], /unknown command \(to protect a service, use --upstream\)$/],
     [
       ['run', 'a.yaml', '-c', 'b.yaml'],
       /^sluice: two configuration files: a\.yaml and --config b\.yaml \(give one\)$/,
@@ -144,6 +141,11 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
     [['block', '--list', '192.0.2.1'], /--list takes no clients/],
     [['block', '--list', '--for', '1h'], /'--list' cannot be used with option '--for/],
     [['quota', 'a', '--json', '--reset'], /'--json' cannot be used with option '--reset/],
+    [['quota', 'a', '--limit', 'x', '--limit', 'y', '--reset'], /--limit is given twice/],
+    [['customer', 'set', 'a', '--plan', 'x', '--plan', 'y'], /--plan is given twice/],
+    [['customer', 'set', 'a', '--team', '--plan=pro'], /--team has no value/],
+    [['block', '192.0.2.1', '--reason', '--for=1h'], /--reason has no value/],
+    [['--trusted-proxis', 'x'], /unknown option '--trusted-proxis'/],
     [['suggest'], /missing required argument 'logs'/],
     [
       ['run', 'config/sluice.yaml', '--listen', '80'],
@@ -151,7 +153,7 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
     ],
     [
       ['healthcheck', '--admin', '9088'],
-      /^sluice: --admin: "9088" is not a valid address \(host:port, for/,
+      /^sluice: --admin: the address is invalid \(use host:port/,
     ],
     [['healthcheck', '--admin', '127.0.0.1:0'], /^sluice: --admin: port 0 is not a valid port/],
     [
@@ -240,6 +242,13 @@ describe('a usage error does not repeat an API key', () => {
   const url = 'http://localhost/';
 
   for (const [args, expected] of [
+    [['--admin', '127.0.0.1:9088', 'quota', key], /write the command first, as in: sluice quota/],
+    [['--admin', '127.0.0.1:9088', 'qouta', key], /too many arguments/],
+    [[key], /unknown command/],
+    [['top', key], /too many arguments/],
+    [['status', `--token=${key}`], /unknown option/],
+    [['quota', 'ACME', '--admin', key], /the address is invalid/],
+    [['status', '--admin', `https://oncall:${key}@sluice.test`], /SLUICE_ADMIN_TOKEN/],
     [['quota', 'Bearer', key], /too many arguments \(quote a label or a key that has spaces\)/],
     [['quota', `-${key}`], /unknown option \(write -- before a key that starts with -\)/],
     [['explain', url, '-H', 'x-api-key:', key], /too many arguments \(quote each header/],

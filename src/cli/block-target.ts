@@ -1,0 +1,145 @@
+/**
+ * Finds the client that an argument of `sluice block` or `unblock` names. An IP address, an ID or
+ * `source=value` always stands for itself, and needs no lookup. Any other text must be the exact
+ * label or the hash of one customer. An argument may be a credential, so no error repeats it.
+ */
+import { SluiceError } from '../base/errors.ts';
+import { FORBIDDEN } from '../base/network/statuses.ts';
+import { HASHED } from '../base/text/key-format.ts';
+import { parseDuration } from '../base/units.ts';
+import type { ClientPattern, LimitConfig } from '../config/config.ts';
+import { copiedKeyErrorOf } from '../config/copied-keys.ts';
+import { readKeyPart } from '../config/key-sources.ts';
+import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
+import { blockId, readClientOrId } from '../customers/client-id.ts';
+import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { clientOf, unknownClientError, withoutNotes } from './client-argument.ts';
+import type { ListedCustomer } from './customer-lookup.ts';
+import { findCustomers } from './customer-lookup.ts';
+import { usageError } from './program.ts';
+
+const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
+const NO_CUSTOMER = 'no customer has exactly this label or hash';
+const NO_SCOPE =
+  'to find a customer by label or hash, the token needs the scope "read" or "customers"';
+
+/** A client to block or to unblock. */
+export interface BlockTarget {
+  /** The ID of the block, which contains no credential. */
+  readonly id: string;
+  /** The label of the customer, if the argument was looked up. */
+  readonly label?: string | undefined;
+  /** The value in an argument of the form `source=value`. It may be a credential. */
+  readonly value?: string;
+}
+
+/** An argument names more than one client. */
+export class AmbiguousTarget extends Error {
+  constructor(ids: readonly string[]) {
+    super(`several clients match (use one of these IDs: ${ids.join(', ')})`);
+  }
+}
+
+/**
+ * Returns the client that an argument names.
+ * @param method PUT to block the client, or DELETE to unblock it
+ * @throws SluiceError SLUICE_USAGE if the argument is invalid, or names nobody
+ * @throws AmbiguousTarget if several clients match
+ * @throws Error if a lookup fails
+ */
+export async function targetOf(
+  typed: string,
+  method: 'PUT' | 'DELETE',
+  admin: AdminListener,
+): Promise<BlockTarget> {
+  const text = withoutNotes(typed);
+  try {
+    if ('value' in readClientOrId(text)) return await literalTarget(text, method, admin);
+    return await lookUpTarget(text, method, admin);
+  } catch (error) {
+    if (!(error instanceof SluiceError) || !text.includes(',')) throw error;
+    throw usageError(`${error.message}; ${COMMA_HINT}`);
+  }
+}
+
+async function literalTarget(
+  text: string,
+  method: 'PUT' | 'DELETE',
+  admin: AdminListener,
+): Promise<BlockTarget> {
+  const client = clientOf(text);
+  if (method === 'PUT') await checkClient(client, admin);
+
+  const id = blockId(client);
+  const isPlainValue = client.source.kind !== 'ip' && !HASHED.test(client.value);
+  return isPlainValue ? { id, value: client.value } : { id };
+}
+
+async function lookUpTarget(
+  text: string,
+  method: 'PUT' | 'DELETE',
+  admin: AdminListener,
+): Promise<BlockTarget> {
+  // A block can outlast the record of its customer.
+  const blocks = method === 'DELETE' && HASHED.test(text) ? await blocksOfHash(text, admin) : [];
+  const matches = blocks.length > 0 ? blocks : await readableCustomers(text, admin);
+
+  const ids = matches?.map(({ client }) => client) ?? [];
+  if (ids.length > 1) throw new AmbiguousTarget(ids);
+
+  const match = matches?.[0];
+  if (match !== undefined) return { id: match.client, label: match.label };
+
+  if (method === 'PUT' && parseDuration(text) !== undefined) {
+    throw usageError(`this is a duration, and not a client (write --for ${text})`);
+  }
+  throw unknownClientError(text, matches === undefined ? NO_SCOPE : NO_CUSTOMER);
+}
+
+async function blocksOfHash(hash: string, admin: AdminListener): Promise<ListedCustomer[]> {
+  const blocks = await listClients<ListedCustomer>(admin, '/v1/blocked');
+  const ofHash = blocks.filter(({ client }) => client.endsWith(`=${hash}`));
+  // The list has a client twice if both a record and the configuration file block it.
+  return [...new Map(ofHash.map((block) => [block.client, block])).values()];
+}
+
+/** Returns the customers with this name, or `undefined` if the token may not read customers. */
+async function readableCustomers(
+  name: string,
+  admin: AdminListener,
+): Promise<readonly ListedCustomer[] | undefined> {
+  try {
+    return await findCustomers(admin, name);
+  } catch (error) {
+    const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
+    if (isForbidden && error.detail?.includes('lacks the scope')) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Checks a value before it is encoded or hashed, which hides its mistakes from the instance.
+ * @throws SluiceError SLUICE_USAGE if a block of the client would have no effect
+ */
+async function checkClient(client: ClientPattern, admin: AdminListener): Promise<void> {
+  const limits = client.value.includes(',') ? await readLimitKeys(admin) : [];
+  const refusal = wildcardErrorOf('block', client) ?? copiedKeyErrorOf(client, limits);
+  if (refusal !== undefined) throw usageError(`${refusal.message} (${refusal.hint})`);
+}
+
+/**
+ * Returns the keys of all limits, or none on a failure. A token may be allowed to block clients,
+ * but not to read the limits.
+ */
+async function readLimitKeys(admin: AdminListener): Promise<Pick<LimitConfig, 'key'>[]> {
+  try {
+    const response = await callAdmin(admin, '/v1/limits');
+    const { limits } = response as { limits: readonly { key: readonly string[] }[] };
+    return limits.map(({ key }) => ({
+      key: key.map(readKeyPart).map((part) => ('value' in part ? part.value : [])),
+    }));
+  } catch {
+    return [];
+  }
+}

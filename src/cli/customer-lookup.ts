@@ -1,0 +1,30 @@
+/** Finds the customer that an argument of `sluice customer`, `block` or `unblock` names. */
+import { printable } from '../base/text/printable.ts';
+import type { Customer } from '../customers/records/record.ts';
+import { callAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { withoutNotes } from './client-argument.ts';
+
+/** A customer with its ID, as the admin API lists it. */
+export interface ListedCustomer extends Customer {
+  readonly client: string;
+}
+
+/**
+ * Returns the customers that have exactly this label, ID or hash. The name may be a key that was
+ * typed by mistake, so it is sent only in a body.
+ * @throws Error if the request fails. Its token needs the scope `read` or `customers`
+ */
+export async function findCustomers(
+  admin: AdminListener,
+  name: string,
+): Promise<readonly ListedCustomer[]> {
+  const body = { text: withoutNotes(name) };
+  const response = await callAdmin(admin, '/v1/customers/search', { method: 'POST', body });
+  return (response as { readonly clients: readonly ListedCustomer[] }).clients;
+}
+
+/** Returns the ID of a client, followed by its label if it has one. */
+export function idWithLabel(id: string, label: string | undefined): string {
+  return printable(label === undefined ? id : `${id} (${label})`);
+}

@@ -1,0 +1,84 @@
+/** How the commands reach the admin listener: the URL in `--admin`, and the token. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync, rmSync } from 'node:fs';
+import { request as forward } from 'node:http';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { describe, it } from 'node:test';
+import { SHOP } from '../admin/instance.ts';
+import { createCertificates } from '../support/inputs/certificates.ts';
+import { startApp } from '../support/instances/app.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+
+const TOKEN = 'a-token-long-enough';
+
+const start = () => startApp({ ...SHOP, admin: { listen: '127.0.0.1:0', token: TOKEN } });
+
+describe('an https URL in --admin', () => {
+  it('works in each command, and only with a valid certificate', async (t) => {
+    await using app = await start();
+    const { dir, ca, cert, key } = await createCertificates();
+    t.after(() => rmSync(dir, { recursive: true }));
+
+    // Like an ingress, the proxy serves the admin API below a path.
+    const hosts: (string | undefined)[] = [];
+    const pem = { cert: readFileSync(cert), key: readFileSync(key) };
+    await using proxy = createServer(pem, (incoming, outgoing) => {
+      const { url = '', method, headers } = incoming;
+      hosts.push(headers.host);
+      const target = app.adminUrl + (/^\/sluice(\/.*)/.exec(url)?.[1] ?? '/unknown');
+      incoming.pipe(
+        forward(target, { method, headers }, (reply) =>
+          reply.pipe(outgoing.writeHead(reply.statusCode ?? 502)),
+        ),
+      );
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const { port } = proxy.address() as AddressInfo;
+    const run = (line: string, host: string, env: object) =>
+      runSluice([...line.split(' '), '--admin', `https://${host}:${port}/sluice/`], {
+        env: { SLUICE_ADMIN_TOKEN: TOKEN, ...env },
+      });
+    const trusting = { NODE_EXTRA_CA_CERTS: ca };
+
+    const [unknownIssuer, otherName] = await Promise.all([
+      run('status', '127.0.0.1', { NODE_TLS_REJECT_UNAUTHORIZED: '0' }),
+      run('status', 'localhost', trusting),
+    ]);
+    assert.match(unknownIssuer.stderr, /certificate .*NODE_EXTRA_CA_CERTS/);
+    assert.match(otherName.stderr, /certificate .*does not match/);
+    assert.deepEqual([unknownIssuer.code, otherName.code, hosts.length], [1, 1, 0]);
+
+    const lines = ['healthcheck', 'status', 'top --once', 'quota 192.0.2.1', 'customer list'];
+    for (const line of [...lines, 'block 192.0.2.1', 'block --list', 'unblock 192.0.2.1']) {
+      const { code, stderr } = await run(line, '127.0.0.1', trusting);
+      assert.deepEqual([code, stderr], [0, ''], line);
+    }
+    assert.deepEqual(new Set(hosts), new Set([`127.0.0.1:${port}`]));
+  });
+
+  it('is explained if the listener has no TLS', async () => {
+    await using app = await start();
+    const { stderr } = await runSluice(['status', '--admin', `https://127.0.0.1:${app.adminPort}`]);
+    assert.match(stderr, /does not use TLS \(use http:\/\/\)\n$/);
+  });
+});
+
+describe('SLUICE_ADMIN_TOKEN', () => {
+  it('is reported as missing, refused or invalid, and may end with a line break', async () => {
+    await using app = await start();
+    for (const [token, expected] of [
+      ['', /requires a token: set SLUICE_ADMIN_TOKEN\n$/],
+      ['an-old-secret-token', /refused the token in SLUICE_ADMIN_TOKEN/],
+      ['“a-quoted-secret”', /SLUICE_ADMIN_TOKEN contains a character/],
+      [`${TOKEN}\r\n`, /^$/],
+    ] as const) {
+      const { stderr } = await runSluice(['block', '--list', '--admin', app.adminUrl], {
+        env: { SLUICE_ADMIN_TOKEN: token },
+      });
+      assert.match(stderr, expected);
+      assert.doesNotMatch(stderr, /secret/);
+    }
+  });
+});
