@@ -98,8 +98,8 @@ interface Page<Client> {
   readonly warning?: string;
 }
 
-/** Prints the warning with which an instance says that a change will not survive a restart. */
-export function warnIfUnsaved(response: unknown): void {
+/** Prints the warning of an instance that a change has no effect, or will not survive a restart. */
+export function printWarning(response: unknown): void {
   if (typeof response !== 'object' || response === null || !('warning' in response)) return;
   process.stderr.write(`sluice: warning: ${String(response.warning)}\n`);
 }

@@ -3,9 +3,11 @@
  * subcommand returns its exit code, which is 1 if the instance does not accept the request. A key
  * or a name that the user gives is sent only in a body, and is never printed.
  */
+import { HASHED } from '../base/text/key-format.ts';
 import { escapeControls, printable } from '../base/text/printable.ts';
+import { readClientOrId } from '../customers/client-id.ts';
 import type { Customer } from '../customers/records/record.ts';
-import { callAdmin, listClients, warnIfUnsaved } from './admin-client.ts';
+import { callAdmin, listClients, printWarning } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
@@ -49,19 +51,32 @@ export async function addCustomerCommand(flags: CustomerFlags): Promise<number> 
   const admin = parseAdminFlag(flags.admin);
   const fields = changesOf(flags);
   const key = await readSecretLine('API key: ');
-  if (key.trim() === '') {
+  checkKey(key.trim());
+
+  return printResult(async () => {
+    const body = { key, source: flags.source, ...fields };
+    const added = await callAdmin(admin, '/v1/customers', { method: 'POST', body });
+    printWarning(added);
+    return `added ${describe(added as ListedCustomer)}\n`;
+  });
+}
+
+/** @throws SluiceError SLUICE_USAGE if no request would send this text as its key */
+function checkKey(key: string): void {
+  if (key === '') {
     throw usageError(
       'the API key is empty (give it as one line on standard input; ' +
         'kubectl exec and docker exec need -i for that)',
     );
   }
 
-  return printResult(async () => {
-    const body = { key, source: flags.source, ...fields };
-    const added = await callAdmin(admin, '/v1/customers', { method: 'POST', body });
-    warnIfUnsaved(added);
-    return `added ${describe(added as ListedCustomer)}\n`;
-  });
+  const hasSource = key.includes('=') && 'value' in readClientOrId(key);
+  if (hasSource || HASHED.test(key)) {
+    throw usageError(
+      'this is a hash or an ID, which no request sends as its key ' +
+        '(give the key itself, and name its source with --source)',
+    );
+  }
 }
 
 /**
@@ -79,7 +94,7 @@ export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<
   return printResult(async () => {
     const client = await findCustomer(admin, name);
     const response = await callAdmin(admin, pathOf(client), { method: 'PATCH', body });
-    warnIfUnsaved(response);
+    printWarning(response);
 
     const { before, after } = response as Record<'before' | 'after', Customer>;
     const lines = given.map(({ field, flag }) =>
@@ -95,7 +110,7 @@ export function removeCustomerCommand(name: string, flags: CustomerFlags): Promi
   return printResult(async () => {
     const client = await findCustomer(admin, name);
     const removed = await callAdmin(admin, pathOf(client), { method: 'DELETE' });
-    warnIfUnsaved(removed);
+    printWarning(removed);
     return `removed ${describe({ client, ...(removed as Customer) })}\n`;
   });
 }
@@ -186,15 +201,23 @@ function parseField(field: keyof Customer, text: string): string | number {
 
 /**
  * Returns a time with its zone. A date alone stands for 00:00 UTC, the start of that day.
- * @throws SluiceError SLUICE_USAGE if the text has another format
+ * @throws SluiceError SLUICE_USAGE if the text is neither a date nor such a time
  */
 function parseExpires(text: string): string {
-  if (DATE.test(text)) return `${text}T00:00:00Z`;
   if (DATE_TIME.test(text)) return text;
-  throw usageError(
-    '--expires: use a date, such as 2030-01-31 for 00:00 UTC on that day, ' +
-      'or a time with a zone, such as 2030-01-31T18:00:00+01:00',
-  );
+  if (!DATE.test(text)) {
+    throw usageError(
+      '--expires: use a date, such as 2030-01-31 for 00:00 UTC on that day, ' +
+        'or a time with a zone, such as 2030-01-31T18:00:00+01:00',
+    );
+  }
+
+  // `Date` turns February 30 into a day in March.
+  const date = new Date(text);
+  if (!Number.isNaN(date.getTime()) && date.toISOString().startsWith(text)) {
+    return `${text}T00:00:00Z`;
+  }
+  throw usageError('--expires: there is no such day (write the year, the month, and then the day)');
 }
 
 /** Returns the ID and the fields of a customer, such as `jwt:sub=42 (ACME, plan pro)`. */

@@ -74,7 +74,7 @@ describe('sluice customer', () => {
     await using shop = await start();
     const { stdout } = await shop.add(KEY, '--expires', '2099-01-31');
     assert.match(stdout, /\(expires 2099-01-31T00:00:00(\.000)?Z\)\n$/);
-    assert.notEqual((await shop.run('set', ID, '--expires', '2099-02-30')).code, 0);
+    assert.match((await shop.run('set', ID, '--expires', '2099-02-30')).stderr, /no such day/);
   });
 
   it('refuses several keys, instead of registering only the first', async () => {
@@ -83,6 +83,16 @@ describe('sluice customer', () => {
     assert.match(stderr, /^(?!.*secret).*more than one line/);
     assert.deepEqual([code, await shop.statusOf(KEY)], [2, 401]);
     assert.equal((await shop.add(`${KEY}\r\n\r\n`)).code, 0);
+  });
+
+  it('does not register a hash or an ID as if it were a key', async () => {
+    await using shop = await start();
+    for (const input of [hashText('secret'), ID, 'header:x-api-key=secret']) {
+      assert.match((await shop.add(input)).stderr, /^(?!.*secret).*give the key itself/, input);
+    }
+    for (const key of ['CN=shop', 'user:secret==', '192.0.2.7']) {
+      assert.equal((await shop.add(key)).code, 0, key);
+    }
   });
 
   it('explains mistakes without repeating a key', async () => {
