@@ -85,7 +85,7 @@ describe('sluice status', () => {
       for (let key = 0; key < 20; key++) {
         await request({ port: gateway.port, headers: { 'x-key': `key-${key}` } });
       }
-      const { code, stdout } = await statusWith(/^⚠ shop (fails 100%|is failing)/m, gateway);
+      const { code, stdout } = await statusWith(/^⚠ shop is down$/m, gateway);
       assert.equal(code, 1);
       assert.match(stdout, /ECONNREFUSED .*: start the server/);
       assert.match(stdout, outage);

@@ -187,6 +187,9 @@ export class UpstreamSeries {
   readonly header: Histogram;
   readonly #duration: Histogram;
   readonly #responses: Readonly<Record<ResponseClass, Counter>>;
+  /** The numbers of successful and failed requests when the last failure was noted. */
+  #atLastFailure = { successes: 0, failures: 0 };
+  #failureStreak = 0;
 
   constructor(families: Families, name: string) {
     this.header = families.upstreamHeader.series(name);
@@ -206,13 +209,44 @@ export class UpstreamSeries {
       this.#duration.observe(upstreamMs / 1_000);
     }
     const responseClass = responseClassOf(event);
-    if (responseClass !== undefined) this.#responses[responseClass].add(1);
+    if (responseClass === undefined) return;
+
+    this.#responses[responseClass].add(1);
+    if (responseClass !== '2xx') this.noteFailures();
+  }
+
+  /**
+   * Updates the streaks if requests have failed since the last call. A worker does not report the
+   * order of its requests, so the failures of a report count as its latest requests.
+   */
+  noteFailures(): void {
+    const { '5xx': errors, failed, abandoned } = this.#responses;
+    const failures = errors.value + failed.value + abandoned.value;
+    const before = this.#atLastFailure;
+    if (failures === before.failures) return;
+
+    const successes = this.#successes();
+    if (successes > before.successes) this.#failureStreak = 0;
+    this.#failureStreak += failures - before.failures;
+    this.#atLastFailure = { successes, failures };
+  }
+
+  #successes(): number {
+    const of = this.#responses;
+    return of['1xx'].value + of['2xx'].value + of['3xx'].value + of['4xx'].value;
   }
 
   /** Returns the sums since the start of the process. */
   totals() {
     const responses = eachOf(RESPONSE_CLASSES, (value) => this.#responses[value].value);
-    return { responses, seconds: this.#duration.totals() };
+    return {
+      responses,
+      seconds: this.#duration.totals(),
+      /** How many requests have succeeded since the last failure. */
+      successStreak: this.#successes() - this.#atLastFailure.successes,
+      /** How many requests had failed in a row at the last failure. */
+      failureStreak: this.#failureStreak,
+    };
   }
 }
 

@@ -329,7 +329,7 @@ describe('the dashboard', () => {
         const { page, errors } = watched;
         isFailing = true;
         const problem = page.locator('#problems li[data-level=bad]', {
-          hasText: /^⚠app fails \d+% of its requests/,
+          hasText: /^⚠app failed \d+% of its requests in the last minute/,
         });
         await problem.waitFor();
         const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};

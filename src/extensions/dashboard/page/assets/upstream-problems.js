@@ -1,5 +1,15 @@
 /** Reports upstreams that fail or are much slower than usual. */
-import { causeOf, clientName, listed, percent, plural, secondsText, timeOf } from './format.js';
+import {
+  ago,
+  causeOf,
+  clientName,
+  count,
+  listed,
+  percent,
+  plural,
+  secondsText,
+  timeOf,
+} from './format.js';
 import { bad, warn } from './problem.js';
 import { SCRAPERS_RECIPE, TENANT_RECIPE } from './recipes.js';
 
@@ -8,44 +18,97 @@ import { SCRAPERS_RECIPE, TENANT_RECIPE } from './recipes.js';
 /** @typedef {import('./problem.js').Problem} Problem */
 
 /** An upstream that fails at least this share of its requests is a problem. */
-export const MAX_FAILED = 0.05;
+const MAX_FAILED = 0.05;
 
 /** How long an error is the likely cause of failed requests. */
 const RECENT_MS = 60_000;
 
+/** Fewer failures in a row may be single requests that have timed out or crashed a handler. */
+const FAILURES_OF_OUTAGE = 5;
+/** After an outage, an upstream has recovered once this many requests have succeeded in a row. */
+const SUCCESSES_AFTER_OUTAGE = 5;
+/** An upstream that fails 5% of its requests at random has so long a streak in 0.6% of cases. */
+const SUCCESSES_AFTER_SCATTERED_FAILURES = 100;
+
 /**
- * @param {Snapshot['upstreams'][number]} upstream
- * @param {string} at
+ * Describes the present state of an upstream. The failed share is an average of the last minute, so
+ * it is stated only if the upstream is neither down nor has recovered.
+ * @param {Upstream} upstream
+ * @param {string} at the time of the snapshot
  * @returns {Problem[]}
  */
-export function upstreamProblems({ name, servers, failedShare = 0, routes, routesLeftOut }, at) {
-  const cause = likelyCause(servers, at);
+export function upstreamProblems(upstream, at) {
+  const { name, servers, serversLeftOut, failedShare = 0, routes, routesLeftOut } = upstream;
+  const failing = failingServers(upstream);
+  const cause = likelyCause(upstream, at);
   const affected = `Affected routes: ${listed(routes, routesLeftOut)}`;
-  if (failedShare >= MAX_FAILED) {
-    const title = `${name} fails ${Math.round(failedShare * 100)}% of its requests`;
-    return [bad(title, affected, cause)];
-  }
+  const areAllFailing = failing.length > 0 && failing.length === servers.length;
+  if (areAllFailing && isDown(upstream)) return [bad(`${name} is down`, affected, cause)];
 
-  const failing = servers.filter(({ state }) => state !== 'healthy');
-  if (failing.length === 0) return [];
-  if (failing.length === servers.length) return [bad(`${name} is failing`, affected, cause)];
-  return [warn(`${failing.length} of ${servers.length} servers of ${name} are failing`, cause)];
+  const failed = `failed ${Math.round(failedShare * 100)}% of its requests in the last minute`;
+  if (isFailing(upstream)) return [bad(`${name} ${failed}`, affected, cause)];
+  if (areAllFailing) return [bad(`${name} is failing`, affected, cause)];
+  if (failing.length > 0) {
+    const all = servers.length + serversLeftOut;
+    return [warn(`${failing.length} of ${all} servers of ${name} are failing`, cause)];
+  }
+  if (failedShare < MAX_FAILED) return [];
+
+  const streak = `The last ${count(upstream.successStreak)} requests have succeeded`;
+  return [warn(`${name} has recovered`, `It ${failed}. ${streak}`)];
 }
 
 /**
- * Describes the newest error of the servers. The error of a healthy server counts only if recent.
- * @param {Snapshot['upstreams'][number]['servers']} servers
+ * Returns whether many requests have failed in the last minute, and the upstream has not recovered.
+ * @param {Upstream} upstream
+ */
+export function isFailing({ failedShare = 0, successStreak, failureStreak }) {
+  const wasOutage = failureStreak >= FAILURES_OF_OUTAGE;
+  const needed = wasOutage ? SUCCESSES_AFTER_OUTAGE : SUCCESSES_AFTER_SCATTERED_FAILURES;
+  return failedShare >= MAX_FAILED && successStreak < needed;
+}
+
+/**
+ * Returns the servers that do not work. A worker reports a server as failing until that worker
+ * sends it another request, even if the requests of other workers succeed.
+ * @param {Upstream} upstream
+ */
+function failingServers({ servers, successStreak }) {
+  const isOutdated = successStreak > 0 && servers.every(({ state }) => state === 'failing');
+  return isOutdated ? [] : servers.filter(({ state }) => state !== 'healthy');
+}
+
+/**
+ * Returns whether an upstream whose servers are all failing has an outage. Without traffic, only
+ * health checks can show that.
+ * @param {Upstream} upstream
+ */
+function isDown({ servers, requestsPerSecond, successStreak, failureStreak }) {
+  if (successStreak === 0 && failureStreak >= FAILURES_OF_OUTAGE) return true;
+  return requestsPerSecond === 0 && servers.every(({ failures }) => failures >= FAILURES_OF_OUTAGE);
+}
+
+/**
+ * Describes the newest error of the servers. The error of a server that works again counts only if
+ * it is recent, and has no advice, such as to start the server.
+ * @param {Upstream} upstream
  * @param {string} at the time of the snapshot
  */
-function likelyCause(servers, at) {
-  const errors = servers.flatMap(({ state, lastError }) => {
-    if (!lastError) return [];
-    const isRecent = Date.parse(at) - Date.parse(lastError.at) < RECENT_MS;
-    return state !== 'healthy' || isRecent ? [lastError] : [];
-  });
+function likelyCause(upstream, at) {
+  const current = newestError(failingServers(upstream));
+  if (current !== undefined) return causeOf(current);
 
-  const [newest] = errors.toSorted((a, b) => b.at.localeCompare(a.at));
-  return newest ? causeOf(newest) : 'It responds with errors (5xx) or not at all: see its log';
+  const past = newestError(upstream.servers);
+  if (past !== undefined && Date.parse(at) - Date.parse(past.at) < RECENT_MS) {
+    return `Last error, ${ago(past.at, at)}: ${past.cause}`;
+  }
+  return 'It responds with errors (5xx) or not at all: see its log';
+}
+
+/** @param {Upstream['servers']} servers */
+function newestError(servers) {
+  const errors = servers.flatMap(({ lastError }) => lastError ?? []);
+  return errors.toSorted((a, b) => b.at.localeCompare(a.at))[0];
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Traffic and latency of the upstreams, and the state and last error of their servers. */
 import { byId, el, Rows, setAddressText, setText, th } from './dom.js';
 import { ago, amount, causeOf, count, percent, plural, secondsText } from './format.js';
-import { MAX_FAILED } from './upstream-problems.js';
+import { isFailing } from './upstream-problems.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
@@ -56,11 +56,6 @@ class ServerRow {
 function levelOf(state, problem) {
   if (state !== 'healthy') return 'bad';
   return problem === undefined ? 'good' : 'warn';
-}
-
-/** @param {Upstream} upstream */
-function isFailing({ failedShare }) {
-  return failedShare !== undefined && failedShare >= MAX_FAILED;
 }
 
 /** @param {Upstream} upstream */
