@@ -58,6 +58,17 @@ function withoutMilliseconds(time: string): string {
   return time.replace(/\.\d+Z$/, 'Z');
 }
 
+/** Returns a warning if no limit has the plan of a customer, and otherwise no line. */
+export function unknownPlanLines({ customer, hasUnknownPlan }: SearchMatch): string[] {
+  if (!hasUnknownPlan) return [];
+  return [
+    printable(
+      `no limit has the plan ${customer?.plan}, so this customer gets the default rate ` +
+        '(add the plan to a limit, or give the customer another plan)',
+    ),
+  ];
+}
+
 /** Returns the name of a limit, with what the reader must know to understand its numbers. */
 export function limitTitle({ name, sharing, mode }: LimitSummary): string {
   const scope = sharing === 'local' ? ' (this instance only)' : '';

@@ -12,7 +12,14 @@ import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { searchTextOf } from './client-argument.ts';
 import { print, printError, usageError } from './program.ts';
-import { denialLines, limitTitle, matchLine, quotaLines, skippedLine } from './quota-text.ts';
+import {
+  denialLines,
+  limitTitle,
+  matchLine,
+  quotaLines,
+  skippedLine,
+  unknownPlanLines,
+} from './quota-text.ts';
 
 const NO_MATCH = 'no customer and no counter matches';
 const NO_MATCH_HINT = 'check the spelling; a claim or a team needs its source, as in jwt:sub=42';
@@ -90,6 +97,7 @@ async function printMatches(
   const lines = matches.flatMap((match) => [
     matchLine(match),
     ...denialLines(match),
+    ...unknownPlanLines(match),
     ...limits.flatMap((limit) => limitLines(match, limit, match === toReset)),
   ]);
   if (matches.length > 1) {

@@ -240,6 +240,11 @@ function startsWith([part]: LimitShape['key'], kind: KeySource['kind']): boolean
   return part?.[0]?.kind === kind;
 }
 
+/** Returns the names of the plans that at least one limit has. */
+export function planNamesOf({ limits }: Pick<Config, 'limits'>): ReadonlySet<string> {
+  return new Set(limits.values().flatMap(({ plans }) => plans.keys()));
+}
+
 /** Returns the setting `plan` that all limits with this setting have, if they agree. */
 export function commonPlanOf({ limits }: Limits): LimitShape['plan'] {
   const written = Array.from(limits.values(), (limit) => limit.plan);

@@ -8,6 +8,7 @@ import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import { LabelIndex } from './label-index.ts';
+import { PlanIndex } from './plan-index.ts';
 import type {
   ClientRecordId,
   ClientRecordKind,
@@ -67,6 +68,7 @@ export class Records {
   /** Only the admin API needs these indexes, so each is built when it is first read. */
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
+  readonly #plans = new PlanIndex();
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
@@ -271,6 +273,16 @@ export class Records {
     return this.#teams;
   }
 
+  /** Returns the plans of unexpired customers that are not in `known`, with their customers. */
+  unknownPlans(
+    known: ReadonlySet<string>,
+  ): { readonly plan: string; readonly customers: number }[] {
+    return Array.from(this.#plans.plans())
+      .filter((plan) => !known.has(plan))
+      .map((plan) => ({ plan, customers: this.#plans.count(plan, this.#clock.now()) }))
+      .filter(({ customers }) => customers > 0);
+  }
+
   /** Returns the IDs of the unexpired customers that have this label, ignoring case. */
   customersWithLabel(label: string): string[] {
     if (this.#labels === undefined) {
@@ -376,6 +388,7 @@ export class Records {
     if (former !== undefined) {
       this.#teams?.remove(client, former);
       this.#labels?.remove(client, former);
+      this.#plans.remove(former);
     }
 
     setOrDelete(customers, client, value);
@@ -383,6 +396,7 @@ export class Records {
     if (current !== undefined) {
       this.#teams?.add(client, current);
       this.#labels?.add(client, current);
+      this.#plans.add(current);
     }
   }
 
