@@ -1,6 +1,12 @@
 /** Prepares the dashboard's verdict for a terminal, which has neither links nor buttons. */
+import assert from 'node:assert/strict';
 import { printable } from '../base/text/printable.ts';
-import { fleetWarning, trafficScope } from '../extensions/dashboard/page/assets/coverage.js';
+import {
+  answeredLines,
+  fleetWarning,
+  trafficScope,
+} from '../extensions/dashboard/page/assets/coverage.js';
+import { statusCells } from '../extensions/dashboard/page/assets/fleet-problems.js';
 import type { Problem } from '../extensions/dashboard/page/assets/problem.js';
 import { SIGNS } from '../extensions/dashboard/page/assets/problem.js';
 import { verdictOf } from '../extensions/dashboard/page/assets/verdict.js';
@@ -20,15 +26,19 @@ export interface StatusReport {
   readonly healthy: readonly string[];
   readonly notes: readonly string[];
   /** Present only with `--fleet`. */
-  readonly fleet?: FleetCoverage;
+  readonly fleet?: FleetReport;
 }
 
 interface ReportedProblem extends Pick<Problem, 'level' | 'title'> {
   readonly details: readonly string[];
 }
 
-interface FleetCoverage {
-  /** Whether the report includes the traffic of all known instances. */
+type Statuses = NonNullable<Snapshot['statuses']>;
+
+interface FleetReport extends Pick<Statuses, 'answered' | 'fingerprints' | 'instances'> {
+  /** Whether the instances that have answered are a sample of a large fleet. */
+  readonly sample: boolean;
+  /** Whether the report includes the status and the traffic of all known instances. */
   readonly complete: boolean;
   readonly details: readonly string[];
 }
@@ -41,9 +51,8 @@ const BLOCK_HINT =
   'List networks and user agents with sluice top --crowd. ' +
   'If no real visitor uses one, stop it with sluice block';
 
-const FLEET_HINT =
-  '--fleet adds only traffic, overload and missing instances. ' +
-  'To check the rest, such as Redis and upstreams, run sluice status on each instance.';
+const ALONE = 'This instance uses neither Redis nor peers, so it knows no other instances.';
+const COLUMNS = ['instance', 'version', 'fingerprint', 'worst problem'];
 
 /** Judges the snapshot that the admin listener at `url` has sent. */
 export function statusReport(snapshot: Snapshot, url: string, asksFleet: boolean): StatusReport {
@@ -57,7 +66,7 @@ export function statusReport(snapshot: Snapshot, url: string, asksFleet: boolean
     problems: problems.map((problem) => reportedProblem(problem, url)),
     healthy,
     notes,
-    ...(asksFleet && { fleet: fleetCoverage(snapshot) }),
+    ...(asksFleet && { fleet: fleetReport(snapshot) }),
   };
 }
 
@@ -69,31 +78,39 @@ function reportedProblem(problem: Problem, url: string): ReportedProblem {
   return { level, title, details };
 }
 
-function fleetCoverage(snapshot: Snapshot): FleetCoverage {
-  if (!snapshot.hasFleetTop) {
-    const reason = '--fleet adds nothing, because this instance uses neither Redis nor peers.';
-    return { complete: true, details: [reason] };
-  }
+function fleetReport(snapshot: Snapshot): FleetReport {
+  const { statuses, traffic, fleet } = snapshot;
+  assert(statuses !== undefined, 'a snapshot of the fleet has statuses');
+  const { answered, withoutStatus, fingerprints, instances } = statuses;
 
-  const { traffic } = snapshot;
   const warning = fleetWarning(snapshot);
-  const complete = warning === '' && traffic.instances >= traffic.knownInstances;
-
-  const scope = trafficScope(snapshot);
-  const summary = complete
-    ? `The answer covers ${scope}.`
-    : `The answer is incomplete: it covers ${scope}.`;
-  return { complete, details: [summary, warning, FLEET_HINT].filter((line) => line !== '') };
+  const isCovered = warning === '' && traffic.instances >= traffic.knownInstances;
+  const details = [
+    ...answeredLines(snapshot),
+    snapshot.hasFleetTop ? '' : ALONE,
+    isCovered ? '' : `The answer is incomplete: it covers ${trafficScope(snapshot)}.`,
+    warning,
+  ];
+  return {
+    answered,
+    sample: fleet?.sampledFrom !== undefined,
+    complete: isCovered && withoutStatus === 0,
+    fingerprints,
+    instances,
+    details: details.filter((line) => line !== ''),
+  };
 }
 
 /** Returns the report as paragraphs, without the control characters that clients may have sent. */
 export function statusText(report: StatusReport): string {
   const { instance, host, url, level, title, problems, notes, fleet } = report;
-  const entries = problems.length > 0 ? problems : [{ level, title, details: [] }];
+  const scope = fleet !== undefined && level === 'good' ? ' on the instances that answered' : '';
+  const entries = problems.length > 0 ? problems : [{ level, title: title + scope, details: [] }];
   const paragraphs = [
     [`Instance ${instance} on ${host} (${url})`],
     ...entries.map(problemLines),
     notes,
+    fleet === undefined ? [] : tableLines(fleet.instances),
     fleet?.details ?? [],
   ];
   return paragraphs
@@ -104,4 +121,15 @@ export function statusText(report: StatusReport): string {
 
 function problemLines({ level, title, details }: ReportedProblem): string[] {
   return [`${SIGNS[level]} ${title}`, ...details.map((line) => `  ${line}`)];
+}
+
+function tableLines(instances: Statuses['instances']): string[] {
+  const rows = [COLUMNS, ...instances.map(statusCells)];
+  const widths = COLUMNS.map((_, i) => Math.max(...rows.map((cells) => cells[i]?.length ?? 0)));
+  return rows.map((cells) =>
+    cells
+      .map((cell, i) => cell.padEnd(widths[i] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
 }

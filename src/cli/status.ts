@@ -17,7 +17,8 @@ export interface StatusFlags {
 }
 
 /**
- * Returns the exit code: 1 if the instance has a problem of the level `bad`, or gives no answer.
+ * Returns the exit code: 1 if the instance gives no answer, or has a problem of the level `bad`.
+ * With `--fleet`, such a problem of any other instance counts, too.
  * @param version the version of this program, which may differ from the instance's version
  * @throws SluiceError SLUICE_USAGE if a flag is wrong
  */

@@ -1,6 +1,6 @@
 /** `sluice status`: on good and bad days, in a fleet, and without an instance. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { describe, it } from 'node:test';
 import { startAdmin } from '../admin/harness.ts';
@@ -53,7 +53,7 @@ describe('sluice status', () => {
     for (let i = 0; i < 20; i++) await request({ port: gateway.port, headers: { 'x-key': 'a' } });
     const throttling = await statusWith(/^● Throttling 90% of requests$/m, gateway, '--fleet');
     assert.equal(throttling.code, 0);
-    assert.match(throttling.stdout, /--fleet adds nothing/);
+    assert.match(throttling.stdout, /^1 instance answered\.\n.*knows no other instances/m);
 
     assert.ok(gateway.configFile);
     writeFileSync(gateway.configFile, 'routes: [');
@@ -108,12 +108,109 @@ describe('sluice status', () => {
     await using other = await startGateway({ config });
     for (let i = 0; i < 20; i++) await request({ port: other.port, headers: { 'x-key': 'a' } });
 
-    const complete = /Throttling.*Healthy: Redis, 2 instances.*covers all 2 instances.*adds only/s;
+    const complete = /Throttling.*Healthy: Redis, 2 instances.*2 instances answered, all/s;
     await statusWith(complete, gateway, '--fleet');
-    assert.doesNotMatch((await status(gateway.adminPort)).stdout, /Throttling|--fleet/);
+    assert.doesNotMatch((await status(gateway.adminPort)).stdout, /Throttling|answered/);
 
     await redis.kill9();
     await statusWith(/is incomplete.*The others cannot be asked/s, gateway, '--fleet');
+  });
+
+  for (const [sharing, workers] of [
+    ['Redis', 1],
+    ['Redis', 2],
+    ['peers', 2],
+  ] as const) {
+    it(`finds a dead upstream and an old limit, with ${sharing} and workers: ${workers}`, async () => {
+      await using redis = sharing === 'Redis' ? await startRedis() : undefined;
+      await using shop = await startUpstream((_request, response) => void response.end());
+      const ports = [await freePort(), await freePort(), await freePort()];
+      const addresses = ports.map((port) => `127.0.0.1:${port}`);
+      const configOf = (index: number, server: string, rate: string) => ({
+        ...CONFIG,
+        workers,
+        ...(redis
+          ? { redis: { url: redis.url } }
+          : {
+              peers: {
+                listen: addresses[index],
+                secret: 's'.repeat(32),
+                discovery: { hosts: addresses },
+              },
+            }),
+        upstreams: { shop: { servers: [server] } },
+        routes: [{ upstream: 'shop', limits: ['per-key'] }],
+        limits: { 'per-key': { key: 'header:x-key', rate } },
+      });
+      const nowhere = `http://127.0.0.1:${await freePort()}`;
+      await using asked = await startGateway({ config: configOf(0, shop.url, '200/1h') });
+      await using cutOff = await startGateway({ config: configOf(1, nowhere, '200/1h') });
+      await using old = await startGateway({ config: configOf(2, shop.url, '100/1h') });
+      const rowOf = ({ adminPort }: Gateway, rest: string) =>
+        `${hostname()}:${adminPort} +\\S+ +[\\da-f]{8} +${rest}\\n`;
+
+      const differing = rowOf(old, '\\(differs\\) +✓ No problems');
+      const twoFingerprints = `problem\\n${differing}.*\\n3 instances answered, with 2 different`;
+      const warning = await statusWith(new RegExp(twoFingerprints, 's'), asked, '--fleet');
+      assert.equal(warning.code, 0);
+      assert.match(warning.stdout, /^! The instances have different limits or routes$/m);
+
+      for (let i = 0; i < 20; i++) await request({ port: cutOff.port, headers: { 'x-key': 'a' } });
+      const rows = rowOf(cutOff, '⚠ shop is down') + differing + rowOf(asked, '✓ No problems');
+      const failure = await statusWith(new RegExp(`problem\\n${rows}\\n`), asked, '--fleet');
+      assert.equal(failure.code, 1);
+      assert.match(failure.stdout, /^⚠ On \S+: shop is down\n.*\n.*ECONNREFUSED/m);
+      assert.equal((await status(asked.adminPort)).code, 0);
+
+      assert.ok(old.configFile);
+      writeFileSync(
+        old.configFile,
+        readFileSync(old.configFile, 'utf8').replace('100/1h', '200/1h'),
+      );
+      old.signal('SIGHUP');
+      await statusWith(/^3 instances answered, all with the same fingerprint/m, asked, '--fleet');
+    });
+  }
+
+  it('does not repeat the last status of a supervisor that hangs', async () => {
+    await using redis = await startRedis();
+    const config = { ...CONFIG, workers: 2, redis: { url: redis.url } };
+    await using gateway = await startGateway({ config });
+    await using other = await startGateway({ config });
+    await statusWith(/^2 instances answered/m, gateway, '--fleet');
+
+    other.signal('SIGSTOP');
+    try {
+      await statusWith(/! No status from 2 workers.*\n1 instance answered/s, gateway, '--fleet');
+    } finally {
+      other.signal('SIGCONT');
+    }
+    await statusWith(/^2 instances answered/m, gateway, '--fleet');
+  });
+
+  it('warns of a plan that no limit has, and sluice quota says what the customer gets', async () => {
+    const limit = { key: 'header:x-key', rate: '2/1h', plans: { paid: { rate: '9/1h' } } };
+    const config = { ...CONFIG, admin: { listen: '127.0.0.1:0' }, limits: { 'per-key': limit } };
+    await using gateway = await startGateway({ config });
+    const { adminPort, configFile } = gateway;
+    const added = await request({
+      port: adminPort,
+      method: 'PUT',
+      path: '/v1/customers/key-1',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ label: 'Globex', plan: 'paid' }),
+    });
+    assert.ok(added.status < 300, added.text());
+    const quota = () => runSluice(['quota', 'Globex', '--admin', `127.0.0.1:${adminPort}`]);
+    assert.match((await status(adminPort)).stdout, /No problems/);
+    assert.doesNotMatch((await quota()).stdout, /default rate/);
+
+    assert.ok(configFile);
+    writeFileSync(configFile, readFileSync(configFile, 'utf8').replace('paid', 'pro'));
+    gateway.signal('SIGHUP');
+    const warning = /^! 1 customer has a plan that no limit has\n.*default rate: paid$/m;
+    assert.equal((await statusWith(warning, gateway)).code, 0);
+    assert.match((await quota()).stdout, /no limit has the plan paid, so .* the default rate/);
   });
 
   it('calls the answer incomplete if a peer hangs', async () => {
@@ -125,7 +222,7 @@ describe('sluice status', () => {
       });
     await using gateway = await startPeer(peers);
     await using other = await startPeer(peers.toReversed());
-    await statusWith(/covers all 2 instances/, gateway, '--fleet');
+    await statusWith(/^2 instances answered, all/m, gateway, '--fleet');
 
     other.signal('SIGSTOP');
     try {

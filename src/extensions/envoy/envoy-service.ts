@@ -12,6 +12,7 @@ import type { ErrorLog, Logger } from '../../base/logger.ts';
 import type { Address, Config, RateLimitSettings } from '../../config/config.ts';
 import type { Gateway } from '../../proxy/gateway.ts';
 import type { RedisSharing } from '../../sharing/redis/redis-sharing.ts';
+import { comparableLimits } from './config/comparable-limits.ts';
 import { domainsOf, withDomains } from './config/domains-extension.ts';
 import type { DomainConfig } from './config/limit-tree.ts';
 import type { ApplyResult } from './config/xds-client.ts';
@@ -127,6 +128,11 @@ export class EnvoyService {
     this.#service?.use(domains, settings);
     this.#settings = settings;
     this.#domains = domains;
+  }
+
+  /** Lists the limits of the service in a configuration, for its fingerprint. */
+  comparableLimits(config: Config): Iterable<unknown> {
+    return comparableLimits(domainsOf(config) ?? []);
   }
 
   /** Lets health checks fail, so that Envoy turns to other instances. Calls still get answers. */

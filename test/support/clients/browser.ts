@@ -23,7 +23,8 @@ export interface PageOptions extends BrowserContextOptions {
 
 /**
  * A script for the browser, which clears `slow` in each snapshot if the median call has really
- * taken 20 ms. A warning about a fast Redis still appears.
+ * taken 20 ms. A warning about a fast Redis still appears. The same warning of other instances is
+ * cleared, too.
  */
 const IGNORE_SLOW_REDIS = `{
   const { json } = Response.prototype;
@@ -31,6 +32,9 @@ const IGNORE_SLOW_REDIS = `{
     const body = await json.call(this);
     for (const calls of body?.store ? [body.store, ...body.store.nodes] : []) {
       if (calls.latency?.p50 >= 0.02) calls.slow = false;
+    }
+    for (const row of body?.statuses?.instances ?? []) {
+      if (/Redis.* slow$/.test(row.title)) Object.assign(row, { level: 'good', title: 'No problems' });
     }
     return body;
   };

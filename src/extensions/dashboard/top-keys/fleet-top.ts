@@ -1,5 +1,6 @@
 /** Adds up the top keys that the instances of a fleet have sent, through Redis or as peers. */
 import { mergeCrowds } from '../crowds/crowd-summary.ts';
+import type { HostStatus } from '../status/instance-status.ts';
 import type { InstanceTraffic } from '../traffic/traffic-summary.ts';
 import type { TopSummary } from './top-summary.ts';
 import { mergeTops } from './top-summary.ts';
@@ -14,6 +15,8 @@ export interface SentTop extends TopSummary {
 export interface FleetTop extends TopSummary {
   /** The traffic of each instance that has sent a valid summary of it. */
   readonly trafficByInstance?: readonly InstanceTraffic[];
+  /** The valid statuses, by the ID of the instance or the worker that has sent them. */
+  readonly statusByProcess?: ReadonlyMap<string, HostStatus>;
   readonly instances: readonly {
     readonly id: string;
     readonly host: string;
@@ -42,10 +45,14 @@ export function addUpTops(
   const trafficByInstance = [...found].flatMap(([id, { host, traffic }]) =>
     traffic === undefined ? [] : [{ id, host, ...traffic }],
   );
+  const statuses = [...found].flatMap(([id, { host, status }]) =>
+    status === undefined ? [] : [[id, { ...status, host }] as const],
+  );
   return {
     ...mergeTops([...found.values()]),
     ...(crowds.length > 0 && { crowd: mergeCrowds(crowds) }),
     ...(trafficByInstance.length > 0 && { trafficByInstance }),
+    ...(statuses.length > 0 && { statusByProcess: new Map(statuses) }),
     instances: [...found].map(([id, { host, seconds }]) => ({ id, host, seconds })),
     missing,
   };

@@ -19,6 +19,7 @@ import {
 import type { Denials, KeyCount, KeyCounts } from '../counting/key-counts.ts';
 import { MAX_ROUTES } from '../counting/key-counts.ts';
 import { readCrowd, writeCrowd } from '../crowds/crowd-messages.ts';
+import { readStatus } from '../status/instance-status.ts';
 import { readTraffic } from '../traffic/traffic-summary.ts';
 import type { SentTop } from './fleet-top.ts';
 
@@ -73,6 +74,7 @@ function encode(top: SentTop, bounds: ListBounds): string {
     upstreamMs: top.upstreamMs && sentList(top.upstreamMs, bounds),
     crowd: top.crowd && writeCrowd(top.crowd),
     traffic: top.traffic,
+    status: top.status,
   });
 }
 
@@ -114,11 +116,12 @@ export function readTop(message: string): SentTop | undefined {
   const fields = lenient((sent) => readFields(parseJson(text(sent))))(message);
   if (fields === undefined) return undefined;
 
-  const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic } = fields;
+  const { host, seconds, requested, denied, used, upstreamMs, crowd, traffic, status } = fields;
   const present = {
     ...(upstreamMs && { upstreamMs }),
     ...(crowd && { crowd }),
     ...(traffic && { traffic }),
+    ...(status && { status }),
   };
   return { host, seconds, requested, denied, used, ...present };
 }
@@ -145,6 +148,7 @@ const readFields = object({
   upstreamMs: lenient(optional(readList)),
   crowd: readCrowd,
   traffic: readTraffic,
+  status: readStatus,
 });
 
 const readSentList = tuple(amount, array(readKeyCount, MAX_KEYS));

@@ -2,6 +2,7 @@
 import type { KeyCounts } from '../counting/key-counts.ts';
 import { mergeKeyCounts } from '../counting/key-counts.ts';
 import type { CrowdSummary } from '../crowds/crowd-summary.ts';
+import type { InstanceStatus } from '../status/instance-status.ts';
 import type { TrafficSummary } from '../traffic/traffic-summary.ts';
 
 /** The busiest and most throttled keys of one limit. Named like the fields of `GET /v1/top`. */
@@ -20,6 +21,8 @@ export interface TopSummary {
   readonly crowd?: CrowdSummary;
   /** The requests of all limits. Like `crowd`, only the overview carries them. */
   readonly traffic?: TrafficSummary;
+  /** How the instance judges itself. Only the overview carries this, too. */
+  readonly status?: InstanceStatus | undefined;
 }
 
 /** Adds up summaries of one limit that cover about the same time. */

@@ -12,6 +12,10 @@ import {
   MAX_CROWD_NAMES,
 } from '../../../../src/extensions/dashboard/crowds/crowd-messages.ts';
 import { REGISTERS } from '../../../../src/extensions/dashboard/crowds/distinct-count.ts';
+import {
+  MAX_DETAILS,
+  MAX_LINE_LENGTH,
+} from '../../../../src/extensions/dashboard/status/instance-status.ts';
 import type { SentTop } from '../../../../src/extensions/dashboard/top-keys/fleet-top.ts';
 import { KEYS_PER_LIST } from '../../../../src/extensions/dashboard/top-keys/limit-top-keys.ts';
 import { readTop, writeTop } from '../../../../src/extensions/dashboard/top-keys/top-messages.ts';
@@ -71,6 +75,17 @@ function largestOverview(): SentTop {
       networks: listOf(MAX_CROWD_NAMES, { key: `${repeat(8, 'ffff').join(':')}/128` }),
       userAgents: listOf(MAX_CROWD_NAMES, { key: quotes(MAX_CROWD_NAME_LENGTH) }),
     },
+    status: {
+      id: quotes(64),
+      adminPort: 65_535,
+      version: quotes(64),
+      fingerprint: quotes(64),
+      inTransition: false,
+      level: 'warn',
+      title: '€'.repeat(MAX_LINE_LENGTH),
+      details: repeat(MAX_DETAILS, '€'.repeat(MAX_LINE_LENGTH)),
+      otherProblems: LONGEST_COUNT,
+    },
     traffic: {
       peerAddress: LONGEST_ADDRESS,
       history: { successful: steps, throttled: steps, failed: steps },
@@ -85,7 +100,7 @@ function largestOverview(): SentTop {
 
 for (const [what, sent] of [
   ['summary of a limit', largestSummary()],
-  ['overview with crowd and traffic', largestOverview()],
+  ['overview with crowd, traffic and status', largestOverview()],
 ] as const) {
   it(`the largest ${what} fits into 64 KiB, and keeps the busiest keys`, () => {
     const message = writeTop(sent);
@@ -100,5 +115,6 @@ for (const [what, sent] of [
     assert.equal(floor, sent.denied.keys[keys.length]?.count, 'the floor covers the omitted keys');
     assert.deepEqual(received.crowd, sent.crowd);
     assert.deepEqual(received.traffic, sent.traffic);
+    assert.deepEqual(received.status, sent.status);
   });
 }

@@ -63,3 +63,33 @@ export function trafficScope(snapshot) {
 export function scopeNote(snapshot) {
   return snapshot.traffic.scope === 'all' ? '' : `on ${trafficScope(snapshot)}`;
 }
+
+/**
+ * Says how many instances have sent their status, and which instances may lack a row.
+ * @param {Snapshot} snapshot
+ * @returns {string[]} whole sentences
+ */
+export function answeredLines(snapshot) {
+  const { statuses, fleet, store } = snapshot;
+  if (statuses === undefined) return [];
+
+  const { answered, inTransition, fingerprints, instances } = statuses;
+  const noun = fleetNoun(snapshot);
+  const same = answered > 1 ? ', all with the same fingerprint' : '';
+  const agreement =
+    fingerprints > 1 ? `, with ${count(fingerprints)} different fingerprints` : same;
+  const lines = [`${plural(answered, 'instance')} answered${agreement}.`];
+  if (fleet?.sampledFrom !== undefined) {
+    lines.push(`They are a sample of a fleet of ${plural(fleet.sampledFrom, noun)}.`);
+  }
+  if (inTransition > 0) {
+    lines.push(`${plural(inTransition, 'other is', 'others are')} starting or shutting down.`);
+  }
+  if (instances.length < answered + inTransition)
+    lines.push(`Only the worst ${instances.length} are listed.`);
+  if (fleet !== undefined && fleet.error === undefined) {
+    const source = store === undefined ? 'its peers' : 'Redis';
+    lines.push(`An instance that cannot reach ${source} has no row, so check the number.`);
+  }
+  return lines;
+}

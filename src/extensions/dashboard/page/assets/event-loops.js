@@ -5,6 +5,9 @@ import { listed, plural, secondsText } from './format.js';
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['traffic']['byInstance'][number]['eventLoop']} EventLoop */
 
+/** The title of an overload in the snapshot of a single instance. */
+export const OVERLOADED = 'This instance is overloaded';
+
 /** @param {Snapshot} snapshot */
 export function overloadedInstances({ traffic }) {
   return traffic.byInstance.filter(({ eventLoop }) => eventLoop?.overloaded);
@@ -23,7 +26,7 @@ export function overloadProblems(snapshot) {
   const verb = overloaded.length === 1 ? 'is' : 'are';
   const title =
     snapshot.traffic.scope === 'instance' && overloaded[0]?.id === snapshot.instance
-      ? 'This instance is overloaded'
+      ? OVERLOADED
       : `${plural(overloaded.length, fleetNoun(snapshot))} ${verb} overloaded`;
   const names = listed(overloaded.map(({ name }) => name));
   const lag = secondsText(Math.max(...overloaded.map(({ eventLoop }) => eventLoop?.lag.p99 ?? 0)));

@@ -2,7 +2,7 @@
 
 const GAP = '\u202f';
 const HOUR_MS = 3_600_000;
-const whole = new Intl.NumberFormat('en-GB', { maximumFractionDigits: 0 });
+const whole = lazyFormat('en-GB', { maximumFractionDigits: 0 });
 
 /**
  * @param {number} value
@@ -12,7 +12,7 @@ export function amount(value) {
   if (value === 0) return '0';
   if (value < 0.05) return '<0.1';
   if (value < 9.95) return value.toFixed(1);
-  if (value < 9_999.5) return whole.format(value);
+  if (value < 9_999.5) return whole(value);
   if (value < 999_500) return `${short(value / 1e3)}k`;
   return `${short(value / 1e6)}M`;
 }
@@ -64,11 +64,11 @@ function short(value) {
  * @returns {string} with all its digits
  */
 export function count(value) {
-  return whole.format(value);
+  return whole(value);
 }
 
 const UNITS_PER_DOLLAR = 1e6;
-const dollars = new Intl.NumberFormat('en-US', {
+const dollars = lazyFormat('en-US', {
   style: 'currency',
   currency: 'USD',
   maximumFractionDigits: 6,
@@ -79,7 +79,7 @@ const dollars = new Intl.NumberFormat('en-US', {
  * @returns {string} $50.00, $0.000125
  */
 export function money(units) {
-  return dollars.format(units / UNITS_PER_DOLLAR);
+  return dollars(units / UNITS_PER_DOLLAR);
 }
 
 /**
@@ -268,4 +268,20 @@ export function utcText(iso) {
  */
 export function untilText(iso) {
   return `until ${new Date(iso).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
+}
+
+/**
+ * Returns a function that formats numbers. Each instance imports this module, and the first format
+ * of a process loads locale data, so a format is created only when it is used.
+ * @param {string} locale
+ * @param {Intl.NumberFormatOptions} options
+ * @returns {(value: number) => string}
+ */
+function lazyFormat(locale, options) {
+  /** @type {Intl.NumberFormat | undefined} */
+  let format;
+  return (value) => {
+    format ??= new Intl.NumberFormat(locale, options);
+    return format.format(value);
+  };
 }

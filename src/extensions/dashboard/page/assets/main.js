@@ -26,6 +26,7 @@ import { searchBox } from './search.js';
 import { ShadowClients } from './shadow.js';
 import { Shares } from './shares.js';
 import { Status } from './status.js';
+import { Statuses } from './statuses.js';
 import { Store } from './store.js';
 import { Throttled } from './throttled.js';
 import { startTooltips } from './tooltips.js';
@@ -55,6 +56,7 @@ const parts = [
   new Latency(),
   new Queues(),
   new Upstreams(),
+  new Statuses(),
   new Instances(),
   new Peers(),
   new Store(),

@@ -41,3 +41,11 @@ export function bad(title, ...more) {
 export function warn(title, ...more) {
   return { level: 'warn', title, more };
 }
+
+/**
+ * Returns the title without percentages, because they change all the time.
+ * @param {Pick<Problem, 'title'>} problem
+ */
+export function stableTitle({ title }) {
+  return title.replaceAll(/(?<!\d)\d+%/g, 'some');
+}

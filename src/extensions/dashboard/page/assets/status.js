@@ -1,7 +1,7 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
 import { openSuspect } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { bad, SIGNS } from './problem.js';
+import { bad, SIGNS, stableTitle } from './problem.js';
 import { verdictOf } from './verdict.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
@@ -126,14 +126,6 @@ export class Status {
       setText(this.#announcer, states);
     this.#announced = states;
   }
-}
-
-/**
- * Returns the title without percentages, because they change all the time.
- * @param {Problem} problem
- */
-function stableTitle({ title }) {
-  return title.replaceAll(/(?<!\d)\d+%/g, 'some');
 }
 
 /** @param {Snapshot | undefined} snapshot */

@@ -73,8 +73,9 @@ export function isFailing({ failedShare = 0, successStreak, failureStreak }) {
  * sends it another request, even if the requests of other workers succeed.
  * @param {Upstream} upstream
  */
-function failingServers({ servers, successStreak }) {
-  const isOutdated = successStreak > 0 && servers.every(({ state }) => state === 'failing');
+function failingServers({ servers, serversLeftOut, successStreak }) {
+  const isEachFailing = serversLeftOut === 0 && servers.every(({ state }) => state === 'failing');
+  const isOutdated = isEachFailing && successStreak > 0;
   return isOutdated ? [] : servers.filter(({ state }) => state !== 'healthy');
 }
 

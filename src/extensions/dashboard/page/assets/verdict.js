@@ -1,5 +1,6 @@
 /**
- * Judges an instance from one snapshot, for the top of the dashboard and for `sluice status`.
+ * Judges an instance from one snapshot, for the top of the dashboard and for `sluice status`. Other
+ * instances judge themselves by the same rules, and the snapshot may contain their results.
  *
  * This module and its imports run in both browsers and Node.js, so they must not use the DOM.
  * `tsconfig.json` checks them without its types.
@@ -7,7 +8,8 @@
 import { fleetNoun, unresponsiveOf } from './coverage.js';
 import { crowdProblems } from './crowd-problems.js';
 import { overloadedInstances, overloadProblems } from './event-loops.js';
-import { percent, plural } from './format.js';
+import { fingerprintProblems, problemsOfOthers } from './fleet-problems.js';
+import { listed, percent, plural } from './format.js';
 import { bad, warn } from './problem.js';
 import {
   evictionProblems,
@@ -23,6 +25,7 @@ import { slownessProblems, upstreamProblems } from './upstream-problems.js';
 /**
  * @typedef {object} Verdict
  * @property {readonly Problem[]} problems the most urgent problem is first
+ * @property {Problem} worst the first problem of the worst level, or else `calm`
  * @property {Problem['level']} level the worst level of the problems, or the level of `calm`
  * @property {Pick<Problem, 'level' | 'title'>} calm the first line if there are no problems
  * @property {readonly string[]} healthy the names of the parts without problems
@@ -38,21 +41,26 @@ const NOTABLE_THROTTLED_SHARE = 0.1;
  * @returns {Verdict}
  */
 export function verdictOf(snapshot) {
-  const parts = partsOf(snapshot);
+  const ownParts = partsOf(snapshot);
+  const ownProblems = ownParts.flatMap((part) => part.problems);
+  const ofOthers = problemsOfOthers(snapshot, ownProblems);
   const isOverloaded = overloadedInstances(snapshot).length > 0;
-  const problems = parts
-    .flatMap((part) => part.problems)
-    .toSorted((a, b) => rankOf(a, isOverloaded) - rankOf(b, isOverloaded));
+  const problems = [...ownProblems, ...ofOthers, ...fingerprintProblems(snapshot)].toSorted(
+    (a, b) => rankOf(a, isOverloaded) - rankOf(b, isOverloaded),
+  );
 
   const calm = calmHeadline(snapshot);
-  const worst = problems.find(({ level }) => level === 'bad') ?? problems[0] ?? calm;
+  const worst = problems.find(({ level }) => level === 'bad') ??
+    problems[0] ?? { ...calm, more: [] };
 
-  const healthy = parts
-    .filter((part) => part.problems.length === 0)
+  const areOthersHealthy = ofOthers.length === 0;
+  const healthy = ownParts
+    .filter((part) => part.problems.length === 0 && (areOthersHealthy || !part.isFleet))
     .flatMap(({ name }) => name ?? []);
-  const healthyLine = healthy.length > 0 ? `Healthy: ${healthy.join(', ')}` : undefined;
+  const heading = areOthersHealthy ? 'Healthy' : 'Healthy on this instance';
+  const healthyLine = healthy.length > 0 ? `${heading}: ${healthy.join(', ')}` : undefined;
   const notes = [shadowLine(snapshot), healthyLine].filter((line) => line !== undefined);
-  return { problems, level: worst.level, calm, healthy, notes };
+  return { problems, worst, level: worst.level, calm, healthy, notes };
 }
 
 /**
@@ -83,6 +91,7 @@ function calmHeadline(snapshot) {
  * @typedef {object} Part something that this instance depends on
  * @property {string} [name] its name in the list of healthy parts; without a name it is not listed
  * @property {readonly Problem[]} problems
+ * @property {boolean} [isFleet] whether it stands for all instances
  */
 
 /**
@@ -100,8 +109,9 @@ function partsOf(snapshot) {
     upstreamsPart(snapshot),
     redisPart(snapshot),
     proxiesPart(snapshot),
-    instancesPart(snapshot),
+    { ...instancesPart(snapshot), isFleet: true },
     configurationPart(snapshot),
+    plansPart(snapshot),
     dataPart(snapshot),
   ];
 }
@@ -179,9 +189,15 @@ function instancesPart(snapshot) {
  * @returns {Problem[]}
  */
 function reportProblems(snapshot) {
-  const { store } = snapshot;
+  const { store, statuses } = snapshot;
+  if (store !== undefined && isRedisDown(store)) return [];
+
   const unresponsive = unresponsiveOf(snapshot);
-  if (unresponsive === 0 || (store !== undefined && isRedisDown(store))) return [];
+  if (unresponsive === 0) {
+    if (statuses === undefined || statuses.withoutStatus === 0) return [];
+    const unjudged = plural(statuses.withoutStatus, fleetNoun(snapshot));
+    return [warn(`No status from ${unjudged}`, 'Run sluice status on the instances without a row')];
+  }
 
   const title = `No data from ${plural(unresponsive, fleetNoun(snapshot))}`;
   const cause = snapshot.fleet?.error ?? 'Check for a crash, an overload or a network failure';
@@ -199,6 +215,21 @@ function configurationPart({ reload }) {
 
   const title = 'The new configuration was not applied';
   return { problems: [warn(title, reload.errors[0], 'The previous configuration stays active')] };
+}
+
+/**
+ * A plan that was renamed or removed in the configuration stays in the records of its customers.
+ * @param {Snapshot} snapshot
+ * @returns {Part}
+ */
+function plansPart({ unknownPlans }) {
+  if (unknownPlans === undefined) return { problems: [] };
+
+  const { customers, plans, plansLeftOut } = unknownPlans;
+  const title = `${plural(customers, 'customer has', 'customers have')} a plan that no limit has`;
+  const effect = `Customers with these plans get the default rate: ${listed(plans, plansLeftOut)}`;
+  const nextStep = 'Add the plans to a limit, or give the customers another plan';
+  return { problems: [warn(title, effect, nextStep)] };
 }
 
 /**

@@ -1,0 +1,42 @@
+/** Judges the snapshot of this instance by the rules of the dashboard, for other instances. */
+import type { DashboardDeps } from '../dashboard-deps.ts';
+import { verdictOf } from '../page/assets/verdict.js';
+import { snapshot } from '../snapshot/snapshot.ts';
+import type { InstanceStatus } from './instance-status.ts';
+import { MAX_DETAILS, MAX_LINE_LENGTH } from './instance-status.ts';
+
+/**
+ * The titles for the reasons why an instance is not ready during a rollout. They are no problems of
+ * the fleet, or each rollout would raise an alarm on all instances.
+ */
+const TRANSITIONS = new Map([
+  ['starting', 'Starting'],
+  ['draining', 'Shutting down'],
+]);
+
+/** Returns the status of this instance. It asks no other instance, and no store. */
+export function ownStatus(deps: DashboardDeps): InstanceStatus {
+  const identity = {
+    id: deps.instance,
+    adminPort: deps.adminPort(),
+    version: deps.version,
+    fingerprint: deps.fingerprint(),
+  };
+
+  const [reason = ''] = deps.readiness().reasons;
+  const title = TRANSITIONS.get(reason);
+  if (title !== undefined) {
+    return { ...identity, inTransition: true, level: 'info', title, details: [], otherProblems: 0 };
+  }
+
+  const { worst, problems } = verdictOf({ ...snapshot(deps, undefined, undefined), scopes: [] });
+  const details = worst.more.flatMap((line) => line || []).slice(0, MAX_DETAILS);
+  return {
+    ...identity,
+    inTransition: false,
+    level: worst.level,
+    title: worst.title.slice(0, MAX_LINE_LENGTH),
+    details: details.map((line) => line.slice(0, MAX_LINE_LENGTH)),
+    otherProblems: Math.max(0, problems.length - 1),
+  };
+}
