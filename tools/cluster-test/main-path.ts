@@ -56,7 +56,7 @@ export async function monitorSluice(release: Release): Promise<void> {
 
 export async function rollOutALimit(release: Release): Promise<void> {
   const terminal = new Terminal(release.sandbox);
-  const podsInShadowMode = ROLL_OUT.block('for pod in');
+  const podsInShadowMode = ROLL_OUT.block('sluice status --fleet');
   await upgrade(release, ROLL_OUT, VALUES.inShadowMode);
   await terminal.waitFor(podsInShadowMode);
 
