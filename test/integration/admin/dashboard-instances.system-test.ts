@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import type { InstanceStatus } from '../../../src/extensions/dashboard/status/instance-status.ts';
 import { addUpTops } from '../../../src/extensions/dashboard/top-keys/fleet-top.ts';
 import { ALL_LIMITS, TopKeys } from '../../../src/extensions/dashboard/top-keys/top-keys.ts';
 import type { PeersStatus } from '../../../src/extensions/peers/peers-status.ts';
@@ -51,22 +52,39 @@ const TRAFFIC = {
   eventLoop: { lag: { p50: 0.001, p99: 0.003 }, overloaded: false },
 };
 
+const HEALTHY = {
+  version: '1.2.3',
+  fingerprint: '0123abcd',
+  inTransition: false,
+  level: 'good',
+  title: 'No problems',
+  details: [],
+  otherProblems: 0,
+} as const;
+
 interface RedisFleet {
   /** The number of instances at the last heartbeat. */
   readonly registered: number;
   /** Returns the instances that do not respond for a limit. */
   readonly missing?: (limit: string) => string[];
   readonly sampledFrom?: number;
+  /** How the statuses of instances differ from a healthy one, by their hosts. */
+  readonly statuses?: Readonly<Record<string, Partial<InstanceStatus>>>;
 }
 
 /** Starts the admin listener of a fleet on Redis, in which three instances report. */
 function startRedisFleet(
-  { registered, missing = () => [], sampledFrom }: RedisFleet,
+  { registered, missing = () => [], sampledFrom, statuses }: RedisFleet,
   options: AdminOptions = {},
 ) {
   const collect = async (limit: string) => {
     const hosts = ['a', 'b', '<b>c'].filter((host) => !missing(limit).includes(host));
-    const found = new Map(hosts.map((host) => [host, { ...NO_KEYS, host, traffic: TRAFFIC }]));
+    const found = new Map(
+      hosts.map((host) => {
+        const status = { ...HEALTHY, id: host, ...statuses?.[host] };
+        return [host, { ...NO_KEYS, host, traffic: TRAFFIC, status }];
+      }),
+    );
     return { ...addUpTops(found, missing(limit)), sampledFrom };
   };
   return startAdmin({
@@ -118,6 +136,29 @@ describe('the table of instances', () => {
     await openView(page, 'Overview');
     assert.equal(await textOf(page, '#share-rows'), '<b>c 10.7 56 a 10.7 56 b 10.6 56');
     assert.equal(await textOf(page, '#share-sum'), 'Together 32.0 168');
+    assert.deepEqual(errors, []);
+  });
+
+  it('shows the problem of another instance first, and the status of each', async () => {
+    const statuses = {
+      b: { fingerprint: 'ffffffff' },
+      '<b>c': { level: 'bad', title: '<i>shop is down' },
+    } as const;
+    await using running = await startRedisFleet({ registered: 3, statuses });
+    await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/#/fleet`);
+    const { page, errors } = watched;
+    await page.waitForSelector('#status-rows tr');
+
+    assert.match(await textOf(page, '#problems'), /^⚠ On <b>c: <i>shop is down ! The instances/);
+    assert.match(
+      await textOf(page, '#status-rows'),
+      /^<b>c 1\.2\.3 0123abcd ⚠ <i>shop is down b 1\.2\.3 ffffffff \(differs\) ✓ No problems /,
+    );
+    assert.deepEqual(await accessibilityErrors(page), []);
+
+    await page.locator('#fleet').uncheck();
+    await page.waitForSelector('#statuses-panel', { state: 'hidden' });
+    assert.match(await textOf(page, '#problems'), /^[✓●] /);
     assert.deepEqual(errors, []);
   });
 
