@@ -229,8 +229,13 @@ function describe(customer: ListedCustomer): string {
   return printable(customer.client + details);
 }
 
+/** Sorts the rows by label. The admin API sorts customers by ID, which is usually a hash. */
 function tableOf(customers: readonly ListedCustomer[]): string {
-  const rows = customers.map((customer) => [
+  const { compare } = new Intl.Collator('en', { numeric: true });
+  const sorted = customers.toSorted(
+    (a, b) => compare(a.label ?? '', b.label ?? '') || compare(a.client, b.client),
+  );
+  const rows = sorted.map((customer) => [
     customer.client,
     ...FIELDS.map(({ field }) => String(customer[field] ?? '-')),
   ]);

@@ -70,6 +70,13 @@ describe('sluice customer', () => {
     assert.equal((await shop.run('list')).stdout, table);
   });
 
+  it('lists customers in the order of their labels', async () => {
+    await using shop = await start();
+    for (const label of ['Initech', 'acme', 'Globex'])
+      await shop.add(`key-${label}`, '--label', label);
+    assert.match((await shop.run('list')).stdout, /acme.*Globex.*Initech/s);
+  });
+
   it('takes a date alone as 00:00 UTC, and prints that time', async () => {
     await using shop = await start();
     const { stdout } = await shop.add(KEY, '--expires', '2099-01-31');
