@@ -11,6 +11,7 @@ import type { Problem } from '../extensions/dashboard/page/assets/problem.js';
 import { SIGNS } from '../extensions/dashboard/page/assets/problem.js';
 import { verdictOf } from '../extensions/dashboard/page/assets/verdict.js';
 import type { Snapshot } from '../extensions/dashboard/snapshot/snapshot-schema.ts';
+import { formatTable } from './table.ts';
 
 /** The result of `sluice status`, as `--json` prints it. */
 export interface StatusReport {
@@ -124,12 +125,5 @@ function problemLines({ level, title, details }: ReportedProblem): string[] {
 }
 
 function tableLines(instances: Statuses['instances']): string[] {
-  const rows = [COLUMNS, ...instances.map(statusCells)];
-  const widths = COLUMNS.map((_, i) => Math.max(...rows.map((cells) => cells[i]?.length ?? 0)));
-  return rows.map((cells) =>
-    cells
-      .map((cell, i) => cell.padEnd(widths[i] ?? 0))
-      .join('  ')
-      .trimEnd(),
-  );
+  return formatTable(COLUMNS, instances.map(statusCells)).trimEnd().split('\n');
 }

@@ -1,4 +1,4 @@
-/** Formats the tables of the commands that list records. */
+/** Formats the tables of the commands that list records or instances. */
 import { printable } from '../base/text/printable.ts';
 
 const GAP = '  ';
