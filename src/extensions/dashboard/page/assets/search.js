@@ -86,6 +86,7 @@ function matchItem(match, limits) {
   const facts = [
     `Matched by ${MATCHED_BY[matchedBy]}`,
     customer?.plan && `plan ${customer.plan}`,
+    match.hasUnknownPlan && 'gets the default rate, because no limit has this plan',
     customer?.team && `team ${customer.team}`,
     exempt && 'exempt from all limits',
   ];
