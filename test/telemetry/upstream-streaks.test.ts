@@ -24,13 +24,14 @@ it('counts the streaks of an upstream, in a worker and in its supervisor', (t) =
     [[500], 3, 0],
     [[200, 404, 301], 3, 3],
     [[200, 500], 1, 0],
+    [[500, 200, 500, 200, 500], 1, 0],
   ] as const) {
     for (const status of statuses)
       worker.requestFinished(requestEvent({ upstream: 'shop', status }));
     supervisor.addReport(worker.takeReport());
     for (const metrics of [worker, supervisor]) {
       const totals = metrics.totals().upstreams.get('shop');
-      assert.deepEqual([totals?.failureStreak, totals?.successStreak], [failures, successes]);
+      assert.deepEqual([totals?.lastFailureStreak, totals?.successStreak], [failures, successes]);
     }
   }
 });

@@ -189,7 +189,9 @@ export class UpstreamSeries {
   readonly #responses: Readonly<Record<ResponseClass, Counter>>;
   /** The numbers of successful and failed requests when the last failure was noted. */
   #atLastFailure = { successes: 0, failures: 0 };
-  #failureStreak = 0;
+  /** The number of successful requests at the last call of {@link noteFailures}. */
+  #notedSuccesses = 0;
+  #lastFailureStreak = 0;
 
   constructor(families: Families, name: string) {
     this.header = families.upstreamHeader.series(name);
@@ -217,17 +219,21 @@ export class UpstreamSeries {
 
   /**
    * Updates the streaks if requests have failed since the last call. A worker does not report the
-   * order of its requests, so the failures of a report count as its latest requests.
+   * order of its requests. If a report has both successes and failures, it therefore counts as
+   * ending with a single failure, so that scattered failures do not look like an outage.
    */
   noteFailures(): void {
     const { '5xx': errors, failed, abandoned } = this.#responses;
     const failures = errors.value + failed.value + abandoned.value;
+    const successes = this.#successes();
+    const hasNewSuccesses = successes > this.#notedSuccesses;
+    this.#notedSuccesses = successes;
+
     const before = this.#atLastFailure;
     if (failures === before.failures) return;
 
-    const successes = this.#successes();
-    if (successes > before.successes) this.#failureStreak = 0;
-    this.#failureStreak += failures - before.failures;
+    if (successes > before.successes) this.#lastFailureStreak = 0;
+    this.#lastFailureStreak += hasNewSuccesses ? 1 : failures - before.failures;
     this.#atLastFailure = { successes, failures };
   }
 
@@ -245,7 +251,7 @@ export class UpstreamSeries {
       /** How many requests have succeeded since the last failure. */
       successStreak: this.#successes() - this.#atLastFailure.successes,
       /** How many requests had failed in a row at the last failure. */
-      failureStreak: this.#failureStreak,
+      lastFailureStreak: this.#lastFailureStreak,
     };
   }
 }

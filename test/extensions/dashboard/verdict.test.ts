@@ -28,12 +28,12 @@ const NO_REQUESTS = { successful: 0, throttled: 0, failed: 0 };
 
 function shop(changes: Partial<Upstream>): Changes {
   const routes = { routes: ['api'], routesLeftOut: 0 };
-  const traffic = { requestsPerSecond: 1, successStreak: 0, failureStreak: 0 };
+  const traffic = { requestsPerSecond: 1, successStreak: 0, lastFailureStreak: 0 };
   const servers = { servers: [HEALTHY], serversLeftOut: 0 };
   return { upstreams: [{ name: 'shop', ...routes, ...traffic, ...servers, ...changes }] };
 }
 
-const SHOP_IS_DOWN = shop({ servers: [DEAD], failedShare: 0.25, failureStreak: 20 });
+const SHOP_IS_DOWN = shop({ servers: [DEAD], failedShare: 0.25, lastFailureStreak: 20 });
 
 function redis(changes: Partial<NonNullable<Snapshot['store']>>): Changes {
   const calls = { callsPerSecond: 1, errorsPerSecond: 0, errors: {}, slow: false, nodes: [] };
@@ -119,7 +119,7 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
   ['a slow Redis', redis({ slow: true, latency: { p50: 1, p99: 1 } }), 'warn', 'Redis is slow'],
   ['a full Redis', redis({ evictionsPerSecond: 1 }), 'bad', 'Redis is full and evicts counters'],
 
-  ['an upstream with rare errors', shop({ failedShare: 0.04, failureStreak: 1 }), 'good'],
+  ['an upstream with rare errors', shop({ failedShare: 0.04, lastFailureStreak: 1 }), 'good'],
   ['an upstream that has just died', SHOP_IS_DOWN, 'bad', 'shop is down'],
   [
     'an idle upstream that fails its health checks',
@@ -134,8 +134,14 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
     'shop is failing',
   ],
   [
+    'a large upstream whose listed servers are dead',
+    shop({ servers: [DEAD, DEAD], serversLeftOut: 98, requestsPerSecond: 0 }),
+    'bad',
+    'At least 2 of 100 servers of shop are failing',
+  ],
+  [
     'one failed request',
-    shop({ servers: [{ ...DEAD, failures: 1 }], failureStreak: 1 }),
+    shop({ servers: [{ ...DEAD, failures: 1 }], lastFailureStreak: 1 }),
     'bad',
     'shop is failing',
   ],
@@ -147,37 +153,37 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
   ],
   [
     'an upstream that responds with 500',
-    shop({ failedShare: 1, failureStreak: 60 }),
+    shop({ failedShare: 1, lastFailureStreak: 60 }),
     'bad',
     'shop failed 100% of its requests in the last minute',
   ],
   [
     'a lucky streak between scattered failures',
-    shop({ failedShare: 0.1, successStreak: 30, failureStreak: 1 }),
+    shop({ failedShare: 0.1, successStreak: 30, lastFailureStreak: 1 }),
     'bad',
     'shop failed 10% of its requests in the last minute',
   ],
   [
     'the end of scattered failures',
-    shop({ failedShare: 0.1, successStreak: 100, failureStreak: 1 }),
+    shop({ failedShare: 0.1, successStreak: 100, lastFailureStreak: 1 }),
     'warn',
     'shop has recovered',
   ],
   [
     'a server that is back, but has had no request',
-    shop({ servers: [BACK], failedShare: 0.83, failureStreak: 50 }),
+    shop({ servers: [BACK], failedShare: 0.83, lastFailureStreak: 50 }),
     'bad',
     'shop failed 83% of its requests in the last minute',
   ],
   [
     'an upstream that is back',
-    shop({ servers: [BACK], failedShare: 0.83, successStreak: 5, failureStreak: 50 }),
+    shop({ servers: [BACK], failedShare: 0.83, successStreak: 5, lastFailureStreak: 50 }),
     'warn',
     'shop has recovered',
   ],
   [
     'an upstream that is back, which one worker has not noticed',
-    shop({ servers: [DEAD], failedShare: 0.83, successStreak: 5, failureStreak: 50 }),
+    shop({ servers: [DEAD], failedShare: 0.83, successStreak: 5, lastFailureStreak: 50 }),
     'warn',
     'shop has recovered',
   ],

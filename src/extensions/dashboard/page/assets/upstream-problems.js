@@ -27,7 +27,7 @@ const RECENT_MS = 60_000;
 const FAILURES_OF_OUTAGE = 5;
 /** After an outage, an upstream has recovered once this many requests have succeeded in a row. */
 const SUCCESSES_AFTER_OUTAGE = 5;
-/** An upstream that fails 5% of its requests at random has so long a streak in 0.6% of cases. */
+/** With 5% random failures, this many successes in a row have a probability of 0.6%. */
 const SUCCESSES_AFTER_SCATTERED_FAILURES = 100;
 
 /**
@@ -42,16 +42,19 @@ export function upstreamProblems(upstream, at) {
   const failing = failingServers(upstream);
   const cause = likelyCause(upstream, at);
   const affected = `Affected routes: ${listed(routes, routesLeftOut)}`;
-  const areAllFailing = failing.length > 0 && failing.length === servers.length;
-  if (areAllFailing && isDown(upstream)) return [bad(`${name} is down`, affected, cause)];
+  // The snapshot lists only the worst servers of a large upstream.
+  const areAllListedFailing = failing.length > 0 && failing.length === servers.length;
+  if (areAllListedFailing && isDown(upstream)) return [bad(`${name} is down`, affected, cause)];
 
   const failed = `failed ${Math.round(failedShare * 100)}% of its requests in the last minute`;
-  if (isFailing(upstream)) return [bad(`${name} ${failed}`, affected, cause)];
-  if (areAllFailing) return [bad(`${name} is failing`, affected, cause)];
-  if (failing.length > 0) {
-    const all = servers.length + serversLeftOut;
-    return [warn(`${failing.length} of ${all} servers of ${name} are failing`, cause)];
+  if (hasHighErrorRate(upstream)) return [bad(`${name} ${failed}`, affected, cause)];
+
+  const some = `${failing.length} of ${servers.length + serversLeftOut} servers of ${name}`;
+  if (areAllListedFailing) {
+    const title = serversLeftOut === 0 ? `${name} is failing` : `At least ${some} are failing`;
+    return [bad(title, affected, cause)];
   }
+  if (failing.length > 0) return [warn(`${some} are failing`, cause)];
   if (failedShare < MAX_FAILED) return [];
 
   const streak = `The last ${count(upstream.successStreak)} requests have succeeded`;
@@ -62,8 +65,8 @@ export function upstreamProblems(upstream, at) {
  * Returns whether many requests have failed in the last minute, and the upstream has not recovered.
  * @param {Upstream} upstream
  */
-export function isFailing({ failedShare = 0, successStreak, failureStreak }) {
-  const wasOutage = failureStreak >= FAILURES_OF_OUTAGE;
+export function hasHighErrorRate({ failedShare = 0, successStreak, lastFailureStreak }) {
+  const wasOutage = lastFailureStreak >= FAILURES_OF_OUTAGE;
   const needed = wasOutage ? SUCCESSES_AFTER_OUTAGE : SUCCESSES_AFTER_SCATTERED_FAILURES;
   return failedShare >= MAX_FAILED && successStreak < needed;
 }
@@ -80,13 +83,14 @@ function failingServers({ servers, serversLeftOut, successStreak }) {
 }
 
 /**
- * Returns whether an upstream whose servers are all failing has an outage. Without traffic, only
- * health checks can show that.
+ * Returns whether an upstream whose listed servers are all failing has an outage. Without traffic,
+ * only health checks can show that.
  * @param {Upstream} upstream
  */
-function isDown({ servers, requestsPerSecond, successStreak, failureStreak }) {
-  if (successStreak === 0 && failureStreak >= FAILURES_OF_OUTAGE) return true;
-  return requestsPerSecond === 0 && servers.every(({ failures }) => failures >= FAILURES_OF_OUTAGE);
+function isDown({ servers, serversLeftOut, requestsPerSecond, successStreak, lastFailureStreak }) {
+  if (successStreak === 0 && lastFailureStreak >= FAILURES_OF_OUTAGE) return true;
+  if (requestsPerSecond > 0 || serversLeftOut > 0) return false;
+  return servers.every(({ failures }) => failures >= FAILURES_OF_OUTAGE);
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Traffic and latency of the upstreams, and the state and last error of their servers. */
 import { byId, el, Rows, setAddressText, setText, th } from './dom.js';
 import { ago, amount, causeOf, count, percent, plural, secondsText } from './format.js';
-import { isFailing } from './upstream-problems.js';
+import { hasHighErrorRate } from './upstream-problems.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
@@ -60,7 +60,7 @@ function levelOf(state, problem) {
 
 /** @param {Upstream} upstream */
 function problemOf(upstream) {
-  if (isFailing(upstream)) return 'the upstream fails requests';
+  if (hasHighErrorRate(upstream)) return 'the upstream fails requests';
   return upstream.slow === undefined ? undefined : 'the upstream is slow';
 }
 
@@ -87,7 +87,7 @@ class Group {
       ...times,
     ];
     for (const [i, cell] of this.#numbers.entries()) setText(cell, texts[i] ?? '');
-    this.#numbers[1]?.classList.toggle('failed', isFailing(upstream));
+    this.#numbers[1]?.classList.toggle('failed', hasHighErrorRate(upstream));
 
     const problem = problemOf(upstream);
     this.#servers.show(servers.map((server) => ({ server, at, problem })));
