@@ -74,16 +74,16 @@ export function outdatedRecords(outcome = 'nothing was changed'): ProblemError {
 }
 
 /**
- * Fetches the latest changes unless the records meet a condition. Behind a load balancer, the
- * previous request may have changed a record on another instance a moment ago.
+ * Fetches the latest changes if the request would be refused, or would find nothing. Behind a load
+ * balancer, the previous request may have changed a record on another instance a moment ago.
  *
- * @throws ProblemError 503 if the condition is not met, and changes may still be missing
+ * @throws ProblemError 503 if the request would still fail, and changes may still be missing
  */
-export async function catchUpUnless(isMet: () => boolean, { records }: AdminDeps): Promise<void> {
-  if (isMet()) return;
+export async function catchUpIf(wouldFail: () => boolean, { records }: AdminDeps): Promise<void> {
+  if (!wouldFail()) return;
 
   const isUpToDate = await records.catchUp();
-  if (!isUpToDate && !isMet()) throw outdatedRecords();
+  if (!isUpToDate && wouldFail()) throw outdatedRecords();
 }
 
 /**

@@ -20,7 +20,7 @@ import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import {
   Customer,
-  catchUpUnless,
+  catchUpIf,
   closed,
   logAndSave,
   Outcome,
@@ -98,7 +98,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     const source = sourceNamed(sourceName, deps.config());
     const client = idOfKey(source, key);
     checkNewFields(client, value, deps);
-    await catchUpUnless(() => !isRegistered(client, deps), deps);
+    await catchUpIf(() => isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
       if (current !== undefined) throw alreadyRegistered(client);
@@ -120,7 +120,7 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
 
   app.post('/v1/customers/search', options, async ({ body: { text } }) => {
     requireRecords(deps);
-    await catchUpUnless(() => customersNamed(text, deps).length > 0, deps);
+    await catchUpIf(() => customersNamed(text, deps).length === 0, deps);
     return { clients: customersNamed(text, deps) };
   });
 }
@@ -154,7 +154,7 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
     const { client } = idOfClient('customer', params.client, undefined, deps);
     // The other fields are not checked, so a plan that no limit has anymore prevents no change.
     checkNewFields(client, withoutNulls(body), deps);
-    await catchUpUnless(() => isRegistered(client, deps), deps);
+    await catchUpIf(() => !isRegistered(client, deps), deps);
 
     const update = deps.records.updateCustomer(client, (current) => {
       if (current !== undefined) return withoutNulls({ ...current, ...body });
