@@ -225,3 +225,23 @@ describe('a change is stored with a warning', () => {
     ]);
   });
 });
+
+describe('a dry run', () => {
+  it('is refused where it would change a record', async () => {
+    await using shop = await startInstance();
+    await shop.admin('PUT', CUSTOMER, {});
+
+    for (const [method, path] of [
+      ['DELETE', CUSTOMER],
+      ['PUT', '/v1/customers/other'],
+    ] as const) {
+      const reply = await shop.admin(
+        method,
+        `${path}?dryRun=true`,
+        method === 'PUT' ? {} : undefined,
+      );
+      assert.match(problemOf(reply).detail, /only the PUT of a block supports dryRun/);
+    }
+    assert.deepEqual([await shop.statusOf('secret'), await shop.statusOf('other')], [200, 401]);
+  });
+});
