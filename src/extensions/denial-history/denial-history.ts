@@ -11,6 +11,8 @@
  */
 import type { Clock, Timer } from '../../base/clock.ts';
 import { StoreError } from '../../base/errors.ts';
+import { LogThrottle } from '../../base/log-throttle.ts';
+import type { Logger } from '../../base/logger.ts';
 import { detached } from '../../base/text/detached.ts';
 import type { RecentDenials } from '../../base/vocabulary/denials.ts';
 import { DENIAL_RETENTION_HOURS } from '../../base/vocabulary/denials.ts';
@@ -25,11 +27,13 @@ export const COLLECT_MS = 3_000;
 /** A process collects the denials of this many customers, and drops those of additional ones. */
 export const MAX_CUSTOMERS = 300;
 
+const WARNING_INTERVAL_MS = 600_000;
 const RETENTION_MS = DENIAL_RETENTION_HOURS * 3_600_000;
 
 /** What a {@link DenialHistory} depends on. */
 export interface DenialHistoryOptions {
   readonly clock: Clock;
+  readonly logger: Logger;
   /** Must apply a deadline and report failed calls, but not to a circuit breaker. */
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
@@ -50,6 +54,7 @@ type Batch = Map<string, Map<string, UnsentDenials>>;
 export class DenialHistory implements DenialObserver {
   readonly #options: DenialHistoryOptions;
   readonly #scripts = { add: loadScript('denials_add'), read: loadScript('denials_read') };
+  readonly #warnings: LogThrottle;
   #collected: Batch = new Map();
   /** The customers that are left of the batch that is being written. */
   #writing: Batch = new Map();
@@ -59,6 +64,7 @@ export class DenialHistory implements DenialObserver {
 
   constructor(options: DenialHistoryOptions) {
     this.#options = options;
+    this.#warnings = new LogThrottle(options.clock, { intervalMs: WARNING_INTERVAL_MS });
   }
 
   countDenial(customer: string, limit: string, address: string): void {
@@ -117,6 +123,7 @@ export class DenialHistory implements DenialObserver {
    * time out, and open circuit breakers.
    */
   async #writeCollected(): Promise<void> {
+    if (this.#collected.size === MAX_CUSTOMERS) this.#warnOfDrops();
     this.#writing = this.#collected;
     this.#collected = new Map();
     for (const [customer, byLimit] of this.#writing) {
@@ -126,6 +133,16 @@ export class DenialHistory implements DenialObserver {
 
     this.#timer = undefined;
     if (this.#collected.size > 0) this.#writeLater();
+  }
+
+  #warnOfDrops(): void {
+    if (!this.#warnings.tryAcquire('drops')) return;
+    const hint = 'sluice quota may miss denials of this time, so search the log for them';
+    const fields = { maxCustomers: MAX_CUSTOMERS, hint };
+    this.#options.logger.warn(
+      fields,
+      'denial history: too many customers were denied to record all',
+    );
   }
 
   /** Adds denials to the history of a customer. Never rejects. */

@@ -57,12 +57,15 @@ async function startProcess({ port }: Redis) {
   };
 
   const clock = new ManualClock();
-  const history = new DenialHistory({ clock, runner, keys: KEYS });
+  const warnings: string[] = [];
+  const logger = { ...silentLogger, warn: (_: object, message: string) => warnings.push(message) };
+  const history = new DenialHistory({ clock, logger, runner, keys: KEYS });
   const replies = () => eventually('all replies', () => calls.pending === 0);
   return {
     history,
     clock,
     calls,
+    warnings,
     replies,
     /** Lets the process write what it has collected. */
     async write(): Promise<void> {
@@ -147,6 +150,7 @@ describe('the history of denials', () => {
     await process.write();
 
     assert.deepEqual(calls, { sent: MAX_CUSTOMERS, pending: 0, mostPending: 1 });
+    assert.match(process.warnings.join(), /too many customers/);
     assert.deepEqual(await countsOf(history), [['api', 2]]);
   });
 
@@ -166,6 +170,7 @@ describe('the history of denials', () => {
     await process.replies();
     await process.write();
     assert.deepEqual(await countsOf(history), [['api', 5]]);
+    assert.deepEqual(process.warnings, []);
   });
 
   it('stores nothing in a full Redis, and does not repeat that write', async () => {
