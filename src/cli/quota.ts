@@ -78,8 +78,8 @@ async function selectedLimits(
 /** Returns the client that the text certainly means. A part of a label is never certain. */
 function certainMatch({ matches, named, lacksRecords }: SearchResult): SearchMatch | undefined {
   // An IP address wins over a label.
-  const weaker = named === undefined ? ['partOfLabel'] : LABEL_MATCHES;
-  const [match, ...others] = matches.filter(({ matchedBy }) => !weaker.includes(matchedBy));
+  const ignoredMatches = named === undefined ? ['partOfLabel'] : LABEL_MATCHES;
+  const [match, ...others] = matches.filter(({ matchedBy }) => !ignoredMatches.includes(matchedBy));
   if (others.length > 0) return undefined;
   // An unused IP address must not select a client who has sent that address as a key.
   if (named !== undefined) return match?.client === named.client ? match : undefined;

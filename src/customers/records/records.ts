@@ -184,7 +184,8 @@ export class Records {
   put(changes: readonly RecordChange[]): Promise<void> {
     const stored = changes.map((change) => {
       const storedId = formatRecordId(change);
-      // An obsolete value is removed immediately, so an older version could return in its place.
+      // Instances drop a value that expired long ago, and one that has missed the change would then
+      // bring back the previous value. A deletion leaves a tombstone, which prevents that.
       const isDeletion = isObsolete(change.value, this.#clock) && this.replica.has(storedId);
       return { storedId, value: isDeletion ? null : change.value };
     });
@@ -273,7 +274,7 @@ export class Records {
     return this.#teams;
   }
 
-  /** Returns the plans of unexpired customers that are not in `known`, with their customers. */
+  /** Returns each plan that is not in `known`, with the number of its unexpired customers. */
   unknownPlans(
     known: ReadonlySet<string>,
   ): { readonly plan: string; readonly customers: number }[] {

@@ -89,7 +89,8 @@ export function answeredLines(snapshot) {
     lines.push(`Only the worst ${instances.length} are listed.`);
   if (fleet !== undefined && fleet.error === undefined) {
     const source = store === undefined ? 'its peers' : 'Redis';
-    lines.push(`An instance that cannot reach ${source} has no row, so check the number.`);
+    const advice = 'so compare this number with your replicas';
+    lines.push(`An instance that cannot reach ${source} has no row, ${advice}.`);
   }
   return lines;
 }
