@@ -22,7 +22,9 @@ import {
 } from './quota-text.ts';
 
 const NO_MATCH = 'no customer and no counter matches';
-const NO_MATCH_HINT = 'check the spelling; a claim or a team needs its source, as in jwt:sub=42';
+const NO_MATCH_HINT =
+  'check the spelling, and that the record has not expired; ' +
+  'a claim or a team needs its source, as in jwt:sub=42';
 const NO_HISTORY_HINT = 'for the denials of a client that is not registered, see the log';
 const LABEL_MATCHES: readonly string[] = ['label', 'partOfLabel'];
 
@@ -92,8 +94,11 @@ async function printMatches(
   limits: readonly LimitSummary[],
   toReset: SearchMatch | undefined,
 ): Promise<void> {
-  // Similar labels next to a reset would look as if their quotas were reset, too.
-  const matches = toReset === undefined ? result.matches : [toReset];
+  // Similar labels would bury an exact match, and next to a reset, they would look reset, too.
+  const exact = result.matches.filter(({ matchedBy }) => matchedBy !== 'partOfLabel');
+  const hasLabel = exact.some(({ matchedBy }) => matchedBy === 'label');
+  const found = hasLabel ? exact : result.matches;
+  const matches = toReset === undefined ? found : [toReset];
   const lines = matches.flatMap((match) => [
     matchLine(match),
     ...denialLines(match),
@@ -101,7 +106,8 @@ async function printMatches(
     ...limits.flatMap((limit) => limitLines(match, limit, match === toReset)),
   ]);
   if (matches.length > 1) {
-    const count = result.truncated ? `more than ${matches.length}` : matches.length;
+    const isTruncated = result.truncated && matches.length === result.matches.length;
+    const count = isTruncated ? `more than ${matches.length}` : matches.length;
     lines.unshift(`${count} clients match (to select one, use the ID at the start of its line):`);
   }
   for (const line of lines) await print(`${line}\n`);

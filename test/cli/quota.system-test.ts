@@ -103,6 +103,17 @@ describe('sluice quota', () => {
     assert.deepEqual([await status(withKey), await status()], [200, 429]);
   });
 
+  it('shows only the customer with the exact label, if there is one', async () => {
+    await using running = await startWithCustomers(
+      {},
+      { a: { label: 'Acme' }, b: { label: 'Acme Labs' } },
+    );
+    const [exact, part] = await Promise.all([running.quota('Acme'), running.quota('Acm')]);
+    assert.match(exact.stdout, /^credential=\S+ \(Acme\), matched by label\n/);
+    assert.doesNotMatch(exact.stdout, /Labs/);
+    assert.match(part.stdout, /^2 clients match/);
+  });
+
   it('finds a customer by label, key and hash, and puts the key into no URL or output', async () => {
     await using running = await startWithCustomers(
       { ban: '2h', plans: { pro: { rate: '2/1h' } } },
