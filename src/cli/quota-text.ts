@@ -43,7 +43,8 @@ export function denialLines({ denials, denialsUnknown }: SearchMatch): string[] 
   }
   if (denials === undefined) return [];
   if (denials.length === 0) {
-    return [`no denials recorded in the last ${DENIAL_RETENTION_HOURS} hours`];
+    const caveat = 'a flood or an outage of Redis can leave gaps, which only the log fills';
+    return [`no denials recorded in the last ${DENIAL_RETENTION_HOURS} hours (${caveat})`];
   }
   return denials.map((each) => printable(`denied by ${each.limit}: ${denialsText(each)}`));
 }

@@ -37,7 +37,7 @@ describe('sluice quota', () => {
     assert.equal((await sluice(old, ['customer', 'add', '--label', 'Acme'], KEY)).code, 0);
     await eventually('the other instance to know the customer', async () => {
       const { stdout } = await sluice(current, ['quota', 'Acme']);
-      return stdout.includes('\nno denials recorded in the last 24 hours\n');
+      return stdout.includes('\nno denials recorded in the last 24 hours');
     });
 
     const statuses = [];

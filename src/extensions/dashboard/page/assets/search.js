@@ -117,7 +117,10 @@ function denialsSection({ denials = [], denialsUnknown }) {
     return el('p', { class: 'quota quiet' }, text);
   }
   if (denials.length === 0) {
-    return el('p', { class: 'quota quiet' }, 'No denials recorded in the last 24 hours');
+    const text =
+      'No denials recorded in the last 24 hours. ' +
+      'A flood or an outage of Redis can leave gaps, which only the log fills.';
+    return el('p', { class: 'quota quiet' }, text);
   }
 
   const items = denials.map(({ limit, count, firstAt, lastAt, lastAddress }) => {
