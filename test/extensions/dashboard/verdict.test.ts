@@ -253,6 +253,13 @@ describe('the verdict', () => {
     });
   }
 
+  it('calls no more instances healthy than have answered', () => {
+    const healthyOf = (changes: Changes) =>
+      verdictOf({ ...idle, ...redis({}), ...changes }).healthy;
+    assert.ok(healthyOf(others([{}, {}])).includes('3 instances'));
+    assert.doesNotMatch(healthyOf(others([{}])).join(), /instances/);
+  });
+
   it('advises to start a server only while it is failing', () => {
     const adviceOf = (changes: Changes) => verdictOf({ ...idle, ...changes }).worst.more.join();
     assert.match(adviceOf(SHOP_IS_DOWN), /ECONNREFUSED: start the server/);
@@ -261,7 +268,7 @@ describe('the verdict', () => {
 
   it('calls only the parts of this instance healthy while another instance has a problem', () => {
     const notesWith = (row: Partial<Row>) =>
-      verdictOf({ ...idle, ...shop({}), ...redis({}), ...others([row]) }).notes;
+      verdictOf({ ...idle, ...shop({}), ...redis({}), ...others([row, {}]) }).notes;
     assert.deepEqual(notesWith({}), ['Healthy: 1 upstream, Redis, 3 instances']);
     assert.deepEqual(notesWith(DOWN_ROW), ['Healthy on this instance: 1 upstream, Redis']);
   });

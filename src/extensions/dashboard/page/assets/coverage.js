@@ -75,7 +75,7 @@ export function answeredLines(snapshot) {
 
   const { answered, inTransition, fingerprints, instances } = statuses;
   const noun = fleetNoun(snapshot);
-  const same = answered > 1 ? ', all with the same fingerprint' : '';
+  const same = answered > 1 ? ', all with the same fingerprint of limits and routes' : '';
   const agreement =
     fingerprints > 1 ? `, with ${count(fingerprints)} different fingerprints` : same;
   const lines = [`${plural(answered, 'instance')} answered${agreement}.`];

@@ -180,7 +180,12 @@ function instancesPart(snapshot) {
 
   const isRedisUp = store !== undefined && !isRedisDown(store);
   const instances = isRedisUp ? Math.max(members, store.instances) : members;
-  return instances > 1 ? { name: `${instances} ${fleetNoun(snapshot)}s`, problems } : { problems };
+  const noun = fleetNoun(snapshot);
+  // Redis also counts the workers of other instances, which could hide a missing instance.
+  const answered = snapshot.statuses?.answered ?? instances;
+  const isUnconfirmed = noun === 'instance' && instances > answered;
+  if (instances === 1 || isUnconfirmed) return { problems };
+  return { name: `${instances} ${noun}s`, problems };
 }
 
 /**
