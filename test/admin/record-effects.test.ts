@@ -245,3 +245,23 @@ describe('a dry run', () => {
     assert.deepEqual([await shop.statusOf('secret'), await shop.statusOf('other')], [200, 401]);
   });
 });
+
+describe('a registration without a source', () => {
+  it('is refused only if it could store an API key in plain text', async () => {
+    const body = { key: 'secret' };
+    const startWith = (customers: string) =>
+      startInstance({ customers, routes: [{ respond: {} }] });
+    await using mixed = await startWith('header:x-tenant|header:x-api-key');
+    const refused = await mixed.admin('POST', '/v1/customers', body);
+    assert.match(problemOf(refused).detail, /not clear whether this is an API key/);
+
+    const named = await mixed.admin('POST', '/v1/customers', {
+      ...body,
+      source: 'header:x-api-key',
+    });
+    assert.deepEqual(named.json(), { client: ID });
+
+    await using keysFirst = await startWith('header:x-api-key|header:x-tenant');
+    assert.deepEqual((await keysFirst.admin('POST', '/v1/customers', body)).json(), { client: ID });
+  });
+});

@@ -13,6 +13,7 @@ import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/label-index.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
+import { isCredential } from '../../request/credential-sources.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
@@ -203,7 +204,8 @@ function checkNewFields(client: string, fields: Static<typeof Customer>, deps: A
 
 /**
  * Returns the source in `customers` that has this name, or the first source without a name.
- * @throws ProblemError 400 if there is no such source by which a record can name a customer
+ * @throws ProblemError 400 if there is no such source by which a record can name a customer, or if
+ *   the name is missing although an API key could be mistaken for a value of the first source
  */
 function sourceNamed(name: string | undefined, { customers = [] }: Config): KeySource {
   const sources = customers.filter((source) => source.kind === 'ip' || identifiesClient(source));
@@ -214,14 +216,22 @@ function sourceNamed(name: string | undefined, { customers = [] }: Config): KeyS
       'add a top-level setting such as customers: header:x-api-key',
     );
   }
-  if (name === undefined) return first;
+
+  const names = sources.map(formatSource).join(' or ');
+  if (name === undefined) {
+    // Only credentials are hashed. As a claim, an API key would be stored and logged in plain text.
+    if (isCredential(first) || !sources.some(isCredential)) return first;
+    throw invalid(
+      `it is not clear whether this is an API key or a value of ${formatSource(first)}`,
+      `set the source to ${names}; sluice customer add has --source for that`,
+    );
+  }
 
   const parsed = readSource(name);
   const wanted = typeof parsed === 'object' ? formatSource(parsed) : name;
   const found = sources.find((source) => formatSource(source) === wanted);
   if (found !== undefined) return found;
 
-  const names = sources.map(formatSource).join(' or ');
   throw invalid('the source is not in the customers setting', `use ${names}`);
 }
 
