@@ -14,7 +14,7 @@ on:
       - docs/guides/roll-out-a-limit.md
       - docs/guides/rotate-secrets.md
       - helm/**
-      - test/docs/main-path.ts
+      - test/support/docs/main-path.ts
       - tools/cluster-test/**
   workflow_dispatch:
 

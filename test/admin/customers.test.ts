@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
+import { problemOf } from '../support/instances/admin-server.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import { problemOf } from './harness.ts';
 import { SHOP, startInstance } from './instance.ts';
 
 const HASH = hashText('secret');

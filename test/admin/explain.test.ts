@@ -5,8 +5,8 @@ import type { ExplainedRequest } from '../../src/admin/explain.ts';
 import { explainRequest } from '../../src/admin/explain.ts';
 import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../src/proxy/router.ts';
-import { route } from '../proxy/helpers.ts';
 import { trusting } from '../support/inputs/address-files.ts';
+import { route } from '../support/instances/proxy.ts';
 
 const ROUTER = new Router(
   [route({ name: 'api', match: { host: '*.example.com', path: '/v1/*', methods: ['GET'] } })],

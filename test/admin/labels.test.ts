@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { problemOf } from './harness.ts';
+import { problemOf } from '../support/instances/admin-server.ts';
 import { SHOP, startInstance } from './instance.ts';
 
 const ACME = `credential=${hashText('secret')}`;

@@ -1,8 +1,8 @@
 /** The OpenAPI document that the admin API serves. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { OpenApi } from './harness.ts';
-import { startAdmin } from './harness.ts';
+import type { OpenApi } from '../support/instances/admin-server.ts';
+import { startAdmin } from '../support/instances/admin-server.ts';
 
 describe('the OpenAPI document', () => {
   it('is OpenAPI 3.1 and has every route of the admin listener', async () => {

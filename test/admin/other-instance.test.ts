@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
+import { problemOf } from '../support/instances/admin-server.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE } from '../support/time/patience.ts';
-import { problemOf } from './harness.ts';
 import { SHOP, startInstance } from './instance.ts';
 
 it('an instance finds what another instance has just changed', async () => {

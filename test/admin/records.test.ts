@@ -5,8 +5,8 @@ import { StoreError } from '../../src/base/errors.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Reply } from '../support/clients/http.ts';
-import type { AdminOptions } from './harness.ts';
-import { problemOf, startAdmin } from './harness.ts';
+import type { AdminOptions } from '../support/instances/admin-server.ts';
+import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
 
 interface Api extends AsyncDisposable {
   send(

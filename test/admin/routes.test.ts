@@ -7,7 +7,7 @@ import { SluiceError, StoreError } from '../../src/base/errors.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { createAdmin } from '../../src/runtime/admin.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { LIMIT, problemOf, startAdmin } from './harness.ts';
+import { LIMIT, problemOf, startAdmin } from '../support/instances/admin-server.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 

@@ -1,9 +1,9 @@
 /** Who may use the admin listener, with and without tokens, and what other sites cannot do. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { route, startGateway } from '../proxy/helpers.ts';
 import { request } from '../support/clients/http.ts';
-import { problemOf, startAdmin } from './harness.ts';
+import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
+import { route, startProxy } from '../support/instances/proxy.ts';
 
 const TOKEN = 'correct-horse-battery';
 const FORWARDED = {
@@ -145,7 +145,7 @@ describe('without a token', () => {
   it('a request through Sluice is rejected, even without X-Forwarded headers', async (t) => {
     await using running = await startAdmin();
     const names = ['for', 'host', 'port', 'proto'].map((name) => `x-forwarded-${name}`);
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [`http://127.0.0.1:${running.port}`],
       routes: [route({ requestHeaders: { names, set: [], host: undefined } })],
     });

@@ -7,10 +7,10 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { hashLong } from '../../src/request/keys/key-hash.ts';
 import { escapeValue } from '../../src/request/keys/key-text.ts';
-import { limit } from '../limiter/setup.ts';
 import { request } from '../support/clients/http.ts';
-import type { Running } from './harness.ts';
-import { problemOf, startAdmin } from './harness.ts';
+import type { Running } from '../support/instances/admin-server.ts';
+import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
+import { limit } from '../support/instances/limiter.ts';
 
 const MONTHLY: LimitConfig = limit({
   name: 'monthly',

@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises';
 import type { Clock } from '../../src/base/clock.ts';
 import { afterTimeout, Deadlines, withDeadline } from '../../src/base/clock.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
-import { InstanceClock } from '../../tools/lab/simulation/instance-clock.ts';
+import { InstanceClock } from '../support/simulator/instance-clock.ts';
 
 const TIMEOUT_MS = 250;
 

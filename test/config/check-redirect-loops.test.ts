@@ -6,8 +6,8 @@ import { loadConfig } from '../../src/config/load-config.ts';
 import { matchesOf } from '../../src/config/route-copies.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
-import { route } from '../proxy/helpers.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
+import { route } from '../support/instances/proxy.ts';
 
 interface Match {
   readonly host?: string | undefined;

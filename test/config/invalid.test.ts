@@ -10,7 +10,7 @@ const fixtures = invalidFixtures();
 const warnings = warningFixtures();
 /**
  * These need files that do not belong into the repository. load-config.test.ts, tls.test.ts and
- * geoip.portable.system-test.ts test them.
+ * geoip.system-test.ts test them.
  */
 const WITHOUT_FIXTURE = [
   'unreadable',

@@ -17,8 +17,8 @@ import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { AmbiguousField } from '../../src/request/limited-request.ts';
 import { normalizeDescribed } from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
-import type { FactParts } from '../limiter/setup.ts';
-import { API_KEY, facts } from '../limiter/setup.ts';
+import type { FactParts } from '../support/instances/limiter.ts';
+import { API_KEY, facts } from '../support/instances/limiter.ts';
 
 const SUB: KeySource = { kind: 'jwt', name: 'sub' };
 const idOf = (client: string): string => {

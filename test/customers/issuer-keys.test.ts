@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
-import { startUpstream } from '../proxy/helpers.ts';
+import { startUpstream } from '../support/instances/proxy.ts';
 
 /** Downloads keys from a server with this response, and returns the reasons in the warnings. */
 async function reasonsFor(t: TestContext, status: number, location?: string): Promise<unknown[]> {

@@ -12,12 +12,12 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
+import type { Block } from '../support/docs/markdown.ts';
+import { allPages, ROOT } from '../support/docs/markdown.ts';
+import { completed } from '../support/docs/partial-config.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
 import { COUNTRIES } from '../support/inputs/mmdb.ts';
-import type { Block } from './markdown.ts';
-import { allPages, ROOT } from './markdown.ts';
-import { completed } from './partial-config.ts';
 
 const ENV = {
   OPENAI_API_KEY: 'sk-provider',

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
-import { startAdmin } from '../admin/harness.ts';
-import { readRecipe } from './markdown.ts';
+import { readRecipe } from '../support/docs/markdown.ts';
+import { startAdmin } from '../support/instances/admin-server.ts';
 
 const REMEDIES = [
   {

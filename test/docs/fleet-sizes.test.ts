@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FLEET_SIZES } from '../../src/base/vocabulary/fleet-sizes.ts';
 import { SHARING_NAMES } from '../../src/base/vocabulary/sharings.ts';
-import { codeOf, readPage } from './markdown.ts';
+import { codeOf, readPage } from '../support/docs/markdown.ts';
 
 test('the first table of the page has the recommended size of each strategy', () => {
   const { rows } = readPage('docs/concepts/fleet-sizes.md');

@@ -12,7 +12,7 @@ import { compileFunction } from 'node:vm';
 import { createLimiter } from '../../src/library/index.ts';
 import type { LimiterOptions } from '../../src/library/types/index.d.ts';
 import { startUpstream } from '../support/clients/http.ts';
-import { readPage } from './markdown.ts';
+import { readPage } from '../support/docs/markdown.ts';
 
 const GUIDE = readPage('docs/guides/nestjs-nextjs-koa.md');
 

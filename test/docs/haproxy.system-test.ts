@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import { allPages } from '../support/docs/markdown.ts';
 import { requireServer } from '../support/servers/servers.ts';
-import { allPages } from './markdown.ts';
 
 const AROUND = `defaults
   mode http

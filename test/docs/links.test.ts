@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { describe, it } from 'node:test';
-import type { Page } from './markdown.ts';
-import { allPages, parsePage, ROOT, readPage } from './markdown.ts';
+import type { Page } from '../support/docs/markdown.ts';
+import { allPages, parsePage, ROOT, readPage } from '../support/docs/markdown.ts';
 
 /** Matches a file in a folder of the project. Other names may be files of the reader. */
 const FILE_IN_CODE =
@@ -12,7 +12,7 @@ const FILE_IN_CODE =
 const HTTPS_OR_LOOPBACK = /^(https:|http:\/\/(127\.0\.0\.1|localhost)(:\d+)?([/?#]|$))/;
 
 const FILES_THAT_NAME_PAGES = '{src,lua,helm,config,tools}/**/*.{ts,js,html,lua,json,yaml,tpl,txt}';
-/** Matches a path from the root of the repository, such as `test/vectors/<name>.json`. */
+/** Matches a path from the root of the repository, such as `test/algorithms/vectors/<name>.json`. */
 const PATH_IN_CODE = /`((?:src|test|tools|lua|helm|docs)\/[\w./*<>-]*)`/g;
 /** Matches a file with at least one folder, such as `proxy/router.ts`. */
 const FILE_WITH_FOLDER = /`((?:[\w-]+\/)+[\w.-]+\.\w+)`/g;

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
-import { MAIN_PATH, RECOMMENDED, VALUES } from './main-path.ts';
-import { readRecipe } from './markdown.ts';
+import { MAIN_PATH, RECOMMENDED, VALUES } from '../support/docs/main-path.ts';
+import { readRecipe } from '../support/docs/markdown.ts';
 
 const readme = parse(readRecipe('Run a fleet', 'README.md'));
 const firstFile = parse(readRecipe('1. Limit each API key', MAIN_PATH.apiKey));

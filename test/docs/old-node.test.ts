@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { dirname } from 'node:path';
 import { it } from 'node:test';
 import manifest from '../../package.json' with { type: 'json' };
-import { ROOT } from './markdown.ts';
+import { ROOT } from '../support/docs/markdown.ts';
 
 const OLD_VERSION =
   "data:text/javascript,Object.defineProperty(process,'versions',{value:{node:'20.19.0'}})";

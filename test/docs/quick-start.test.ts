@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
+import { readPage } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
-import { readPage } from './markdown.ts';
 
 it('the eleventh request gets the 429 of the README', async () => {
   await using gateway = await startGateway({

@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { it } from 'node:test';
+import { ROOT, readRecipe } from '../support/docs/markdown.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { ROOT, readRecipe } from './markdown.ts';
 
 const SECTION = 'Share the limit between two instances';
 const PORT = /\b(?:6380|808[12]|908[67])\b/g;

@@ -9,6 +9,7 @@ import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { startUpstream } from '../support/clients/http.ts';
+import { readRecipe } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -16,7 +17,6 @@ import { redisCli } from '../support/servers/redis-cli.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { readRecipe } from './markdown.ts';
 
 const GUIDE = 'docs/guides/make-redis-highly-available.md';
 const ADMIN_PASSWORD = 'NEW_PASSWORD';

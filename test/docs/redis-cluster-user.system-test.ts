@@ -5,16 +5,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashSlot } from '../../src/redis/connections/hash-slot.ts';
+import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import {
   checkOf,
   forever,
   gatewayOn,
   redisKey,
   reserveIn,
-} from '../integration/redis/redis-gateways.ts';
+} from '../support/instances/redis-strategies.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('cluster');
 

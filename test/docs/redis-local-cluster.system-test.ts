@@ -6,12 +6,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { request, startUpstream } from '../support/clients/http.ts';
+import { readSections } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { readSections } from './markdown.ts';
 
 const SHARD_PORT = /\b700[123]\b/g;
 

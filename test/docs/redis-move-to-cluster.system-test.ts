@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
+import { readPage } from '../support/docs/markdown.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import type { Redis } from '../support/servers/redis.ts';
@@ -15,7 +16,6 @@ import { requireServer } from '../support/servers/servers.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { readPage } from './markdown.ts';
 
 const GUIDE = 'docs/guides/back-up-and-move-redis.md';
 

@@ -1,16 +1,16 @@
 /** Runs the settings of the guide to Sentinel through a failover. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { readPage } from '../support/docs/markdown.ts';
 import {
   checkOf,
   forever,
   gatewayOn,
   reserveIn,
   sentinelAddress,
-} from '../integration/redis/redis-gateways.ts';
+} from '../support/instances/redis-strategies.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { readPage } from './markdown.ts';
 
 const guide = readPage('docs/guides/use-redis-sentinel.md');
 

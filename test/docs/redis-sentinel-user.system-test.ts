@@ -5,11 +5,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request, startUpstream } from '../support/clients/http.ts';
+import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import { startApp } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('sentinel');
 

@@ -8,6 +8,8 @@ import { basename, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Upstream } from '../support/clients/http.ts';
 import { startUpstream } from '../support/clients/http.ts';
+import { ROOT } from '../support/docs/markdown.ts';
+import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
@@ -15,8 +17,6 @@ import { startRedis } from '../support/servers/redis.ts';
 import { ENDLESS } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
-import { ROOT } from './markdown.ts';
-import { readAclRule } from './redis-acl-rule.ts';
 
 const rule = readAclRule('single');
 const words = rule.split(' ');

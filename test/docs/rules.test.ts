@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parse } from 'yaml';
 import { request, startUpstream } from '../support/clients/http.ts';
+import { readPage } from '../support/docs/markdown.ts';
 import { startApp } from '../support/instances/app.ts';
-import { readPage } from './markdown.ts';
 
 const ORIGIN = 'https://app.example.com';
 

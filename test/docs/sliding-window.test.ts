@@ -5,7 +5,7 @@ import type { SlidingLog } from '../../src/algorithms/sliding-log.ts';
 import { bucketLength } from '../../src/algorithms/sliding-log.ts';
 import type { SlidingWindowPolicy } from '../../src/algorithms/sliding-window.ts';
 import { slidingWindow } from '../../src/algorithms/sliding-window.ts';
-import { readPage } from './markdown.ts';
+import { readPage } from '../support/docs/markdown.ts';
 
 const POLICY: SlidingWindowPolicy = { algorithm: 'sliding-window', limit: 100, windowMs: 60_000 };
 const PAGE = readPage('docs/concepts/algorithms.md');

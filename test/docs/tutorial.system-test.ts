@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { it } from 'node:test';
+import type { Block } from '../support/docs/markdown.ts';
+import { ROOT, readSections } from '../support/docs/markdown.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { requireServer } from '../support/servers/servers.ts';
-import type { Block } from './markdown.ts';
-import { ROOT, readSections } from './markdown.ts';
 
 const PAGE = 'docs/tutorial/README.md';
 const PORT = /\b(?:3000|6380|808[0-2]|908[6-8])\b/g;

@@ -4,8 +4,14 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/base/logger.ts';
 import { OpenConnection } from '../../src/overload/connection-limits.ts';
-import { echo, exchange, RawClient, startGateway, startUpstream } from '../proxy/helpers.ts';
-import { get, RawHttp2Client } from './http2/raw-client.ts';
+import { get, RawHttp2Client } from '../support/clients/raw-http2.ts';
+import {
+  echo,
+  exchange,
+  RawClient,
+  startProxy,
+  startUpstream,
+} from '../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -32,7 +38,7 @@ for (const [version, sendRequest] of Object.entries(CLIENTS)) {
     const logged: Record<string, unknown>[] = [];
     const logger = { ...silentLogger, error: (fields: object) => void logged.push({ ...fields }) };
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin], logger });
+    const { port } = await startProxy(t, { servers: [upstream.origin], logger });
     // Both versions call this method when they have read the header of a request.
     t.mock.method(OpenConnection.prototype, 'begin', brokenStep, { times: 1 });
 

@@ -10,11 +10,11 @@ import {
   limitSet,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   until,
-} from '../proxy/helpers.ts';
+} from '../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const CONTENT = 'y'.repeat(200_000);
@@ -29,7 +29,7 @@ describe('during a request', { concurrency: true }, () => {
       permits++;
       return { ...UNLIMITED, charges: { settle: () => void permits-- } };
     });
-    const { port, event, gateway } = await startGateway(t, {
+    const { port, event, gateway } = await startProxy(t, {
       servers: [upstream.origin],
       limits,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -49,7 +49,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('up to 64 KiB of pipelined requests get responses', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, events } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET.repeat(1_000));
     await until(() => events.length === 1_000, 'all responses');
@@ -58,7 +58,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('a disconnect is detected while the request body is incomplete', async (t) => {
     const limits = limitSet(() => new Promise<RequestDecision>(() => {}));
-    const { port, event, gateway } = await startGateway(t, { limits });
+    const { port, event, gateway } = await startProxy(t, { limits });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf');
     await until(() => gateway.inFlight === 1, 'the request');
@@ -68,7 +68,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('a disconnect is detected before the upstream has accepted an upgrade', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
     await until(() => upstream.sockets.size === 1, 'the request upstream');
@@ -88,7 +88,7 @@ describe('an upload behind a complete response that is still being flushed', () 
 
   test('is not refused as pipelining', async (t) => {
     const upstream = await startUpstream(t, async (req, res) => res.end(await text(req)));
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.socket.once('data', () => raw.send(UPLOAD));
     raw.send(GET);
@@ -100,7 +100,7 @@ describe('an upload behind a complete response that is still being flushed', () 
 
   test('does not keep the connection of a client that never reads', async (t) => {
     const server = { streamIdleTimeoutMs: 150 };
-    const { port, event, gateway } = await startGateway(t, { limits, server });
+    const { port, event, gateway } = await startProxy(t, { limits, server });
     const raw = await RawClient.open(t, port);
     raw.socket.pause();
     raw.send(GET + UPLOAD);
@@ -114,7 +114,7 @@ describe('a request body', () => {
   test('that arrives slower than the minimum rate gets a 408', async (t) => {
     const clock = new VirtualClock();
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },

@@ -11,8 +11,14 @@ import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../src/base/logger.ts';
 import { runGuarded } from '../../src/http/guard.ts';
-import type { GatewayOptions } from '../proxy/helpers.ts';
-import { exchange, RawClient, startGateway, startUpstream, until } from '../proxy/helpers.ts';
+import type { GatewayOptions } from '../support/instances/proxy.ts';
+import {
+  exchange,
+  RawClient,
+  startProxy,
+  startUpstream,
+  until,
+} from '../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: example.com\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: example.com\r\nContent-Length: 0\r\n\r\n';
@@ -22,7 +28,7 @@ async function startObserved(t: TestContext, options: GatewayOptions) {
   const bugs = { logged: [] as string[], counted: 0 };
   const error = (fields: object) => bugs.logged.push(JSON.stringify(fields));
   const errors = new ErrorLog(systemClock, { ...silentLogger, error }, () => bugs.counted++);
-  const running = await startGateway(t, { ...options, errors });
+  const running = await startProxy(t, { ...options, errors });
   return { ...running, bugs };
 }
 

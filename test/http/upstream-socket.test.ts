@@ -8,8 +8,8 @@ import { createServer } from 'node:tls';
 import { systemClock } from '../../src/base/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
-import { echo, failOnBug, startUpstream } from '../proxy/helpers.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
+import { echo, failOnBug, startUpstream } from '../support/instances/proxy.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 

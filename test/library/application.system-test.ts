@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { ROOT, readPage } from '../docs/markdown.ts';
 import { Connection, request } from '../support/clients/http.ts';
+import { ROOT, readPage } from '../support/docs/markdown.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { startRedis } from '../support/servers/redis.ts';

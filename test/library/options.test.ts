@@ -9,7 +9,7 @@ import { fileSettings } from '../../src/config/schema/file.ts';
 import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Logger, RedisClient } from '../../src/library/types/index.d.ts';
-import { readPage } from '../docs/markdown.ts';
+import { readPage } from '../support/docs/markdown.ts';
 
 const REDIS = 'redis://127.0.0.1:6379';
 

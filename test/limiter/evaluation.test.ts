@@ -2,8 +2,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Decision } from '../../src/sharing/strategy.ts';
-import { echo, exchange, RawClient, startGateway, startUpstream, until } from '../proxy/helpers.ts';
-import { bench, concurrency, facts, field, limit } from './setup.ts';
+import { bench, concurrency, facts, field, limit } from '../support/instances/limiter.ts';
+import {
+  echo,
+  exchange,
+  RawClient,
+  startProxy,
+  startUpstream,
+  until,
+} from '../support/instances/proxy.ts';
 
 const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({
   count,
@@ -91,7 +98,7 @@ describe('an evaluation', () => {
   it('releases each permit exactly once if the client left during the decision', async (t) => {
     const { set, redis } = bench([concurrency({ sharing: 'redis' })]);
     const upstream = await startUpstream(t, echo);
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], limits: set });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin], limits: set });
     const reserve = redis.reserve.bind(redis);
     const pending: (() => void)[] = [];
     redis.reserve = async (checks) => {

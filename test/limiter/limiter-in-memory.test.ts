@@ -6,7 +6,7 @@ import type { LimitConfig } from '../../src/config/config.ts';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
-import { bench, concurrency, facts, field, limit } from './setup.ts';
+import { bench, concurrency, facts, field, limit } from '../support/instances/limiter.ts';
 
 function real(limits: readonly LimitConfig[]): { set: LimitSet; clock: VirtualClock } {
   // A full minute, so that windows start now.

@@ -12,8 +12,9 @@ import type { CompiledLimits } from '../../src/limiter/limiter.ts';
 import { createLimiter } from '../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
-import type { TestGateway } from '../integration/redis/redis-gateways.ts';
-import { gatewayOn } from '../integration/redis/redis-gateways.ts';
+import { concurrency, facts, field, limit } from '../support/instances/limiter.ts';
+import type { TestGateway } from '../support/instances/redis-strategies.ts';
+import { gatewayOn } from '../support/instances/redis-strategies.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
@@ -21,7 +22,6 @@ import { ENDLESS_MS } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { ManualClock } from '../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { concurrency, facts, field, limit } from './setup.ts';
 
 const TIMEOUT_MS = 500;
 

@@ -3,7 +3,15 @@ import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
-import { API_KEY, bench, concurrency, facts, field, limit, OVERRIDE } from './setup.ts';
+import {
+  API_KEY,
+  bench,
+  concurrency,
+  facts,
+  field,
+  limit,
+  OVERRIDE,
+} from '../support/instances/limiter.ts';
 
 function sync(outcome: RequestDecision | Promise<RequestDecision>): RequestDecision {
   assert.ok(!(outcome instanceof Promise), 'decided synchronously');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
-import { API_KEY, bench, concurrency, facts, limit } from './setup.ts';
+import { API_KEY, bench, concurrency, facts, limit } from '../support/instances/limiter.ts';
 
 const BROKEN = limit({ name: 'broken', key: [[API_KEY]] });
 const ADDRESS = limit({ name: 'address', rates: [{ count: 1, windowMs: 60_000 }] });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
-import { bench, facts, limit } from './setup.ts';
+import { bench, facts, limit } from '../support/instances/limiter.ts';
 
 async function ratiosOf(requests: number, extra: Parameters<typeof limit>[0]): Promise<number[]> {
   const ratios: number[] = [];

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
-import { stoppedClock } from '../proxy/helpers.ts';
+import { stoppedClock } from '../support/instances/proxy.ts';
 
 /**
  * Returns how many connections of an endless flood are accepted between two runs of a queue.

@@ -2,15 +2,15 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
-import type { RunningGateway } from '../proxy/helpers.ts';
+import type { RunningProxy } from '../support/instances/proxy.ts';
 import {
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   stoppedClock,
   until,
-} from '../proxy/helpers.ts';
+} from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -20,7 +20,7 @@ const GREEDY = '127.0.0.2';
 /** Starts a gateway whose upstream responds only when the test calls `respond`. */
 async function setup(
   t: TestContext,
-): Promise<RunningGateway & { closed: ConnectionCloseReason[]; respond: () => void }> {
+): Promise<RunningProxy & { closed: ConnectionCloseReason[]; respond: () => void }> {
   const waiting: (() => void)[] = [];
   const upstream = await startRawUpstream(t, (socket) => {
     socket.on(
@@ -29,7 +29,7 @@ async function setup(
     );
   });
   const closed: ConnectionCloseReason[] = [];
-  const running = await startGateway(t, {
+  const running = await startProxy(t, {
     // After a pause of the process, new connections would count as idle, and close without a 503.
     clock: stoppedClock().clock,
     servers: [upstream.origin],
@@ -102,7 +102,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       });
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       // The connections and their read buffers, about 85 KB each, fit without the responses.
       connectionBytes: 2 * LIMIT,
@@ -122,7 +122,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       socket.once('data', () => socket.write(`HTTP/1.1 200 OK\r\n\r\n${'x'.repeat(100_000)}`));
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       connectionBytes: LIMIT,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -141,7 +141,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       socket.on('data', () => socket.write(response));
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       connectionBytes: 150_000,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },

@@ -7,20 +7,20 @@ import { ERROR } from '../../src/http/http2/frames.ts';
 import { CONNECTION_BYTES } from '../../src/overload/connection-memory.ts';
 import type { Gateway } from '../../src/proxy/gateway.ts';
 import type { Service } from '../../src/proxy/service.ts';
-import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../http/http2/raw-client.ts';
+import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
 import {
   echo,
   RawClient,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   until,
-} from '../proxy/helpers.ts';
+} from '../support/instances/proxy.ts';
 
 it('evicts an IPv6 network with many small connections, and not a larger upload', async (t) => {
   const closed: string[] = [];
   const upstream = await startUpstream(t, echo);
-  const { port } = await startGateway(t, {
+  const { port } = await startProxy(t, {
     servers: [upstream.origin],
     telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
     connectionBytes: 400_000,
@@ -62,7 +62,7 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   const { clock, skip } = stoppedClock();
   let evictions = 0;
   let ticks = 0;
-  const { port, gateway } = await startGateway(t, {
+  const { port, gateway } = await startProxy(t, {
     servers: [upstream.origin],
     telemetry: {
       connectionClosed(reason) {

@@ -14,10 +14,10 @@ import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-queue.ts';
-import type { GatewayOptions } from '../proxy/helpers.ts';
-import { RawClient, startGateway, stoppedClock, until } from '../proxy/helpers.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
+import type { GatewayOptions } from '../support/instances/proxy.ts';
+import { RawClient, startProxy, stoppedClock, until } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 
 describe('HandshakeQueue', () => {
@@ -128,7 +128,7 @@ describe('a burst of TLS handshakes', () => {
     const key = readFileSync(files.key, 'utf8');
     const certificates = [{ cert, key, hosts: [], validity: validityOf(cert) }];
     const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
-    const running = await startGateway(t, { tls, ...options });
+    const running = await startProxy(t, { tls, ...options });
     return { ...running, queued: () => add.mock.calls.map((call) => call.arguments[0]) };
   }
 

@@ -10,9 +10,9 @@ import { LoadShedder } from '../../src/overload/load-shedder.ts';
 import type { ProcessMemory } from '../../src/overload/memory-gauge.ts';
 import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import type { Service } from '../../src/proxy/service.ts';
-import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../http/http2/raw-client.ts';
-import { RawClient, startGateway, startRawUpstream, until } from '../proxy/helpers.ts';
 import { Connection, request } from '../support/clients/http.ts';
+import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
+import { RawClient, startProxy, startRawUpstream, until } from '../support/instances/proxy.ts';
 
 const COLLECTION_MS = 100;
 
@@ -214,7 +214,7 @@ async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   const shed = { refused: 0, evicted: 0 };
   // The steps of shedding follow the clock of the gateway, which only the test moves.
   const clock = Object.create(systemClock, { monotonic: { value: () => memory.now } });
-  const running = await startGateway(t, {
+  const running = await startProxy(t, {
     servers: [upstream.origin],
     trustedProxies: ['127.0.0.1'],
     server: { headersTimeoutMs: 0, keepAliveTimeoutMs: 0 },

@@ -5,15 +5,15 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ServerConfig } from '../../src/config/config.ts';
 import { MAX_OVER_LIMIT } from '../../src/overload/connection-limits.ts';
-import { FRAMES, get, RawHttp2Client, uint32 } from '../http/http2/raw-client.ts';
+import { FRAMES, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
 import {
   exchange,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startUpstream,
   until,
-} from '../proxy/helpers.ts';
+} from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -29,7 +29,7 @@ async function startAtLimit(t: TestContext, server: Partial<ServerConfig>) {
     if (request.url === '/hang') held.push(response);
     else response.end();
   });
-  const running = await startGateway(t, { servers: [upstream.origin], server });
+  const running = await startProxy(t, { servers: [upstream.origin], server });
   for (let i = 0; i < LIMIT; i++) (await RawClient.open(t, running.port)).send(HANG);
   await until(() => held.length === LIMIT, 'the requests');
   return { ...running, held };

@@ -14,12 +14,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
-import { startRawUpstream } from '../proxy/helpers.ts';
 import type { RequestOptions } from '../support/clients/http.ts';
 import { request, startUpstream } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { MAIN_FILE, startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
+import { startRawUpstream } from '../support/instances/proxy.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 

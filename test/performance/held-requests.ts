@@ -8,7 +8,7 @@ import {
   headerBlock,
   PREFACE,
   uint32,
-} from '../http/http2/raw-client.ts';
+} from '../support/clients/raw-http2.ts';
 import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
 
 export type Version = 'HTTP/1.1' | 'HTTP/2';

@@ -11,18 +11,18 @@ import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
-import type { GatewayOptions } from '../proxy/helpers.ts';
+import { openSession } from '../support/clients/node-http2.ts';
+import { startApp } from '../support/instances/app.ts';
+import type { GatewayOptions } from '../support/instances/proxy.ts';
 import {
   limitSet,
   noLimits,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   stoppedClock,
   until,
-} from '../proxy/helpers.ts';
-import { openSession } from '../support/clients/node-http2.ts';
-import { startApp } from '../support/instances/app.ts';
+} from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 setFlagsFromString('--expose-gc');
@@ -182,7 +182,7 @@ async function startSluice(
     const body = { paths: ['user'], keyAndConditionPaths: [], isRequired: true };
     const limits = { ...(gateway.limits ?? noLimits), ...(readsKey ? { body } : {}) };
     const options = { ...gateway, servers: [origin], upstream, limits, clock };
-    return { port: (await startGateway(t, options)).port, skip };
+    return { port: (await startProxy(t, options)).port, skip };
   }
 
   const key = readsKey ? { key: 'body:user', whenMissing: 'deny' } : { key: 'ip' };

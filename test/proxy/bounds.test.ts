@@ -5,26 +5,26 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
-import { withoutSecondLoopback } from '../support/machine/machine.ts';
-import { ManualClock } from '../support/time/manual-clock.ts';
 import {
   echo,
   exchange,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from './helpers.ts';
+} from '../support/instances/proxy.ts';
+import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { ManualClock } from '../support/time/manual-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 describe('limits of requests and connections', { concurrency: true }, () => {
   test('rejects header fields that are too large or too many with 431', async (t) => {
-    const { port, events } = await startGateway(t, {
+    const { port, events } = await startProxy(t, {
       server: { maxHeaderBytes: 4_096, maxHeaderCount: 20 },
     });
     const large = await exchange(
@@ -44,7 +44,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('rejects a declared body over the limit with 413, before the limiter runs', async (t) => {
-    const { port } = await startGateway(t, { server: { maxBodyBytes: 1_000 } });
+    const { port } = await startProxy(t, { server: { maxBodyBytes: 1_000 } });
     const response = await exchange(
       t,
       port,
@@ -69,7 +69,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       });
       req.on('error', () => {});
     });
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       server: { maxBodyBytes: 1_000 },
     });
@@ -87,7 +87,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 408 if the header does not arrive in time', async (t) => {
     const { clock, skip } = stoppedClock();
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       clock,
       routes: [],
       server: { headersTimeoutMs: 100 },
@@ -102,7 +102,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('closes a connection without a request, and sends no response', async (t) => {
-    const { port, events } = await startGateway(t, { server: { headersTimeoutMs: 100 } });
+    const { port, events } = await startProxy(t, { server: { headersTimeoutMs: 100 } });
     const raw = await RawClient.open(t, port);
     assert.equal(await raw.closed(), '');
     assert.equal(events.length, 0);
@@ -111,7 +111,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('responds with 408 if the body does not arrive in time', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { clock, skip } = stoppedClock();
-    const { port, event, gateway } = await startGateway(t, {
+    const { port, event, gateway } = await startProxy(t, {
       clock,
       servers: [upstream.origin],
       server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
@@ -127,7 +127,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('closes an idle connection after the keep-alive timeout', async (t) => {
     const upstream = await startUpstream(t, echo);
     const clock = new ManualClock();
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       clock,
       servers: [upstream.origin],
       server: { keepAliveTimeoutMs: 20_000 },
@@ -151,7 +151,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
     );
     const { clock, skip } = stoppedClock();
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       clock,
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 100 },
@@ -166,7 +166,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('disconnects a client that stops reading', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end(Buffer.alloc(40_000_000)));
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 150 },
     });
@@ -179,7 +179,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('closes the longest-idle connection if there are too many', async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
-    const { port, gateway } = await startGateway(t, {
+    const { port, gateway } = await startProxy(t, {
       servers: [upstream.origin],
       server: { maxConnections: 3 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -204,7 +204,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   }, async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
-    const { port, gateway } = await startGateway(t, {
+    const { port, gateway } = await startProxy(t, {
       servers: [upstream.origin],
       server: { maxConnections: 8, maxConnectionsPerClient: 2 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -219,7 +219,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('allows a trusted proxy any number of connections', async (t) => {
-    const { port, gateway } = await startGateway(t, {
+    const { port, gateway } = await startProxy(t, {
       server: { maxConnectionsPerClient: 2 },
       trustedProxies: ['127.0.0.1'],
     });
@@ -230,7 +230,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('responds with 503 to a new connection if none is idle', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       server: { maxConnections: 2 },
     });
@@ -252,7 +252,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
         received += chunk.length;
       });
     });
-    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n');
     await until(() => received === 5, 'the first piece');

@@ -9,8 +9,15 @@ import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
+import {
+  parseResponse,
+  RawClient,
+  SERVER,
+  snapshotOf,
+  startUpstream,
+  until,
+} from '../support/instances/proxy.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
-import { parseResponse, RawClient, SERVER, snapshotOf, startUpstream, until } from './helpers.ts';
 
 /** With this timeout, the gateway ticks every 500 ms. */
 const TIMEOUT_MS = 4_000;

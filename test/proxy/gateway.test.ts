@@ -7,8 +7,6 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
-import { freePort } from '../support/machine/free-port.ts';
-import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import {
   exchange,
   parseResponse,
@@ -16,12 +14,14 @@ import {
   route,
   SERVER,
   snapshotOf,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from './helpers.ts';
+} from '../support/instances/proxy.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { errorLogOf } from '../support/stand-ins/error-log.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -30,7 +30,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
     const port = await freePort();
-    const { gateway } = await startGateway(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxy(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await until(() => waiting.length === 1, 'the request');
@@ -48,7 +48,7 @@ describe('lifecycle', { concurrency: true }, () => {
   test('an idle connection accepts another request early in the shutdown', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
     const port = await freePort();
-    const { gateway } = await startGateway(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxy(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -65,7 +65,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('a shutdown does not reset an upload that was answered early', async (t) => {
     const { clock, skip } = stoppedClock();
-    const { port, gateway } = await startGateway(t, { clock, routes: [] });
+    const { port, gateway } = await startProxy(t, { clock, routes: [] });
     const [idle, uploader] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     uploader.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4000000\r\n\r\n');
     await uploader.closed();
@@ -82,7 +82,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('idle connections are closed after a short grace period', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, gateway } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -92,7 +92,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('requests that do not finish in time are aborted', async (t) => {
     const upstream = await startUpstream(t, () => {});
-    const { port, gateway, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, gateway, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await until(() => gateway.inFlight === 1, 'the request');
@@ -102,7 +102,7 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('draining an idle server ends immediately', async (t) => {
-    const { gateway } = await startGateway(t, {});
+    const { gateway } = await startProxy(t, {});
     assert.equal(await gateway.drain(60_000), true);
   });
 
@@ -112,7 +112,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const b = await startUpstream(t, (_req, res) => res.end('b'));
     a.server.on('connection', () => connections.a++);
     b.server.on('connection', () => connections.b++);
-    const { port, gateway } = await startGateway(t, { servers: [a.origin] });
+    const { port, gateway } = await startProxy(t, { servers: [a.origin] });
     assert.equal((await exchange(t, port, GET)).body, 'a');
     gateway.apply(snapshotOf({ servers: [a.origin], routes: [route({ name: 'renamed' })] }));
     assert.equal((await exchange(t, port, GET)).body, 'a');
@@ -126,7 +126,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const waiting: ServerResponse[] = [];
     const a = await startUpstream(t, (_req, res) => void waiting.push(res));
     const b = await startUpstream(t, (_req, res) => res.end('b'));
-    const { port, gateway } = await startGateway(t, { servers: [a.origin] });
+    const { port, gateway } = await startProxy(t, { servers: [a.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await until(() => waiting.length === 1, 'the request');
@@ -138,7 +138,7 @@ describe('lifecycle', { concurrency: true }, () => {
 });
 
 test('a port in use is reported in one line', async (t) => {
-  const { port } = await startGateway(t, {});
+  const { port } = await startProxy(t, {});
   const second = new Gateway({
     clock: systemClock,
     random: seededRandom(1),

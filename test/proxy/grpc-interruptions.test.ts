@@ -9,14 +9,14 @@ import { describe, test } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
-import type { GatewayOptions, RunningGateway } from './helpers.ts';
-import { DENIED, exchange, limitSet, startGateway, until } from './helpers.ts';
+import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
+import { DENIED, exchange, limitSet, startProxy, until } from '../support/instances/proxy.ts';
 
 const GRPC = 'application/grpc';
 const CONNECT_STREAM = 'application/connect+proto';
 
 interface Setup {
-  readonly gateway: RunningGateway;
+  readonly gateway: RunningProxy;
   /** The streams that have reached the server. */
   readonly streams: readonly ServerHttp2Stream[];
   /** Begins a request with this content type, and leaves its body open. */
@@ -41,7 +41,7 @@ async function start(
 
   // The last server of an upstream is never ejected, so the server is listed under two addresses.
   const { port } = server.address() as AddressInfo;
-  const gateway = await startGateway(t, {
+  const gateway = await startProxy(t, {
     ...options,
     servers: [`http://127.0.0.1:${port}`, `http://localhost:${port}`],
     upstream: { http2: true, ...options.upstream },

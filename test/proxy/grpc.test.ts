@@ -9,12 +9,12 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
 import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
+import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet, startProxy, until } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import type { GatewayOptions, RunningGateway } from './helpers.ts';
-import { DENIED, limitSet, startGateway, until } from './helpers.ts';
 
 interface Setup {
-  readonly gateway: RunningGateway;
+  readonly gateway: RunningProxy;
   readonly client: EchoClient;
 }
 
@@ -26,7 +26,7 @@ async function start(
   const { server, port } = await startGrpcServer(service);
   t.after(() => server.forceShutdown());
   const upstream = { http2: true, ...options.upstream };
-  const gateway = await startGateway(t, {
+  const gateway = await startProxy(t, {
     servers: [`http://127.0.0.1:${port}`],
     ...options,
     upstream,
@@ -299,7 +299,7 @@ test('no gRPC call fails while servers restart one after the other', async (t) =
   const ports = [await freePort(), await freePort()];
   const servers = await Promise.all(ports.map((port) => startGrpcServer(service, port)));
   t.after(() => servers.map(({ server }) => server.forceShutdown()));
-  const gateway = await startGateway(t, {
+  const gateway = await startProxy(t, {
     servers: servers.map(({ port }) => `http://127.0.0.1:${port}`),
     upstream: { http2: true, ejectForMs: 1 },
   });
@@ -326,8 +326,8 @@ test('no gRPC call fails while one of two instances shuts down', async (t) => {
     // Connections are checked four times as often.
     server: { headersTimeoutMs: 200 },
   };
-  const first = await startGateway(t, { ...options, port: await freePort() });
-  const second = await startGateway(t, { ...options, port: await freePort() });
+  const first = await startProxy(t, { ...options, port: await freePort() });
+  const second = await startProxy(t, { ...options, port: await freePort() });
   const client = new EchoClient(first.port, second.port);
   t.after(() => client.close());
   await callDuring(client, async () => {

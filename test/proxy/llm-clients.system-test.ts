@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
 import { parse } from 'yaml';
-import { readRecipe } from '../docs/markdown.ts';
+import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { LlmServer } from '../support/servers/llm-server.ts';

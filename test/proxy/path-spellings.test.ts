@@ -12,9 +12,9 @@ import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
-import { bench, limit } from '../limiter/setup.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
-import type { Echoed } from './helpers.ts';
+import { bench, limit } from '../support/instances/limiter.ts';
+import type { Echoed } from '../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
@@ -23,9 +23,9 @@ import {
   noLimits,
   original,
   route,
-  startGateway,
+  startProxy,
   startUpstream,
-} from './helpers.ts';
+} from '../support/instances/proxy.ts';
 
 /**
  * A login with an exhausted limit, and a route for everything else. `counted` gets the paths that
@@ -50,7 +50,7 @@ async function send(t: TestContext, port: number, target: string, method = 'GET'
 describe('a limit on /login', () => {
   test('applies to every spelling of it, with one counter', async (t) => {
     const counted: string[] = [];
-    const { port, events } = await startGateway(t, { routes: routes(counted) });
+    const { port, events } = await startProxy(t, { routes: routes(counted) });
     for (const target of [...LOGIN_SPELLINGS.limited, ...LOGIN_SPELLINGS.covered]) {
       assert.equal((await send(t, port, target)).status, 429, target);
     }
@@ -61,7 +61,7 @@ describe('a limit on /login', () => {
   });
 
   test('cannot be bypassed by spellings that servers read differently', async (t) => {
-    const { port } = await startGateway(t, { routes: routes([]) });
+    const { port } = await startProxy(t, { routes: routes([]) });
     for (const target of LOGIN_SPELLINGS.rejected) {
       const { status, body } = await send(t, port, target);
       assert.deepEqual([status, JSON.parse(body).code], [400, 'ambiguous_path'], target);
@@ -70,7 +70,7 @@ describe('a limit on /login', () => {
 
   test('cannot be bypassed by a host in the path', async (t) => {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { routes: routes([]), servers: [origin] });
+    const { port } = await startProxy(t, { routes: routes([]), servers: [origin] });
     for (const target of LOGIN_SPELLINGS.forwarded) {
       const { url } = JSON.parse((await send(t, port, target)).body) as Echoed;
       assert.equal(url, '/x/login', target);
@@ -112,7 +112,7 @@ describe('a limit on /login', () => {
 
   test('applies to that spelling alone with paths: exact', async (t) => {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { routes: routes([], 'exact'), servers: [origin] });
+    const { port } = await startProxy(t, { routes: routes([], 'exact'), servers: [origin] });
     assert.equal((await send(t, port, '/%6cogin')).status, 429);
     assert.equal((await send(t, port, '/x/..;/login')).status, 400);
     const others = [
@@ -215,8 +215,8 @@ describe('the limits of a route also apply without its format or front controlle
 
 test('escaped control characters are forwarded and logged only with paths: exact', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const exact = await startGateway(t, { routes: routes([], 'exact'), servers: [origin] });
-  const loose = await startGateway(t, { routes: routes([]), servers: [origin] });
+  const exact = await startProxy(t, { routes: routes([], 'exact'), servers: [origin] });
+  const loose = await startProxy(t, { routes: routes([]), servers: [origin] });
   for (const [i, target] of ['/Icon%0D', '/login%09', '/a%7F.json'].entries()) {
     const { url } = JSON.parse((await send(t, exact.port, target)).body) as Echoed;
     assert.deepEqual([url, (await exact.event(i)).path], [target, target]);
@@ -287,7 +287,7 @@ test('paths that differ only in spelling are one key of a limit', async (t) => {
     return UNLIMITED;
   });
   const { origin } = await startUpstream(t, echo);
-  const { port, events } = await startGateway(t, { limits, servers: [origin] });
+  const { port, events } = await startProxy(t, { limits, servers: [origin] });
   for (const target of ['/Items/7', '/items/7/', '/items;v=1/7']) await send(t, port, target);
   assert.deepEqual(counted, ['/items/7', '/items/7', '/items/7']);
   // Logs show the path that was forwarded.

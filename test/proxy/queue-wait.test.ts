@@ -8,7 +8,14 @@ import type { RequestDecision } from '../../src/limiter/deciding/request-decisio
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
-import { isWhole, noLimits, RawClient, startGateway, startUpstream, until } from './helpers.ts';
+import {
+  isWhole,
+  noLimits,
+  RawClient,
+  startProxy,
+  startUpstream,
+  until,
+} from '../support/instances/proxy.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */
 async function startWaiting(t: TestContext, connectionBytes: number) {
@@ -17,7 +24,7 @@ async function startWaiting(t: TestContext, connectionBytes: number) {
   });
   const allowed = Promise.withResolvers<RequestDecision>();
   const signals: (AbortSignal | undefined)[] = [];
-  const running = await startGateway(t, {
+  const running = await startProxy(t, {
     servers: [origin],
     connectionBytes,
     limits: {
@@ -83,7 +90,7 @@ describe('a reload that makes a waiting request start again', () => {
         return new Promise<RequestDecision>(() => {});
       },
     });
-    const { gateway, port, snapshot } = await startGateway(t, { limits: limitsReading('a') });
+    const { gateway, port, snapshot } = await startProxy(t, { limits: limitsReading('a') });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n');
     client.send('Content-Length: 7\r\n\r\n{"a":1}');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { quotaExceeded } from '../../src/limiter/responses/problem.ts';
-import { DENIED, exchange, limitSet, startGateway, values } from './helpers.ts';
+import { DENIED, exchange, limitSet, startProxy, values } from '../support/instances/proxy.ts';
 
 function requestWith(fields = '', start = 'GET / HTTP/1.1'): string {
   return `${start}\r\nHost: h\r\n${fields}\r\n`;
@@ -21,7 +21,7 @@ const VARIANTS = [
 
 it('a denial has nothing of the request before it', async (t) => {
   const limits = limitSet(() => ({ ...DENIED, response: quotaExceeded(['test'], 60) }));
-  const { port } = await startGateway(t, { servers: ['http://127.0.0.1:1'], limits });
+  const { port } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
   const marks = VARIANTS.map(([, mark]) => mark);
   const marksOf = async (request: string): Promise<string[]> => {
     const { fields, body } = await exchange(t, port, request);
@@ -46,7 +46,7 @@ it('a denial has nothing of the request before it', async (t) => {
 it('a body that is not ASCII is sent and reported in bytes of UTF-8', async (t) => {
   const body = 'Später 🙂';
   const limits = limitSet(() => ({ ...DENIED, response: { status: 429, detail: '', body } }));
-  const { port, event } = await startGateway(t, { servers: ['http://127.0.0.1:1'], limits });
+  const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
 
   for (let i = 0; i < 2; i++) {
     const response = await exchange(t, port, PLAIN);

@@ -10,7 +10,7 @@ import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
-import type { Echoed, GatewayOptions, RunningGateway } from './helpers.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
@@ -18,15 +18,15 @@ import {
   limitSet,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from './helpers.ts';
+} from '../support/instances/proxy.ts';
 
-interface Limited extends RunningGateway {
+interface Limited extends RunningProxy {
   /** The user of each decision; undefined: the body was not read. */
   readonly users: unknown[];
 }
@@ -48,7 +48,7 @@ async function startLimited(
     ...limitSet(decide),
     body: { isRequired, paths: ['username'], keyAndConditionPaths: ['username'] },
   };
-  return { ...(await startGateway(t, { servers: [origin], limits, ...options })), users };
+  return { ...(await startProxy(t, { servers: [origin], limits, ...options })), users };
 }
 
 const HEAD = 'POST /login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';

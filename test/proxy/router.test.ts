@@ -11,8 +11,8 @@ import { Router } from '../../src/proxy/router.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
 import { matchesHost, matchesPath } from '../base/pattern-model.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
+import { route } from '../support/instances/proxy.ts';
 import { countLookups } from '../support/time/count-lookups.ts';
-import { route } from './helpers.ts';
 
 type Match = Route['match'];
 

@@ -7,15 +7,15 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { serverSettings } from '../../src/config/schema/server.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
-import type { GatewayOptions, RunningGateway } from './helpers.ts';
+import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
   parseResponse,
   RawClient,
   respondWith,
-  startGateway,
+  startProxy,
   startRawUpstream,
   until,
-} from './helpers.ts';
+} from '../support/instances/proxy.ts';
 
 const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -30,12 +30,12 @@ async function start(
   t: TestContext,
   servers: string[],
   options: GatewayOptions = {},
-): Promise<RunningGateway & { pass(ms: number): void }> {
+): Promise<RunningProxy & { pass(ms: number): void }> {
   const clock = new VirtualClock();
   clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
   const server = { ...defaultsOf(serverSettings.settings), maxConnectionsPerClient: 100 };
   const upstream = { ...defaultsOf(upstreamSettings.settings), servers };
-  const gateway = await startGateway(t, { server, upstream, clock, ...options });
+  const gateway = await startProxy(t, { server, upstream, clock, ...options });
   return { ...gateway, pass: (ms) => clock.advance(ms) };
 }
 

@@ -9,7 +9,7 @@ import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { gatewayOn } from '../integration/redis/redis-gateways.ts';
+import { gatewayOn } from '../support/instances/redis-strategies.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 import { watermarksOn } from './watermarked-redis.ts';

@@ -7,7 +7,7 @@ import type { WatermarksOptions } from '../../src/redis/loss-detection/watermark
 import { Watermarks } from '../../src/redis/loss-detection/watermarks.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
-import { RedisData } from '../../tools/lab/simulation/redis-data.ts';
+import { RedisData } from '../support/simulator/redis-data.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 
 export const KEYS = redisKeys('team');

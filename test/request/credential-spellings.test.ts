@@ -7,19 +7,19 @@ import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.t
 import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import { Router } from '../../src/proxy/router.ts';
-import { bench, limit } from '../limiter/setup.ts';
-import type { Echoed } from '../proxy/helpers.ts';
+import type { CredentialKind, CredentialRequest } from '../support/inputs/credential-spellings.ts';
+import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
+import { bench, limit } from '../support/instances/limiter.ts';
+import type { Echoed } from '../support/instances/proxy.ts';
 import {
   echo,
   exchange,
   original,
   route,
-  startGateway,
+  startProxy,
   startUpstream,
   values,
-} from '../proxy/helpers.ts';
-import type { CredentialKind, CredentialRequest } from '../support/inputs/credential-spellings.ts';
-import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
+} from '../support/instances/proxy.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 
@@ -63,7 +63,7 @@ describe('a credential has one counter, however it is spelled', () => {
   for (const kind of KINDS) {
     it(`${kind} through the proxy`, async (t) => {
       const upstream = await startUpstream(t, echo);
-      const { port, events } = await startGateway(t, {
+      const { port, events } = await startProxy(t, {
         servers: [upstream.origin],
         limits: limitsBy(kind),
       });
@@ -148,7 +148,7 @@ describe('requests are not changed', () => {
     it(`by a limit in shadow mode: ${kind}`, async (t) => {
       const upstream = await startUpstream(t, echo);
       const limits = limitsBy(kind, 'shadow');
-      const { port } = await startGateway(t, { servers: [upstream.origin], limits });
+      const { port } = await startProxy(t, { servers: [upstream.origin], limits });
       const response = await exchange(t, port, request);
       assert.equal(response.status, 200);
       const { rawHeaders } = JSON.parse(response.body) as Echoed;
@@ -158,7 +158,7 @@ describe('requests are not changed', () => {
 
   it('except for the credentials that a limit depends on', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       limits: limitsBy('cookie:sid'),
     });

@@ -3,8 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.ts';
 import { Router } from '../../src/proxy/router.ts';
-import type { Echoed } from '../proxy/helpers.ts';
-import { echo, exchange, original, route, startGateway, startUpstream } from '../proxy/helpers.ts';
+import type { Echoed } from '../support/instances/proxy.ts';
+import {
+  echo,
+  exchange,
+  original,
+  route,
+  startProxy,
+  startUpstream,
+} from '../support/instances/proxy.ts';
 
 /** Returns a path of exactly `length` characters, which repeats `piece` before its `end`. */
 function pathOf(length: number, piece: string, end = ''): string {
@@ -42,7 +49,7 @@ const REFUSED = {
 
 test('long paths of honest clients reach the upstream unchanged', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const { port } = await startGateway(t, { servers: [origin] });
+  const { port } = await startProxy(t, { servers: [origin] });
 
   for (const [name, path] of Object.entries(ACCEPTED)) {
     const { status, body } = await exchange(t, port, get(path));
@@ -55,7 +62,7 @@ test('long paths of honest clients reach the upstream unchanged', async (t) => {
 });
 
 test('a path whose readings are too expensive gets a 400 that says why', async (t) => {
-  const { port } = await startGateway(t, {});
+  const { port } = await startProxy(t, {});
   const router = new Router([route()]);
 
   for (const [name, path] of Object.entries(REFUSED)) {

@@ -16,8 +16,8 @@ import {
   firstReadingsOf,
   mayHideDotSegment,
 } from '../../src/request/path-readings.ts';
-import { original, route } from '../proxy/helpers.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
+import { original, route } from '../support/instances/proxy.ts';
 
 const PIECES = ['/', '%2F', '%5c', '.', '.a', '.php', '.PHP', ';', 'a', '%C3%89'];
 const MAX_PIECES = 10;

@@ -7,7 +7,13 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
-import { echo, exchange, RawClient, startGateway, startUpstream } from '../proxy/helpers.ts';
+import {
+  echo,
+  exchange,
+  RawClient,
+  startProxy,
+  startUpstream,
+} from '../support/instances/proxy.ts';
 
 const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
 
@@ -40,7 +46,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
     const { logger, hints } = warnings();
     const upstream = await startUpstream(t, echo);
     const options = { servers: [upstream.origin], logger };
-    const { gateway, port, snapshot } = await startGateway(t, options);
+    const { gateway, port, snapshot } = await startProxy(t, options);
     for (let i = 0; i < 20; i++) {
       await exchange(
         t,
@@ -58,7 +64,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
 
   test('is reported behind a trusted proxy', async (t) => {
     const { logger, hints } = warnings();
-    const { port, gateway } = await startGateway(t, {
+    const { port, gateway } = await startProxy(t, {
       routes: [],
       logger,
       trustedProxies: ['127.0.0.1'],
@@ -108,7 +114,7 @@ describe('a trusted proxy that does not name its clients', () => {
   test('is reported once, with the missing line of its configuration', async (t) => {
     const { logger, hints } = warnings();
     const trustedProxies = ['127.0.0.1'];
-    const { port } = await startGateway(t, { routes: [], logger, trustedProxies });
+    const { port } = await startProxy(t, { routes: [], logger, trustedProxies });
     const send = (fields: string, count: number): Promise<unknown> =>
       sendAll(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`.repeat(count));
     await send('X-Forwarded-For: 192.0.2.1\r\n', 150);

@@ -6,7 +6,7 @@ import {
   fitServerToOpenFiles,
   fitUpstreamToOpenFiles,
 } from '../../src/runtime/max-open-files.ts';
-import { SERVER, snapshotOf } from '../proxy/helpers.ts';
+import { SERVER, snapshotOf } from '../support/instances/proxy.ts';
 
 /** Returns the maximums for all clients and for one client, with 10,000 configured connections. */
 function fit(files: number | undefined, maxConnectionsPerClient = 2_500): number[] {

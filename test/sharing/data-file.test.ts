@@ -26,7 +26,7 @@ import { DataFile } from '../../src/sharing/data-file.ts';
 import { DataStatus } from '../../src/sharing/data-status.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
-import { check } from '../conformance/strategy.ts';
+import { check } from '../support/conformance/strategy.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { ENDLESS_MS } from '../support/time/endless-window.ts';

@@ -9,7 +9,7 @@ import { Ledger, partitionOf } from '../../src/extensions/peers/leaders/ledger.t
 import type { SavedCounter } from '../../src/sharing/counters-file.ts';
 import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision } from '../../src/sharing/strategy.ts';
-import { check } from '../conformance/strategy.ts';
+import { check } from '../support/conformance/strategy.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 
 /** No request is denied that fits into this part of the limit. */

@@ -2,13 +2,13 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { KeyPair } from '../../test/support/inputs/certificates.ts';
+import { TINY_REQUEST } from '../../test/support/inputs/request-shapes.ts';
 import type { Redis } from '../../test/support/servers/redis.ts';
 import type { StartProxy, Upstream } from './contestant.ts';
 import type { DecisionTime } from './decision-time.ts';
 import { watchDecisionTime } from './decision-time.ts';
 import { assertNegotiated } from './negotiation.ts';
 import { cpuMicroseconds, residentMegabytes } from './process.ts';
-import { TINY_REQUEST } from './request-shapes.ts';
 import type { Load } from './run-load.ts';
 import { runLoad } from './run-load.ts';
 import type { Scenario } from './scenarios.ts';

@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import type { RequestShape } from '../../test/support/inputs/request-shapes.ts';
+import { formatTemplate, TINY_REQUEST } from '../../test/support/inputs/request-shapes.ts';
 import { requireServer } from '../../test/support/servers/servers.ts';
 import { TLS } from './negotiation.ts';
-import type { RequestShape } from './request-shapes.ts';
-import { formatTemplate, TINY_REQUEST } from './request-shapes.ts';
 
 /** wrk has no options for TLS, but its OpenSSL reads this file, and then accepts nothing else. */
 const OPENSSL_CONFIG = `openssl_conf = init

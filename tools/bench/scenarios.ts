@@ -1,4 +1,12 @@
 /** The scenarios: proxies and load. */
+
+import type { RequestShape } from '../../test/support/inputs/request-shapes.ts';
+import {
+  API_REQUEST,
+  BROWSER_REQUEST,
+  FORWARDED_BROWSER_REQUEST,
+  UPLOAD_REQUEST,
+} from '../../test/support/inputs/request-shapes.ts';
 import { findServer } from '../../test/support/servers/servers.ts';
 import type { Setting, StartProxy } from './contestant.ts';
 import { startCaddy } from './contestants/caddy.ts';
@@ -11,13 +19,6 @@ import { startNginx } from './contestants/nginx.ts';
 import { onCluster } from './contestants/on-cluster.ts';
 import { startSluice } from './contestants/sluice.ts';
 import { startTraefik } from './contestants/traefik.ts';
-import type { RequestShape } from './request-shapes.ts';
-import {
-  API_REQUEST,
-  BROWSER_REQUEST,
-  FORWARDED_BROWSER_REQUEST,
-  UPLOAD_REQUEST,
-} from './request-shapes.ts';
 
 /** A kind of traffic, and the proxies that are compared under it. */
 export interface Scenario

@@ -1,6 +1,6 @@
 /** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
 import assert from 'node:assert/strict';
-import { VALUES } from '../../test/docs/main-path.ts';
+import { VALUES } from '../../test/support/docs/main-path.ts';
 import type { Case } from './case.ts';
 import { GATEWAY_CASES } from './gateway-cases.ts';
 import { DEPLOY, REDIS_OPERATIONS, ROTATE } from './guide.ts';

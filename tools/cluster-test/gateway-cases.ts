@@ -1,6 +1,6 @@
 /** The cases that send requests through a real Gateway, to the release that the guides build. */
 import assert from 'node:assert/strict';
-import { mergeValues, VALUES } from '../../test/docs/main-path.ts';
+import { mergeValues, VALUES } from '../../test/support/docs/main-path.ts';
 import type { Case } from './case.ts';
 import type { Gateway } from './gateway.ts';
 import { PARENT_REF } from './gateway.ts';

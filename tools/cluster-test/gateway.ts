@@ -3,7 +3,7 @@
  * the test's pods reachable from outside the cluster.
  */
 import assert from 'node:assert/strict';
-import { RECOMMENDED } from '../../test/docs/main-path.ts';
+import { RECOMMENDED } from '../../test/support/docs/main-path.ts';
 import type { Sandbox } from './sandbox.ts';
 
 export const PARENT_REF =

@@ -1,7 +1,7 @@
 /** Reads the commands of a guide, so that the test runs what users copy. */
 import assert from 'node:assert/strict';
-import { MAIN_PATH } from '../../test/docs/main-path.ts';
-import { readPage, readSections } from '../../test/docs/markdown.ts';
+import { MAIN_PATH } from '../../test/support/docs/main-path.ts';
+import { readPage, readSections } from '../../test/support/docs/markdown.ts';
 
 export class Guide {
   readonly #path: string;

@@ -2,8 +2,8 @@
  * Follows the Kubernetes pages of the main path, and compares the output of each check with its
  * page. Each function continues where the one before has ended.
  */
-import type { Values } from '../../test/docs/main-path.ts';
-import { VALUES } from '../../test/docs/main-path.ts';
+import type { Values } from '../../test/support/docs/main-path.ts';
+import { VALUES } from '../../test/support/docs/main-path.ts';
 import type { Guide } from './guide.ts';
 import { DEPLOY, MONITOR, REDIS, ROLL_OUT } from './guide.ts';
 import type { Release } from './release.ts';

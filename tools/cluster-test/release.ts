@@ -1,8 +1,8 @@
 /** The Helm release under test, with the pod that is both its upstream and its client. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Values } from '../../test/docs/main-path.ts';
-import { mergeValues } from '../../test/docs/main-path.ts';
+import type { Values } from '../../test/support/docs/main-path.ts';
+import { mergeValues } from '../../test/support/docs/main-path.ts';
 import type { StatusCounts, Traffic } from './client.ts';
 import type { Gateway } from './gateway.ts';
 import { DEPLOY } from './guide.ts';

@@ -1,6 +1,6 @@
 /** The operations on the cluster that the cases and the soak test share. */
 import assert from 'node:assert/strict';
-import type { Values } from '../../test/docs/main-path.ts';
+import type { Values } from '../../test/support/docs/main-path.ts';
 import { DEPLOY, REDIS } from './guide.ts';
 import type { Release } from './release.ts';
 import { Terminal } from './terminal.ts';

@@ -2,8 +2,8 @@
 import type { WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { TokenBucketPolicy } from '../../src/algorithms/token-bucket.ts';
+import type { PlayedRequest } from '../../test/support/simulator/play-history.ts';
 import type { LabPolicy } from './logged-traffic.ts';
-import type { PlayedRequest } from './simulation/play-history.ts';
 
 /** A request to a simulated or a real fleet. Its decision has a response if it was denied. */
 export interface JudgedRequest

@@ -1,11 +1,11 @@
 /** Plays a workload with one sharing strategy and measures its cost and accuracy. */
 import { isReplicated, usesPeers } from '../../src/base/vocabulary/sharings.ts';
+import type { History, HistoryEvent } from '../../test/support/simulator/history.ts';
+import type { PlayedHistory } from '../../test/support/simulator/play-history.ts';
+import { playHistory } from '../../test/support/simulator/play-history.ts';
 import { accuracyOf, isAllowed } from './accuracy.ts';
 import type { LoggedTraffic } from './logged-traffic.ts';
 import { scenarioWorkload } from './scenarios.ts';
-import type { History, HistoryEvent } from './simulation/history.ts';
-import type { PlayedHistory } from './simulation/play-history.ts';
-import { playHistory } from './simulation/play-history.ts';
 import type { Workload, WorkloadOptions } from './workload.ts';
 import { loggedWorkload, settingsOf } from './workload.ts';
 

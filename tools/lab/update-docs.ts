@@ -28,7 +28,7 @@ function updateTable(): void {
 
   const updated = text.replace(block, `${command}${runLab('--runs', runs)}\`\`\``);
   writeFileSync(PAGE, updated);
-  writeFileSync('test/lab/default-output.txt', runLab());
+  writeFileSync('tools/lab/test/default-output.txt', runLab());
 }
 
 const { onlyCharts } = new Command('lab:docs')

@@ -4,9 +4,9 @@ import { formatDuration } from '../../src/base/units.ts';
 import type { SharingName } from '../../src/base/vocabulary/sharings.ts';
 import { isReplicated } from '../../src/base/vocabulary/sharings.ts';
 import { MAX_COST } from '../../src/limiter/demands/request-cost.ts';
+import type { History, HistoryEvent } from '../../test/support/simulator/history.ts';
 import { earlierCharges } from './earlier-usage.ts';
 import type { LabPolicy, LoggedTraffic, Timeouts } from './logged-traffic.ts';
-import type { History, HistoryEvent } from './simulation/history.ts';
 
 /** Times are in milliseconds since the measurement began. */
 export interface Workload {

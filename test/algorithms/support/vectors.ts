@@ -1,4 +1,4 @@
-/** The shared vectors in test/vectors: manually verified histories with all decisions. */
+/** The shared vectors in test/algorithms/vectors: manually verified histories with all decisions. */
 import { readFileSync } from 'node:fs';
 import type { ConcurrencyPolicy } from '../../../src/algorithms/concurrency.ts';
 import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
@@ -68,7 +68,7 @@ export interface Case<S> {
 }
 
 function read<Policy, Line>(name: string): readonly Vector<Policy, Line>[] {
-  return JSON.parse(readFileSync(new URL(`../../vectors/${name}.json`, import.meta.url), 'utf8'));
+  return JSON.parse(readFileSync(new URL(`../vectors/${name}.json`, import.meta.url), 'utf8'));
 }
 
 function decisionText({ allowed, remaining, retryAfterMs, resetMs }: Numbers): string {

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { startUpstream } from '../../support/clients/http.ts';
+import { readRecipe } from '../../support/docs/markdown.ts';
 import { requireServer } from '../../support/servers/servers.ts';
-import { readRecipe } from '../markdown.ts';
 
 const TITLE = 'Download the addresses of Cloudflare and search engines';
 const SCRIPT = readRecipe(TITLE, 'docs/guides/recipes.md', 'sh');

@@ -9,6 +9,7 @@ import { it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request, startUpstream } from '../../support/clients/http.ts';
+import { configOf, GUIDES, inMidMonth, readFinalFile } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
@@ -16,7 +17,6 @@ import { runSluice } from '../../support/instances/gateway-process.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import { configOf, GUIDES, inMidMonth, readFinalFile } from './guide.ts';
 
 const MODEL = 'gpt-4o';
 /** List prices change. With these, each answer costs $1. */

@@ -4,6 +4,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request, startUpstream } from '../../support/clients/http.ts';
+import { configOf } from '../../support/docs/guide.ts';
+import { codeOf, ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -13,8 +15,6 @@ import { startPrometheus } from '../../support/servers/prometheus.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import { codeOf, ROOT, readPage, readRecipe } from '../markdown.ts';
-import { configOf } from './guide.ts';
 
 const GUIDE = 'docs/guides/compare-sharing-strategies.md';
 const DASHBOARD = 'helm/sluice/dashboards/sluice-trade-offs.json';

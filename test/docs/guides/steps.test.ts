@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
-import { GUIDES, readSteps } from './guide.ts';
+import { GUIDES, readSteps } from '../../support/docs/guide.ts';
 
 const MARK = /# (?:new|changed)\b/;
 

@@ -9,7 +9,7 @@ import { readTop, writeTop } from '../../../src/extensions/dashboard/top-keys/to
 import { History } from '../../../src/extensions/dashboard/traffic/history.ts';
 import type { TrafficSummary } from '../../../src/extensions/dashboard/traffic/traffic-summary.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
-import { LIMIT, startAdmin } from '../../admin/harness.ts';
+import { LIMIT, startAdmin } from '../../support/instances/admin-server.ts';
 import { requestEvent } from '../../telemetry/events.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);

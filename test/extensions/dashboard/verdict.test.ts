@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { verdictOf } from '../../../src/extensions/dashboard/page/assets/verdict.js';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
-import { startAdmin } from '../../admin/harness.ts';
+import { startAdmin } from '../../support/instances/admin-server.ts';
 
 type Upstream = Snapshot['upstreams'][number];
 type Server = Upstream['servers'][number];

@@ -13,6 +13,8 @@ import type { HitCounter } from '../../../src/extensions/envoy/counting/hit-coun
 import { grpcService } from '../../../src/extensions/envoy/protocol/grpc-service.ts';
 import { RateLimitService } from '../../../src/extensions/envoy/rate-limit-service.ts';
 import { ServiceMetrics } from '../../../src/extensions/envoy/service-metrics.ts';
+import { request } from '../../support/clients/http.ts';
+import { readMessage } from '../../support/clients/protobuf.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -21,10 +23,8 @@ import {
   POST,
   RawHttp2Client,
   uint32,
-} from '../../http/http2/raw-client.ts';
-import { startGateway, until } from '../../proxy/helpers.ts';
-import { request } from '../../support/clients/http.ts';
-import { readMessage } from '../../support/clients/protobuf.ts';
+} from '../../support/clients/raw-http2.ts';
+import { startProxy, until } from '../../support/instances/proxy.ts';
 import { encodeRequest } from '../../support/servers/rate-limit-service.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
@@ -63,7 +63,7 @@ async function start(
   const descriptors = [descriptor('enforced', false), descriptor('shadow', true)];
   service.use([{ domain: 'd', descriptors }], { ...loaded.config.rateLimitService, ...settings });
 
-  const { gateway } = await startGateway(t, { connectionBytes: 1_000_000 });
+  const { gateway } = await startProxy(t, { connectionBytes: 1_000_000 });
   const handler = grpcService(service.methods, service.endpoints, service.errorHandlers);
   const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, handler, 'listen');
   return { port, metrics, lines, client: await RawHttp2Client.connect(t, port) };

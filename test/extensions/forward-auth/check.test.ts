@@ -5,7 +5,7 @@ import { fieldValue } from '../../../src/base/network/flat-fields.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { stopped, UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { DescribedRequest } from '../../../src/request/normalized-request.ts';
-import { problemOf } from '../../admin/harness.ts';
+import { problemOf } from '../../support/instances/admin-server.ts';
 import { startCheckService } from './harness.ts';
 
 /**

@@ -7,8 +7,8 @@ import { forwardAuthRules } from '../../../src/extensions/forward-auth/forward-a
 import { forwardAuthService } from '../../../src/extensions/forward-auth/forward-auth-service.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
-import { startGateway, until } from '../../proxy/helpers.ts';
 import { request } from '../../support/clients/http.ts';
+import { startProxy, until } from '../../support/instances/proxy.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const headers = {
@@ -30,7 +30,7 @@ const silent = {
 };
 
 test('an invalid auth request is logged, because proxies do not show the response', async (t) => {
-  const { gateway } = await startGateway(t, {});
+  const { gateway } = await startProxy(t, {});
   const lines: string[] = [];
   const warn = (fields: object, message: string): void =>
     void lines.push(`${message}: ${JSON.stringify(fields)}`);
@@ -52,7 +52,7 @@ test('an invalid auth request is logged, because proxies do not show the respons
 });
 
 test('a shutdown waits for checks in progress', async (t) => {
-  const { gateway } = await startGateway(t, {});
+  const { gateway } = await startProxy(t, {});
   const pending: ((decision: RequestDecision) => void)[] = [];
   const service = forwardAuthService(
     () => new Promise((resolve) => pending.push(resolve)),
@@ -73,7 +73,7 @@ test('a shutdown waits for checks in progress', async (t) => {
 });
 
 test('the error for a port in use names the setting', async (t) => {
-  const { gateway, port } = await startGateway(t, {});
+  const { gateway, port } = await startProxy(t, {});
   await assert.rejects(
     gateway.serveAt({ host: '127.0.0.1', port }, () => {}, 'forwardAuth.listen'),
     /address in use \(another Sluice\? choose another address with forwardAuth\.listen\)/,

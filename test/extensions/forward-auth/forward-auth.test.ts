@@ -7,7 +7,7 @@ import { decideForProxy } from '../../../src/extensions/forward-auth/forward-aut
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
-import { bench, limit } from '../../limiter/setup.ts';
+import { bench, limit } from '../../support/instances/limiter.ts';
 import {
   DENIED,
   echo,
@@ -15,9 +15,9 @@ import {
   limitSet,
   original,
   route,
-  startGateway,
+  startProxy,
   startUpstream,
-} from '../../proxy/helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const LLM_TOKENS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };
 
@@ -162,7 +162,7 @@ describe('deciding for another proxy', () => {
 
 test('HTTP/1.0 without Host is valid for the gateway, explain and forward auth', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const { port, gateway } = await startGateway(t, { servers: [origin] });
+  const { port, gateway } = await startProxy(t, { servers: [origin] });
   assert.equal((await exchange(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);
   assert.equal((await decideForProxy(gateway.router, original({ host: '' }))).response, undefined);
   const request = { method: 'GET', url: 'http:///a', headers: {}, clientIp: undefined };

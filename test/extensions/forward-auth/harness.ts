@@ -9,9 +9,9 @@ import { forwardAuthRules } from '../../../src/extensions/forward-auth/forward-a
 import { forwardAuthService } from '../../../src/extensions/forward-auth/forward-auth-service.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Gateway } from '../../../src/proxy/gateway.ts';
-import { SERVER, snapshotOf } from '../../proxy/helpers.ts';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
+import { SERVER, snapshotOf } from '../../support/instances/proxy.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const LOOPBACK = { host: '127.0.0.1', port: 0 };

@@ -4,16 +4,23 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { seededRandom } from '../../../src/base/random.ts';
 import { connectionExpiry } from '../../../src/http/connections/connection-age.ts';
-import type { GatewayOptions } from '../../proxy/helpers.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  get,
+  RawHttp2Client,
+  uint32,
+} from '../../support/clients/raw-http2.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   stoppedClock,
   until,
-} from '../../proxy/helpers.ts';
-import { END_STREAM, FRAMES, frame, get, RawHttp2Client, uint32 } from '../http2/raw-client.ts';
+} from '../../support/instances/proxy.ts';
 
 const MAX_AGE_MS = 1_000;
 const ACK = 1;
@@ -25,7 +32,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
   const waiting: ServerResponse[] = [];
   const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
   const { clock, skip } = stoppedClock();
-  const { gateway, port } = await startGateway(t, {
+  const { gateway, port } = await startProxy(t, {
     clock,
     servers: [upstream.origin],
     server: { maxConnectionAgeMs: MAX_AGE_MS, streamIdleTimeoutMs: 0 },

@@ -7,20 +7,20 @@ import fc from 'fast-check';
 import { canonicalIp } from '../../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { parseProxyHeader } from '../../../src/http/connections/proxy-protocol.ts';
-import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   echo,
   isWhole,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from '../../proxy/helpers.ts';
-import { openSession } from '../../support/clients/node-http2.ts';
-import { randomRuns } from '../../support/inputs/random-runs.ts';
+} from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 
 const BALANCER = '127.0.0.1';
@@ -89,10 +89,10 @@ const INVALID: readonly string[] = [
   binary('2121', IPV4),
 ];
 
-async function setup(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
+async function setup(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
   const upstream = await startUpstream(t, echo);
   const server = { proxyProtocol: true, ...options.server };
-  return await startGateway(t, {
+  return await startProxy(t, {
     servers: [upstream.origin],
     trustedProxies: [BALANCER],
     ...options,

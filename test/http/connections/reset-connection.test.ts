@@ -5,7 +5,7 @@ import { connect } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
-import { startRawUpstream, until } from '../../proxy/helpers.ts';
+import { startRawUpstream, until } from '../../support/instances/proxy.ts';
 
 /** Returns both ends of a TCP connection. The far end reads nothing until it is resumed. */
 async function openConnection(t: TestContext): Promise<{ near: Socket; far: Socket }> {

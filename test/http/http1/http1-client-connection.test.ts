@@ -21,6 +21,8 @@ import type {
 } from '../../../src/http/upstream-client.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
+import { createCertificates } from '../../support/inputs/certificates.ts';
+import { randomRuns } from '../../support/inputs/random-runs.ts';
 import {
   failOnBug,
   respondWith,
@@ -28,9 +30,7 @@ import {
   startRawUpstream,
   UPSTREAM,
   until,
-} from '../../proxy/helpers.ts';
-import { createCertificates } from '../../support/inputs/certificates.ts';
-import { randomRuns } from '../../support/inputs/random-runs.ts';
+} from '../../support/instances/proxy.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Echoed } from '../../proxy/helpers.ts';
+import type { Echoed } from '../../support/instances/proxy.ts';
 import {
   echo,
   exchange,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startUpstream,
   until,
-} from '../../proxy/helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -24,7 +24,7 @@ function echoes(text: string): Echoed[] {
 describe('a client connection', { concurrency: true }, () => {
   test('reads requests correctly, however their bytes are split', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const requests =
       `\r\n${GET}POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello\r\n\r\n` +
       'PUT /c HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
@@ -52,7 +52,7 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('keeps the received part of a request while others are read', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const body = (name: string): string => name.repeat(50_000);
     const requests = ['a', 'b', 'c'].map((name) => ({
       name,
@@ -88,7 +88,7 @@ describe('a client connection', { concurrency: true }, () => {
   ]) {
     test(`needs little memory for the start of ${name}`, async (t) => {
       const upstream = await startUpstream(t, echo);
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: [upstream.origin],
         server: { proxyProtocol: start !== '' },
         trustedProxies: ['127.0.0.1'],
@@ -110,7 +110,7 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('ignores data after the last request, or after an ambiguous end', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port, events } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
     const smuggled = 'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n';
     for (const request of [
       'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n',
@@ -139,7 +139,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('that does not send HTTP gets a 400 immediately', async (t) => {
-    const { port, event } = await startGateway(t, {});
+    const { port, event } = await startProxy(t, {});
     const hello = await RawClient.open(t, port);
     hello.send('\u0016\u0003\u0001\u0002\u0000\u0001');
     assert.equal(parseResponse(await hello.closed()).status, 400);
@@ -151,7 +151,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('with an oversized header gets a 431, even if the header is incomplete', async (t) => {
-    const { port } = await startGateway(t, { server: { maxHeaderBytes: 1_000 } });
+    const { port } = await startProxy(t, { server: { maxHeaderBytes: 1_000 } });
     for (const text of [
       `GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(1_000)}\r\n\r\n`,
       `GET /${'x'.repeat(2_000)}`,
@@ -164,7 +164,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('that closes during a request header gets no response and is not counted', async (t) => {
-    const { port, gateway, events } = await startGateway(t, {});
+    const { port, gateway, events } = await startProxy(t, {});
     for (const text of ['', 'GET / HTTP/1.1\r\nHo', '\r\n']) {
       const raw = await RawClient.open(t, port);
       raw.send(text);
@@ -176,7 +176,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('is reused after a request body that was discarded', async (t) => {
-    const { port } = await startGateway(t, { routes: [] });
+    const { port } = await startProxy(t, { routes: [] });
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhello`);
     await raw.until((text) => text.includes('404'));
@@ -188,9 +188,9 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('that reads only after its whole upload gets the response to it', async (t) => {
     const upstream = await startUpstream(t, (_, response) => response.end('x'.repeat(100_000)));
-    const missing = await startGateway(t, { routes: [] });
-    const early = await startGateway(t, { servers: [upstream.origin] });
-    const limited = await startGateway(t, {
+    const missing = await startProxy(t, { routes: [] });
+    const early = await startProxy(t, { servers: [upstream.origin] });
+    const limited = await startProxy(t, {
       servers: [upstream.origin],
       server: { maxBodyBytes: 5_000_000 },
     });

@@ -14,8 +14,8 @@ import {
 } from '../../../src/http/http2/frames.ts';
 import { HpackDecoder, HpackEncoder } from '../../../src/http/http2/hpack.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { PREFACE } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { PREFACE } from './raw-client.ts';
 
 /**
  * Decodes blocks of one connection.

@@ -8,20 +8,20 @@ import { describe, test } from 'node:test';
 import type { RequestEvent } from '../../../src/base/vocabulary/telemetry.ts';
 import { readKeyPart } from '../../../src/config/key-sources.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
-import { bench, limit } from '../../limiter/setup.ts';
-import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import { FRAMES, headers, RawHttp2Client } from '../../support/clients/raw-http2.ts';
+import type { CredentialKind } from '../../support/inputs/credential-spellings.ts';
+import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
+import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
+import { bench, limit } from '../../support/instances/limiter.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   echo,
   exchange,
   limitSet,
-  startGateway,
+  startProxy,
   startUpstream,
   until,
-} from '../../proxy/helpers.ts';
-import type { CredentialKind } from '../../support/inputs/credential-spellings.ts';
-import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
-import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
-import { FRAMES, headers, RawHttp2Client } from './raw-client.ts';
+} from '../../support/instances/proxy.ts';
 
 interface Outcome {
   readonly status: number;
@@ -33,18 +33,18 @@ interface Outcome {
 /** Sends requests without a body through both versions. */
 class BothVersions {
   readonly #t: TestContext;
-  readonly #gateway: RunningGateway;
+  readonly #gateway: RunningProxy;
   readonly #client: RawHttp2Client;
   #stream = -1;
 
-  constructor(t: TestContext, gateway: RunningGateway, client: RawHttp2Client) {
+  constructor(t: TestContext, gateway: RunningProxy, client: RawHttp2Client) {
     this.#t = t;
     this.#gateway = gateway;
     this.#client = client;
   }
 
   static async start(t: TestContext, options: GatewayOptions): Promise<BothVersions> {
-    const gateway = await startGateway(t, options);
+    const gateway = await startProxy(t, options);
     return new BothVersions(t, gateway, await RawHttp2Client.connect(t, gateway.port));
   }
 
@@ -163,7 +163,7 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
   });
 
   test('rejected requests are logged with method and path', async (t) => {
-    const { port, events } = await startGateway(t, {});
+    const { port, events } = await startProxy(t, {});
     const client = await RawHttp2Client.connect(t, port);
     const line = (method: string, scheme: string) => [
       ':method',

@@ -8,15 +8,23 @@ import { describe, test } from 'node:test';
 import type { Logger } from '../../../src/base/logger.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
-import type { GatewayOptions } from '../../proxy/helpers.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  headers,
+  POST,
+  RawHttp2Client,
+  uint32,
+} from '../../support/clients/raw-http2.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
   limitSet,
-  startGateway,
+  startProxy,
   startRawUpstream,
   stoppedClock,
   until,
-} from '../../proxy/helpers.ts';
-import { END_STREAM, FRAMES, frame, headers, POST, RawHttp2Client, uint32 } from './raw-client.ts';
+} from '../../support/instances/proxy.ts';
 
 const { NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM } = constants;
 const CALL = [...POST, 'content-type', 'application/grpc'];
@@ -34,7 +42,7 @@ async function start(t: TestContext, options: GatewayOptions) {
     ...silentLogger,
     warn: (fields, message) => void warnings.push({ ...fields, message }),
   };
-  const running = await startGateway(t, { upstream: { http2: true }, clock, logger, ...options });
+  const running = await startProxy(t, { upstream: { http2: true }, clock, logger, ...options });
   const client = await RawHttp2Client.connect(t, running.port);
   let nextId = -1;
 

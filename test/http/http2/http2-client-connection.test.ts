@@ -6,18 +6,6 @@ import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import {
-  echo,
-  exchange,
-  isWhole,
-  parseResponse,
-  RawClient,
-  startGateway,
-  startRawUpstream,
-  startUpstream,
-  stoppedClock,
-  until,
-} from '../../proxy/helpers.ts';
 import { destroySession, openSession, resetStream } from '../../support/clients/node-http2.ts';
 import {
   END_HEADERS,
@@ -29,7 +17,19 @@ import {
   PREFACE,
   RawHttp2Client,
   uint32,
-} from './raw-client.ts';
+} from '../../support/clients/raw-http2.ts';
+import {
+  echo,
+  exchange,
+  isWhole,
+  parseResponse,
+  RawClient,
+  startProxy,
+  startRawUpstream,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../../support/instances/proxy.ts';
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_REFUSED_STREAM } = constants;
 
@@ -74,7 +74,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond({ ':status': 200, 'x-authority': headers[':authority'] });
       setTimeout(() => stream.end(headers[':path']), 20);
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const responses = await Promise.all(
       Array.from({ length: 40 }, (_, i) => exchange(t, port, get(`/${i}`))),
     );
@@ -90,7 +90,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond();
       stream.pipe(stream);
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const body = randomBytes(3_000_000);
     const response = await fetch(`http://127.0.0.1:${port}/`, { method: 'POST', body });
     assert.ok(Buffer.from(await response.arrayBuffer()).equals(body));
@@ -106,7 +106,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const http1 = await Promise.all(Array.from({ length: 5 }, () => RawClient.open(t, port)));
     for (const { socket } of http1) socket.pause().write(get('/large'));
     // Never enlarges the windows of its streams.
@@ -142,7 +142,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         peers.push(peer);
       });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const upload = async (body: string): Promise<RawClient> => {
       const client = await RawClient.open(t, port);
       client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
@@ -187,7 +187,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
           socket.write(frame(FRAMES.data, 0, 1, 'x').repeat(900) + frame(0, 1, 1), 'latin1');
       });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     await client.until((text) => text.includes('first'));
@@ -207,7 +207,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: http2,
       connectionBytes: 4_000_000,
@@ -226,7 +226,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         streams.push(stream);
       });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     for (let i = 1; i <= 3; i++) {
       client.text = '';
@@ -251,7 +251,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.write('hello');
       setTimeout(() => stream.end(), 20);
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const session = openSession(t, `http://127.0.0.1:${port}`);
     const trailers = await new Promise<IncomingHttpHeaders>((resolve, reject) => {
       session.request().on('trailers', resolve).on('error', reject).resume();
@@ -275,7 +275,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       { settings: { initialWindowSize: 100_000_000 } },
     );
     upstream.server.on('session', (session) => session.setLocalWindowSize(100_000_000));
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const response = await fetch(`http://127.0.0.1:${port}/`, {
       method: 'POST',
       body: Buffer.alloc(20_000_000),
@@ -292,7 +292,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         stream.end('ok');
       }
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const response = await exchange(
       t,
       port,
@@ -309,7 +309,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       else if (count === 2) void destroySession(stream.session);
       else stream.respond({}, { endStream: true });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
     assert.equal((await exchange(t, port, get('/'))).status, 200);
   });
@@ -323,7 +323,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         stream.pipe(stream);
       }
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n');
     await until(() => count === 2, 'the second attempt');
@@ -336,7 +336,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond();
       setTimeout(() => stream.end('ok'), 50);
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const first = exchange(t, port, get('/'));
     await until(() => upstream.sessions.size === 1, 'the connection');
     // After `close()`, Node.js would reset a late stream inside its parser, and could crash.
@@ -347,7 +347,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
 
   test('explains why a request failed', async (t) => {
     const upstream = await startServer(t, (stream) => resetStream(stream, NGHTTP2_INTERNAL_ERROR));
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
@@ -363,7 +363,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         frame(FRAMES.data, 0, 1, 'first') + header + frame(FRAMES.data, END_STREAM, 1, 'last');
       socket.once('data', () => socket.write(response, 'latin1'));
     });
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
@@ -373,7 +373,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
 
   test('reports a server that only speaks HTTP/1.1', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port, event } = await startGateway(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await exchange(t, port, get('/'))).status, 502);
     const { upstreamError } = await event(0);
     assert.match(upstreamError?.cause ?? '', /the server does not support HTTP\/2/);
@@ -393,7 +393,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       upstream: { ...http2, timeoutMs: 60_000 },
       clock,
     };
-    const { port } = await startGateway(t, options);
+    const { port } = await startProxy(t, options);
     await exchange(t, port, get('/first'));
     const report = exchange(t, port, get('/report'));
     await until(() => finish !== undefined, 'the request');
@@ -411,7 +411,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       if (headers[':path'] === '/other')
         setTimeout(() => stream.respond({}, { endStream: true }), 100);
     });
-    const { port, gateway } = await startGateway(t, {
+    const { port, gateway } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: http2,
     });

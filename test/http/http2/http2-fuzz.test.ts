@@ -2,9 +2,17 @@ import assert from 'node:assert/strict';
 import type { RequestListener } from 'node:http';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { echo, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
+import {
+  FRAMES,
+  frame,
+  GET,
+  headerBlock,
+  POST,
+  RawHttp2Client,
+  uint32,
+} from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { FRAMES, frame, GET, headerBlock, POST, RawHttp2Client, uint32 } from './raw-client.ts';
+import { echo, startProxy, startUpstream, until } from '../../support/instances/proxy.ts';
 
 const SETTINGS = [
   '',
@@ -68,7 +76,7 @@ function respondInRotation(): RequestListener {
 
 test('any sequence of frames ends all its requests, and leaves other clients alone', async (t) => {
   const upstream = await startUpstream(t, respondInRotation());
-  const { port, gateway } = await startGateway(t, { servers: [upstream.origin] });
+  const { port, gateway } = await startProxy(t, { servers: [upstream.origin] });
   const property = fc.asyncProperty(
     fc.array(frames, { minLength: 1, maxLength: 30 }),
     fc.nat(200),

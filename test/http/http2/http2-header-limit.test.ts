@@ -5,15 +5,15 @@ import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import {
   exchange,
   limitSet,
-  startGateway,
+  startProxy,
   startRawUpstream,
   stoppedClock,
   until,
-} from '../../proxy/helpers.ts';
-import { openSession } from '../../support/clients/node-http2.ts';
+} from '../../support/instances/proxy.ts';
 import { openPool, send } from './pool-client.ts';
 
 const LIMIT = 8_192;
@@ -67,7 +67,7 @@ const upstream = { http2: true };
 describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
   test('applies to the byte, and leaves the connection intact', async (t) => {
     const server = await startServer(t, LIMIT);
-    const { port, event } = await startGateway(t, { servers: [server.origin], upstream });
+    const { port, event } = await startProxy(t, { servers: [server.origin], upstream });
     await exchange(t, port, padded(0));
     const room = LIMIT - Number(server.sizes[0]);
 
@@ -94,7 +94,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     test(`applies to the ${part} of the first request, and ejects no server`, async (t) => {
       const servers = [await startServer(t, LIMIT), await startServer(t, LIMIT)];
       const reports: string[] = [];
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: servers.map(({ origin }) => origin),
         upstream,
         telemetry: {
@@ -115,7 +115,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       [undefined, padded(LIMIT)],
     ] as const) {
       const server = await startServer(t, limit);
-      const { port } = await startGateway(t, { servers: [server.origin], upstream });
+      const { port } = await startProxy(t, { servers: [server.origin], upstream });
       assert.equal((await exchange(t, port, request)).status, 200);
       await until(() => server.sizes.some((size) => size > LIMIT / 2), 'the large fields');
     }
@@ -136,7 +136,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       arrived += 1;
       return UNLIMITED;
     });
-    const { port } = await startGateway(t, { servers: [origin], upstream, limits });
+    const { port } = await startProxy(t, { servers: [origin], upstream, limits });
 
     const responses = Array.from({ length: 4 }, () => exchange(t, port, padded(LIMIT / 2)));
     await until(() => arrived === 4 && accepted.length > 0, 'all requests wait for the settings');
@@ -177,7 +177,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       socket.once('data', () => socket.end());
     });
     const servers = [closing.origin, (await startServer(t, LIMIT)).origin];
-    const { port } = await startGateway(t, { servers, upstream });
+    const { port } = await startProxy(t, { servers, upstream });
 
     while (!hasClosed) {
       assert.equal((await exchange(t, port, padded(LIMIT / 2))).status, 200);
@@ -189,7 +189,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const wereSent: (boolean | undefined)[] = [];
     const settle = (wasSent?: boolean): void => void wereSent.push(wasSent);
     const limits = limitSet(() => ({ ...UNLIMITED, charges: { meter: undefined, settle } }));
-    const { port, event } = await startGateway(t, { servers: [server.origin], upstream, limits });
+    const { port, event } = await startProxy(t, { servers: [server.origin], upstream, limits });
     await exchange(t, port, padded(LIMIT));
     await exchange(t, port, withTrailers(LIMIT + 1));
     await event(1);
@@ -200,7 +200,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const servers = [await startServer(t, LIMIT), await startServer(t, LIMIT)];
     const { clock, skip } = stoppedClock();
     const origins = servers.map(({ origin }) => origin);
-    const { port } = await startGateway(t, { servers: origins, upstream, clock });
+    const { port } = await startProxy(t, { servers: origins, upstream, clock });
     // Servers are used in round-robin order, so the first one gets both large headers.
     await exchange(t, port, padded(LIMIT));
     await exchange(t, port, GET);
@@ -212,7 +212,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
 
   test('ends a gRPC call with RESOURCE_EXHAUSTED', async (t) => {
     const server = await startServer(t, LIMIT);
-    const { port } = await startGateway(t, { servers: [server.origin], upstream });
+    const { port } = await startProxy(t, { servers: [server.origin], upstream });
     const call = openSession(t, `http://127.0.0.1:${port}`).request({
       ':method': 'POST',
       ':path': '/a.B/C',

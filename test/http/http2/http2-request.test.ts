@@ -12,8 +12,8 @@ import {
   readTrailers,
 } from '../../../src/http/http2/http2-request.ts';
 import { NormalizedRequest } from '../../../src/request/normalized-request.ts';
+import { GET } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { GET } from './raw-client.ts';
 
 function fieldsOf(flat: readonly string[]): HeaderField[] {
   const fields: HeaderField[] = [];

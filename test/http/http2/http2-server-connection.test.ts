@@ -3,17 +3,17 @@ import { randomBytes } from 'node:crypto';
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { Echoed, GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
   limitSet,
-  startGateway,
+  startProxy,
   startUpstream,
   until,
   values,
-} from '../../proxy/helpers.ts';
-import { openSession } from '../../support/clients/node-http2.ts';
+} from '../../support/instances/proxy.ts';
 
 interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };
@@ -55,8 +55,8 @@ function send(
 async function start(
   t: TestContext,
   options: GatewayOptions,
-): Promise<RunningGateway & { readonly session: ClientHttp2Session }> {
-  const gateway = await startGateway(t, options);
+): Promise<RunningProxy & { readonly session: ClientHttp2Session }> {
+  const gateway = await startProxy(t, options);
   const session = openSession(t, `http://127.0.0.1:${gateway.port}`);
   return { ...gateway, session };
 }

@@ -1,9 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
-import { DENIED, limitSet, startGateway, startUpstream, until } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
+import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
+import {
+  DENIED,
+  limitSet,
+  startProxy,
+  startUpstream,
+  until,
+} from '../../support/instances/proxy.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {
   test('returns to the window of the connection what was sent, not more', async (t) => {
@@ -14,7 +20,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
           decide = resolve;
         }),
     );
-    const { port, gateway } = await startGateway(t, { limits });
+    const { port, gateway } = await startProxy(t, { limits });
     const client = await RawHttp2Client.connect(t, port);
     const body = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     let sent = 0;
@@ -37,7 +43,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
 
   test('accepts content from a trusted proxy while some requests are not read', async (t) => {
     const limits = limitSet(() => new Promise(() => {}));
-    const { port, gateway } = await startGateway(t, { limits, trustedProxies: ['127.0.0.1'] });
+    const { port, gateway } = await startProxy(t, { limits, trustedProxies: ['127.0.0.1'] });
     const client = await RawHttp2Client.connect(t, port);
     const body = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     for (let id = 1; id < 20; id += 2) {
@@ -55,7 +61,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
       const fields = { 'x-path': url, 'x-group': url.slice(0, 2), [`x-${url.slice(-1)}`]: 'same' };
       setTimeout(() => response.writeHead(200, fields).end(url), Number(url.slice(-1)) % 3);
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const session = openSession(t, `http://127.0.0.1:${port}`);
     const request = (path: string, isAborted: boolean): Promise<void> =>
       new Promise((resolve, reject) => {

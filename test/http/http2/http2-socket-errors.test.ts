@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http2';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
-import { startRawUpstream } from '../../proxy/helpers.ts';
+import { startRawUpstream } from '../../support/instances/proxy.ts';
 import { openPool, send } from './pool-client.ts';
 
 test('a request between the error of a socket and its close gets a new connection', async (t) => {

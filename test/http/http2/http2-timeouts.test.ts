@@ -5,14 +5,6 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
-import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
-import {
-  startGateway,
-  startRawUpstream,
-  startUpstream,
-  stoppedClock,
-  until,
-} from '../../proxy/helpers.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -22,7 +14,15 @@ import {
   POST,
   RawHttp2Client,
   uint32,
-} from './raw-client.ts';
+} from '../../support/clients/raw-http2.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import {
+  startProxy,
+  startRawUpstream,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../../support/instances/proxy.ts';
 
 const NO_ERROR = 0;
 const MIB = 1024 ** 2;
@@ -35,9 +35,9 @@ const LARGE_WINDOWS =
 async function start(
   t: TestContext,
   options: GatewayOptions,
-): Promise<RunningGateway & { readonly client: RawHttp2Client; skip(ms: number): void }> {
+): Promise<RunningProxy & { readonly client: RawHttp2Client; skip(ms: number): void }> {
   const { clock, skip } = stoppedClock();
-  const gateway = await startGateway(t, { clock, ...options });
+  const gateway = await startProxy(t, { clock, ...options });
   return { ...gateway, client: await RawHttp2Client.connect(t, gateway.port), skip };
 }
 
@@ -143,7 +143,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   test('a body that arrives slower than the minimum rate gets a 408', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
     const clock = new VirtualClock();
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },
@@ -257,7 +257,7 @@ describe('a graceful shutdown', () => {
   test('announces the end, serves requests in transit, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
-    const gateway = await startGateway(t, {
+    const gateway = await startProxy(t, {
       servers: [upstream.origin],
       server: { headersTimeoutMs: 100 },
     });
@@ -289,7 +289,7 @@ describe('a shutdown after downloads', () => {
   async function startDownloader(t: TestContext, responseBytes: number) {
     const upstream = await startUpstream(t, (_, res) => res.end(Buffer.alloc(responseBytes)));
     const clock = new VirtualClock();
-    const { gateway, port } = await startGateway(t, {
+    const { gateway, port } = await startProxy(t, {
       clock,
       servers: [upstream.origin],
       server: { keepAliveTimeoutMs: 0 },

@@ -9,7 +9,7 @@ import type {
 } from '../../../src/http/upstream-client.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { failOnBug, SERVER, UPSTREAM } from '../../proxy/helpers.ts';
+import { failOnBug, SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 /** Returns a pool with one connection. Unlike a gateway, it shows failures that are retried. */

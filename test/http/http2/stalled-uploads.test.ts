@@ -8,10 +8,10 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { STREAM_WINDOW } from '../../../src/http/http2/http2-stream.ts';
 import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
-import type { GatewayOptions, RunningGateway } from '../../proxy/helpers.ts';
-import { limitSet, startGateway, until } from '../../proxy/helpers.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import { FRAMES, frame, headers, POST, RawHttp2Client } from './raw-client.ts';
+import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { limitSet, startProxy, until } from '../../support/instances/proxy.ts';
 
 const GRPC = 'application/grpc';
 const FLOW_CONTROL_ERROR = 3;
@@ -34,7 +34,7 @@ async function startWithUpstream(t: TestContext): Promise<ClientHttp2Session> {
   assert.ok(address !== null && typeof address === 'object');
 
   const servers = [`http://127.0.0.1:${address.port}`];
-  const { port } = await startGateway(t, { servers, upstream: { http2: true } });
+  const { port } = await startProxy(t, { servers, upstream: { http2: true } });
   return openSession(t, `http://127.0.0.1:${port}`, { maxSessionMemory: 1_000 });
 }
 
@@ -65,9 +65,9 @@ describe('an upload of 2 MB completes on the same connection as', () => {
 });
 
 /** Starts a gateway that holds all content, because its limit never decides. */
-function startHolding(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
+function startHolding(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
   const limits = limitSet(() => new Promise(() => {}));
-  return startGateway(t, { limits, upstream: { http2: true }, ...options });
+  return startProxy(t, { limits, upstream: { http2: true }, ...options });
 }
 
 /** Returns the frames of a gRPC call that sends `bytes` and stays open. */

@@ -17,7 +17,7 @@ registerHooks({
     return { ...loaded, source: changed };
   },
 });
-const { exchange, startGateway } = await import('../../proxy/helpers.ts');
+const { exchange, startProxy } = await import('../../support/instances/proxy.ts');
 
 test('a connection to an upstream is replaced before its stream numbers run out', async (t) => {
   const streams: (number | undefined)[] = [];
@@ -27,7 +27,7 @@ test('a connection to an upstream is replaced before its stream numbers run out'
   });
   await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
-  const { port } = await startGateway(t, {
+  const { port } = await startProxy(t, {
     servers: [`http://127.0.0.1:${(server.address() as AddressInfo).port}`],
     upstream: { http2: true },
   });

@@ -6,10 +6,10 @@ import {
   exchange,
   limitSet,
   respondWith,
-  startGateway,
+  startProxy,
   startRawUpstream,
   values,
-} from '../../proxy/helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const get = (...fields: readonly string[]): string =>
   `GET / HTTP/1.1\r\nHost: h\r\n${fields.map((field) => `${field}\r\n`).join('')}\r\n`;
@@ -25,7 +25,7 @@ function corsOf(fields: readonly string[]): Record<string, string> {
 
 describe('CORS fields of responses that Sluice generates', { concurrency: true }, () => {
   test('let the page that sent the request read a 429 and its fields', async (t) => {
-    const { port } = await startGateway(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
     const { status, fields } = await exchange(t, port, get(ORIGIN, 'Sec-Fetch-Site: cross-site'));
     assert.equal(status, 429);
     assert.deepEqual(corsOf(fields), {
@@ -36,7 +36,7 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   });
 
   test('with credentials, allow only pages of the same site', async (t) => {
-    const { port } = await startGateway(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
     const allowed = async (...fields: string[]): Promise<string | undefined> =>
       corsOf((await exchange(t, port, get(ORIGIN, ...fields))).fields)[
         'access-control-allow-credentials'
@@ -47,14 +47,14 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   });
 
   test('are part of error responses', async (t) => {
-    const { port } = await startGateway(t, { servers: ['http://127.0.0.1:9'] });
+    const { port } = await startProxy(t, { servers: ['http://127.0.0.1:9'] });
     const { status, fields } = await exchange(t, port, get(ORIGIN));
     assert.equal(status, 502);
     assert.equal(corsOf(fields)['access-control-allow-origin'], 'https://app.example.com');
   });
 
   test('are absent without Origin', async (t) => {
-    const { port } = await startGateway(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
     assert.deepEqual(corsOf((await exchange(t, port, get())).fields), {});
   });
 });
@@ -65,14 +65,14 @@ describe('responses of the application', { concurrency: true }, () => {
     headers: ['RateLimit-Policy', 'p', 'RateLimit', 'r'],
   }));
   const responseWith = async (
-    t: Parameters<typeof startGateway>[0],
+    t: Parameters<typeof startProxy>[0],
     field: string,
   ): Promise<Record<string, string>> => {
     const upstream = await startRawUpstream(
       t,
       respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
     return corsOf((await exchange(t, port, get(ORIGIN))).fields);
   };
 
@@ -100,7 +100,7 @@ describe('a denied request', { concurrency: true }, () => {
   const limits = limitSet(() => ({ ...DENIED, response: rejection }));
 
   test('gets a page if the client prefers HTML, as browsers do', async (t) => {
-    const { port } = await startGateway(t, { limits });
+    const { port } = await startProxy(t, { limits });
     const isPage = async (...accept: string[]): Promise<boolean> => {
       const response = await exchange(t, port, get(...accept.map((value) => `Accept: ${value}`)));
       assert.deepEqual(values(response.fields, 'vary'), ['Accept']);
@@ -128,7 +128,7 @@ describe('a denied request', { concurrency: true }, () => {
       body: 'Slow down',
     };
     const headers = [...DENIED.headers, 'Access-Control-Allow-Credentials', 'true'];
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       limits: limitSet(() => ({ ...DENIED, headers, response: own })),
     });
     const response = await exchange(

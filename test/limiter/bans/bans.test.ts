@@ -14,9 +14,9 @@ import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { RouteLimits } from '../../../src/limiter/route-limits.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import { trusting } from '../../support/inputs/address-files.ts';
+import type { FactParts } from '../../support/instances/limiter.ts';
+import { API_KEY, bench, facts, field, limit } from '../../support/instances/limiter.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
-import type { FactParts } from '../setup.ts';
-import { API_KEY, bench, facts, field, limit } from '../setup.ts';
 
 const BAN_MS = 600_000;
 const CLIENT = '192.0.2.1';

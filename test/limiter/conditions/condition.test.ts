@@ -11,9 +11,15 @@ import { Claims } from '../../../src/request/claims.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
-import type { Echoed } from '../../proxy/helpers.ts';
-import { echo, exchange, startGateway, startUpstream, values } from '../../proxy/helpers.ts';
-import { API_KEY, bench, facts, limit } from '../setup.ts';
+import { API_KEY, bench, facts, limit } from '../../support/instances/limiter.ts';
+import type { Echoed } from '../../support/instances/proxy.ts';
+import {
+  echo,
+  exchange,
+  startProxy,
+  startUpstream,
+  values,
+} from '../../support/instances/proxy.ts';
 
 type Patterns = Readonly<Record<string, readonly string[]>>;
 type Maps = Patterns | readonly Patterns[];
@@ -259,7 +265,7 @@ describe('a limit with a condition', () => {
 describe('the gateway', () => {
   async function start(t: TestContext, config: LimitConfig) {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [origin], limits: bench([config]).set });
+    const { port } = await startProxy(t, { servers: [origin], limits: bench([config]).set });
     return (target: string, body: string, fields = 'Content-Type: application/json') => {
       const head = `POST ${target} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
       return exchange(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
-import type { Bench } from '../setup.ts';
-import { bench, facts, field, limit, post } from '../setup.ts';
+import type { Bench } from '../../support/instances/limiter.ts';
+import { bench, facts, field, limit, post } from '../../support/instances/limiter.ts';
 
 const EVENTS = ['Content-Type', 'text/event-stream'];
 const price = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Charges, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
-import { bench, field, limit, post } from '../setup.ts';
+import { bench, field, limit, post } from '../../support/instances/limiter.ts';
 
 const LIMIT = 10_000;
 const PRICE = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../../src/limiter/limit-set.ts';
-import { bench, limit, post } from '../setup.ts';
+import { bench, limit, post } from '../../support/instances/limiter.ts';
 
 const QUOTA = 50_000;
 const WEIGHTS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };

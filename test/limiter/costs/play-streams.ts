@@ -4,10 +4,10 @@ import type { Random } from '../../../src/base/random.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { loadSharing } from '../../../src/runtime/limiter/instance-limiter.ts';
-import { configOf } from '../../../tools/lab/simulation/history.ts';
-import { Instance } from '../../../tools/lab/simulation/instance.ts';
-import { World } from '../../../tools/lab/simulation/world.ts';
-import { post } from '../setup.ts';
+import { post } from '../../support/instances/limiter.ts';
+import { configOf } from '../../support/simulator/history.ts';
+import { Instance } from '../../support/simulator/instance.ts';
+import { World } from '../../support/simulator/world.ts';
 
 const CLIENTS = 50;
 const INSTANCES = 3;

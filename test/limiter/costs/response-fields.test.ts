@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { brotliCompressSync, createGzip, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
-import { failOnBug } from '../../proxy/helpers.ts';
+import { failOnBug } from '../../support/instances/proxy.ts';
 
 const PATHS = ['usage.output_tokens', 'message.usage.input_tokens', 'cost'];
 const EVENTS = ['Content-Type', 'text/event-stream; charset=utf-8'];

@@ -9,8 +9,8 @@ import { copiesOf } from '../../../src/config/route-copies.ts';
 import { ANONYMOUS, refusedCaller } from '../../../src/customers/callers.ts';
 import { createLimiter } from '../../../src/library/index.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
-import type { FactParts } from '../setup.ts';
-import { bench, facts, field } from '../setup.ts';
+import type { FactParts } from '../../support/instances/limiter.ts';
+import { bench, facts, field } from '../../support/instances/limiter.ts';
 
 const TRAP = { match: { path: '/.env' }, deny: true, key: 'ip', ban: '1h' };
 const ENV = { path: '/.env' };

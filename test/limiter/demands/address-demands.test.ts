@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { ANONYMOUS } from '../../../src/customers/callers.ts';
 import { stopped } from '../../../src/limiter/deciding/request-decision.ts';
 import { badRequest } from '../../../src/limiter/responses/problem.ts';
-import { bench, concurrency, facts, limit } from '../setup.ts';
+import { bench, concurrency, facts, limit } from '../../support/instances/limiter.ts';
 
 const REFUSED = stopped(badRequest('bad_cost', 'The cost is invalid.'));
 

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import type { Charges } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
-import { bench, facts, limit, post } from '../setup.ts';
+import { bench, facts, limit, post } from '../../support/instances/limiter.ts';
 
 const QUOTA = 5_000;
 const BUDGET = 1_000_000;

@@ -2,8 +2,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { isPreflight, preflightPolicy } from '../../../src/limiter/demands/preflight.ts';
-import type { FactParts } from '../setup.ts';
-import { API_KEY, bench, concurrency, facts, limit, OVERRIDE } from '../setup.ts';
+import type { FactParts } from '../../support/instances/limiter.ts';
+import {
+  API_KEY,
+  bench,
+  concurrency,
+  facts,
+  limit,
+  OVERRIDE,
+} from '../../support/instances/limiter.ts';
 
 const HEADERS = { origin: 'https://app.example.com', 'access-control-request-method': 'PUT' };
 const preflight = (parts: FactParts = {}) =>

@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import {
+  API_KEY,
+  bench,
+  concurrency,
+  facts,
+  IP,
+  limit,
+  OVERRIDE,
+} from '../../support/instances/limiter.ts';
 import { outage } from '../memory-strategy.ts';
-import { API_KEY, bench, concurrency, facts, IP, limit, OVERRIDE } from '../setup.ts';
 
 const keyed = limit({
   key: [[API_KEY, IP]],

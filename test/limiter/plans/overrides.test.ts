@@ -4,7 +4,7 @@ import type { KeySource } from '../../../src/config/config.ts';
 import { overrideLookup } from '../../../src/limiter/plans/overrides.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { API_KEY, IP } from '../setup.ts';
+import { API_KEY, IP } from '../../support/instances/limiter.ts';
 
 const compile = (...parts: KeySource[][]) => new KeyReader(parts, 56);
 const BY_KEY = compile([API_KEY]);

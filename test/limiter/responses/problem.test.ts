@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ResponseConfig } from '../../../src/config/config.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
-import { API_KEY, bench, facts, field, limit } from '../setup.ts';
+import { API_KEY, bench, facts, field, limit } from '../../support/instances/limiter.ts';
 
 const OWN: ResponseConfig = {
   status: 429,

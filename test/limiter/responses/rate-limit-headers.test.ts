@@ -14,8 +14,8 @@ import { policyItem } from '../../../src/limiter/responses/rate-limit-headers.ts
 import { responseTo } from '../../../src/limiter/responses/response.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Decision } from '../../../src/sharing/strategy.ts';
+import { bench, field, limit } from '../../support/instances/limiter.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
-import { bench, field, limit } from '../setup.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 const PER_SECOND: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: 1_000 };

@@ -9,8 +9,8 @@ import { loadConfig } from '../../../src/config/load-config.ts';
 import { copiesOf } from '../../../src/config/route-copies.ts';
 import { createLimiter } from '../../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
+import { facts } from '../../support/instances/limiter.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
-import { facts } from '../setup.ts';
 
 const SHARED = { key: 'global', rate: '64/1m', wait: '20s' };
 const FREE_CUSTOMER = facts({ headers: { 'x-plan': 'free' } });

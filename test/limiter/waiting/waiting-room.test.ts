@@ -16,8 +16,8 @@ import type { RequestDecision } from '../../../src/limiter/deciding/request-deci
 import { createLimiter } from '../../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Strategy } from '../../../src/sharing/strategy.ts';
+import { concurrency, facts, field, limit } from '../../support/instances/limiter.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
-import { concurrency, facts, field, limit } from '../setup.ts';
 
 /** A store that several processes share. With a latency, it decides halfway through a check. */
 class Store {

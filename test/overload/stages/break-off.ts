@@ -1,6 +1,6 @@
 /** Checks what becomes of a client's connection when the upstream breaks off. */
 import assert from 'node:assert/strict';
-import type { Scene } from './scene.ts';
+import type { Scene } from './setup.ts';
 import type { Cell } from './sockets.ts';
 import { enter } from './sockets.ts';
 

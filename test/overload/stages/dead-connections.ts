@@ -2,7 +2,7 @@
 import { eventually } from '../../support/time/eventually.ts';
 import type { Link } from './link.ts';
 import { heldSockets } from './proc.ts';
-import type { Scene } from './scene.ts';
+import type { Scene } from './setup.ts';
 import type { DeadCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 

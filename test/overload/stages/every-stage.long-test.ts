@@ -11,7 +11,7 @@ import type { Bounds, FloodResult } from './flood-target.ts';
 import { FloodTarget } from './flood-target.ts';
 import { expectCleanReset } from './last-bytes.ts';
 import { cpuMs } from './proc.ts';
-import { Scene } from './scene.ts';
+import { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, FLOOD_CELLS, RESET_CELLS } from './sockets.ts';
 

@@ -10,7 +10,7 @@ import { expectRelease } from './dead-connections.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';
 import { heldSockets } from './proc.ts';
-import { Scene } from './scene.ts';
+import { Scene } from './setup.ts';
 import type { Cell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';
 

@@ -1,7 +1,7 @@
 /** Checks what becomes of a connection whose last bytes arrive together with a reset. */
 import { eventually } from '../../support/time/eventually.ts';
 import { descriptorOf, filesOf } from './proc.ts';
-import type { Scene } from './scene.ts';
+import type { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 

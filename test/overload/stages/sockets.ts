@@ -1,11 +1,11 @@
 /**
  * Lists every socket from which Sluice reads. A cell of the matrix is one socket in one of its
- * stages, with one behavior. For a new listener, add a row here and its setting to `scene.ts`.
+ * stages, with one behavior. For a new listener, add a row here and its setting to `setup.ts`.
  */
 import type { Flood } from './floods.ts';
 import { JUNK } from './floods.ts';
 import type { Link } from './link.ts';
-import type { Scene, Setup } from './scene.ts';
+import type { Scene, Setup } from './setup.ts';
 import type { Stage } from './stages.ts';
 import {
   afterProxyHeader,

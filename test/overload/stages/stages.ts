@@ -18,7 +18,7 @@ import {
 } from './floods.ts';
 import type { Link, TlsVersion } from './link.ts';
 import { heldSockets } from './proc.ts';
-import type { Scene } from './scene.ts';
+import type { Scene } from './setup.ts';
 import type { Bytes } from './wire.ts';
 import {
   bytes,

@@ -6,7 +6,7 @@
 import { Worker } from 'node:worker_threads';
 import { eventually } from '../../support/time/eventually.ts';
 import type { Identity } from './link.ts';
-import type { Scene } from './scene.ts';
+import type { Scene } from './setup.ts';
 
 export interface VisitorOptions {
   readonly pid: number;

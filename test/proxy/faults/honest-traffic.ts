@@ -14,7 +14,7 @@ import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { handshakeEnded } from './clients.ts';
 import type { Client } from './honest-clients.ts';
 import { Http1Client, Http2Client } from './honest-clients.ts';
-import { Scene } from './scene.ts';
+import { Scene } from './setup.ts';
 import type { Kind, Transfer } from './transfers.ts';
 import {
   drawDownloadAndUpload,

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { eventually } from '../../support/time/eventually.ts';
 import { http1Text } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Route, Scene } from './scene.ts';
-import { CAPACITY, HTTP1_CONNECTIONS, QUEUED_PERMITS } from './scene.ts';
+import type { Route, Scene } from './setup.ts';
+import { CAPACITY, HTTP1_CONNECTIONS, QUEUED_PERMITS } from './setup.ts';
 
 const GAUGES = ['requests_in_flight', 'queue_length', 'upstream_unanswered_requests'];
 

@@ -8,11 +8,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { Judge } from './checker.ts';
 import { machineTime } from './connection-names.ts';
-import { Judge } from './judge.ts';
 import { assertNothingIsLeft } from './leftovers.ts';
-import type { Transport } from './scene.ts';
-import { Scene } from './scene.ts';
+import type { Transport } from './setup.ts';
+import { Scene } from './setup.ts';
 import type { Visit } from './traffic.ts';
 import { Traffic } from './traffic.ts';
 

@@ -14,7 +14,7 @@ import {
   webSocketReply,
 } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Link, Route, Scene } from './scene.ts';
+import type { Link, Route, Scene } from './setup.ts';
 import type { Action } from './upstream.ts';
 import { contentOf } from './upstream.ts';
 

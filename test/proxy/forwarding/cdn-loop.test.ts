@@ -1,15 +1,21 @@
 /** Requests that return to Sluice, and the CDN-Loop field that reveals them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Echoed } from '../helpers.ts';
-import { echo, exchange, startGateway, startUpstream, values } from '../helpers.ts';
+import type { Echoed } from '../../support/instances/proxy.ts';
+import {
+  echo,
+  exchange,
+  startProxy,
+  startUpstream,
+  values,
+} from '../../support/instances/proxy.ts';
 
 function requestWith(...fields: string[]): string {
   return ['GET / HTTP/1.1', 'Host: h', ...fields, '', ''].join('\r\n');
 }
 
 test('a loop ends with a 508 after ten passes, whatever the client sends', async (t) => {
-  const { gateway, port, snapshot, events, event } = await startGateway(t, {});
+  const { gateway, port, snapshot, events, event } = await startProxy(t, {});
   gateway.apply(snapshot({ servers: [`http://127.0.0.1:${port}`] }));
 
   for (const field of ['Accept: */*', 'Connection: cdn-loop', 'CDN-Loop: other; open="']) {
@@ -25,7 +31,7 @@ test('a loop ends with a 508 after ten passes, whatever the client sends', async
 
 test('nine passes and any entries of other proxies are forwarded, in one field', async (t) => {
   const upstream = await startUpstream(t, echo);
-  const { port } = await startGateway(t, { servers: [upstream.origin] });
+  const { port } = await startProxy(t, { servers: [upstream.origin] });
   const entries = Array(9).fill('cloudflare; loops=1,sluice , sluice.example, my-sluice');
   const fields = entries.map((entry) => `cdn-loop: ${entry}`);
 

@@ -1,7 +1,7 @@
 /** Edge cases of RFC 9110 and RFC 9112 that naive proxies get wrong, each on real sockets. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Echoed } from '../helpers.ts';
+import type { Echoed } from '../../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
@@ -12,17 +12,17 @@ import {
   RawClient,
   respondWith,
   route,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   until,
   values,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
@@ -49,7 +49,7 @@ describe('edge cases of HTTP', () => {
 
   test('TE: trailers is forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
@@ -67,7 +67,7 @@ describe('edge cases of HTTP', () => {
           'Proxy-Authenticate: Basic\r\nUpgrade: foo\r\nTE: x\r\n\r\nok',
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const { fields, body } = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(body, 'ok');
     for (const name of ['x-hop', 'proxy-authenticate', 'upgrade', 'te'])
@@ -78,7 +78,7 @@ describe('edge cases of HTTP', () => {
 
   test('two Host fields, none, or an invalid one are rejected with 400', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (const hostFields of [
       'Host: a\r\nHost: a\r\n',
       '',
@@ -99,7 +99,7 @@ describe('edge cases of HTTP', () => {
   test('the authority of an absolute-form target replaces Host', async (t) => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'right', match: { host: 'right' } })];
-    const { port } = await startGateway(t, { servers: [upstream.origin], routes });
+    const { port } = await startProxy(t, { servers: [upstream.origin], routes });
     const response = await exchange(
       t,
       port,
@@ -133,7 +133,7 @@ describe('edge cases of HTTP', () => {
         seen.push(`${req.method} ${req.url}`);
         res.end();
       });
-      const { port } = await startGateway(t, { servers: [upstream.origin] });
+      const { port } = await startProxy(t, { servers: [upstream.origin] });
       const client = await RawClient.open(t, port);
       client.send(
         `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\n` +
@@ -152,7 +152,7 @@ describe('edge cases of HTTP', () => {
       seen.push(req.url ?? '');
       res.end();
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(
       'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\n' +
@@ -164,7 +164,7 @@ describe('edge cases of HTTP', () => {
 
   test('100 Continue is not sent before the limiter has decided', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       limits: limitSet(() => DENIED),
     });
@@ -177,7 +177,7 @@ describe('edge cases of HTTP', () => {
 
   test('100 Continue is sent once the request is allowed; Expect is not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (const framing of [
       'Content-Length: 5',
       'Content-Length: 20000',
@@ -201,7 +201,7 @@ describe('edge cases of HTTP', () => {
 
   test('an empty Expect is ignored', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const request = 'POST / HTTP/1.1\r\nHost: h\r\nExpect: \r\nContent-Length: 2\r\n\r\nhi';
     const response = await exchange(t, port, request);
     assert.equal(response.status, 200);
@@ -209,7 +209,7 @@ describe('edge cases of HTTP', () => {
   });
 
   test('another expectation is rejected with 417', async (t) => {
-    const { port } = await startGateway(t, {});
+    const { port } = await startProxy(t, {});
     const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\nExpect: tea\r\n\r\n');
     assert.equal(response.status, 417);
   });
@@ -227,7 +227,7 @@ describe('edge cases of HTTP', () => {
   ] as const) {
     test(`a response with ${name} becomes a 502`, async (t) => {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\n${head}\r\nok`));
-      const { port } = await startGateway(t, { servers: [upstream.origin] });
+      const { port } = await startProxy(t, { servers: [upstream.origin] });
       const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
       assert.equal(response.status, 502);
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -245,7 +245,7 @@ describe('edge cases of HTTP', () => {
       t,
       respondWith((head) => answers[head.split(' ')[1] ?? ''] ?? ''),
     );
-    const { port, events } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
     const head = await exchange(t, port, 'HEAD /head HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [head.status, values(head.fields, 'content-length'), values(head.fields, 'etag'), head.body],
@@ -282,7 +282,7 @@ describe('edge cases of HTTP', () => {
           'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     const text = await client.until((all) => all.endsWith('ok'));
@@ -302,7 +302,7 @@ describe('edge cases of HTTP', () => {
           '0\r\nX-Sum: 7\r\nHost: evil\r\nSet-Cookie: a=b\r\nAuthorization: c\r\n\r\n',
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\nConnection: TE\r\n\r\n');
     const text = await client.until((all) => all.includes('\r\n0\r\n') && all.endsWith('\r\n\r\n'));
@@ -312,7 +312,7 @@ describe('edge cases of HTTP', () => {
 
   test('request trailers are forwarded, without fields for the header', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
@@ -329,7 +329,7 @@ describe('edge cases of HTTP', () => {
   test('clients cannot send a header that a limit uses as a trailer', async (t) => {
     const upstream = await startUpstream(t, echo);
     const limits = { ...noLimits, credentials: { headers: ['x-api-key'], cookies: [] } };
-    const { port } = await startGateway(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
     const response = await exchange(
       t,
       port,
@@ -342,7 +342,7 @@ describe('edge cases of HTTP', () => {
   test('clients cannot send a header that the route sets as a trailer', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: undefined, set: ['X-User', 'anonymous'], names: ['X-User'] };
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       routes: [route({ requestHeaders })],
     });
@@ -360,7 +360,7 @@ describe('edge cases of HTTP', () => {
   test('a request without Host gets that of the server, whatever the route sets', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: '{host}', set: [], names: ['Host'] };
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       routes: [route({ requestHeaders })],
     });
@@ -417,7 +417,7 @@ describe('edge cases of HTTP', () => {
       [[], others],
       [['127.0.0.1'], [...names, ...others]],
     ] as const) {
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: [upstream.origin],
         trustedProxies,
         server: { maxHeaderCount: 200 },
@@ -442,7 +442,7 @@ describe('edge cases of HTTP', () => {
     };
     const claim = 'X-Forwarded-Port: 1\r\n';
 
-    const untrusting = await startGateway(t, { servers });
+    const untrusting = await startProxy(t, { servers });
     for (const host of ['h:8080', '192.0.2.1:8080', '[2001:db8::1]:8080']) {
       assert.deepEqual(await portsAt(untrusting, host, claim), ['8080'], host);
     }
@@ -450,7 +450,7 @@ describe('edge cases of HTTP', () => {
       assert.deepEqual(await portsAt(untrusting, host, claim), [], host);
     }
 
-    const trusting = await startGateway(t, { servers, trustedProxies: ['127.0.0.1'] });
+    const trusting = await startProxy(t, { servers, trustedProxies: ['127.0.0.1'] });
     assert.deepEqual(await portsAt(trusting, 'h:8080'), []);
     assert.deepEqual(await portsAt(trusting, 'h:8080', claim), ['1']);
   });
@@ -461,7 +461,7 @@ describe('edge cases of HTTP', () => {
       'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\n' +
       'X-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
-    const untrusting = await startGateway(t, { servers: [upstream.origin] });
+    const untrusting = await startProxy(t, { servers: [upstream.origin] });
     const replaced = (JSON.parse((await exchange(t, untrusting.port, request)).body) as Echoed)
       .rawHeaders;
     assert.deepEqual(values(replaced, 'x-forwarded-for'), ['127.0.0.1']);
@@ -469,7 +469,7 @@ describe('edge cases of HTTP', () => {
     assert.deepEqual(values(replaced, 'x-forwarded-host'), ['h']);
     assert.deepEqual(values(replaced, 'forwarded'), []);
     assert.deepEqual(values(replaced, 'x_forwarded_for'), []);
-    const trusting = await startGateway(t, {
+    const trusting = await startProxy(t, {
       servers: [upstream.origin],
       trustedProxies: ['127.0.0.0/8'],
     });
@@ -493,7 +493,7 @@ describe('edge cases of HTTP', () => {
         );
       })(socket),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const dated = await exchange(
       t,
       port,
@@ -513,7 +513,7 @@ describe('edge cases of HTTP', () => {
         'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\n\r\n',
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.0\r\n\r\n');
     const text = await client.closed();
@@ -527,7 +527,7 @@ describe('edge cases of HTTP', () => {
       ['304 Not Modified', 'close'],
     ] as const) {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
-      const { port } = await startGateway(t, { servers: [upstream.origin] });
+      const { port } = await startProxy(t, { servers: [upstream.origin] });
       const { fields } = await exchange(
         t,
         port,
@@ -541,7 +541,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startRawUpstream(t, (socket) => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\n\r\nall of it'));
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(response.body, 'all of it');
   });
@@ -550,7 +550,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, (req, res) => {
       setTimeout(() => res.end(`<${req.url}>`), req.url === '/1' ? 60 : 0);
     });
-    const { port, events } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(
       ['/1', '/2', '/3'].map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(''),
@@ -562,7 +562,7 @@ describe('edge cases of HTTP', () => {
   });
 
   test('CONNECT, lower-case methods, other versions and non-HTTP are rejected', async (t) => {
-    const { port, events } = await startGateway(t, {});
+    const { port, events } = await startProxy(t, {});
     const cases: [string, number, string][] = [
       ['CONNECT h:443 HTTP/1.1\r\nHost: h\r\n\r\n', 501, 'CONNECT h:443'],
       ['post /a?key=k HTTP/1.1\r\nHost: h\r\n\r\n', 501, 'post /a'],
@@ -592,14 +592,14 @@ describe('edge cases of HTTP', () => {
 
   test('OPTIONS * matches routes for any path', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(t, port, 'OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal((JSON.parse(response.body) as Echoed).url, '*');
   });
 
   test('Max-Forwards is decremented, and at zero Sluice responds itself', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const passed = await exchange(
       t,
       port,
@@ -616,7 +616,7 @@ describe('edge cases of HTTP', () => {
 
   test('TRACE is refused if Max-Forwards is zero, and forwarded otherwise', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const trace = (hops: number) =>
       exchange(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
 
@@ -629,7 +629,7 @@ describe('edge cases of HTTP', () => {
 
   test('GET is forwarded even if Max-Forwards is zero', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
@@ -642,7 +642,7 @@ describe('edge cases of HTTP', () => {
 
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const response = await exchange(
       t,
       port,
@@ -654,7 +654,7 @@ describe('edge cases of HTTP', () => {
   test('a path whose two spellings select different routes is rejected', async (t) => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'admin', match: { path: '/admin/*' } }), route({ name: 'rest' })];
-    const { port, events } = await startGateway(t, { servers: [upstream.origin], routes });
+    const { port, events } = await startProxy(t, { servers: [upstream.origin], routes });
     const hidden = await exchange(t, port, 'GET /admin%2fusers HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(hidden.status, 400);
     assert.equal((JSON.parse(hidden.body) as { code: string }).code, 'ambiguous_path');
@@ -671,7 +671,7 @@ describe('edge cases of HTTP', () => {
         socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok');
       });
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     const got: string[] = [];
     client.socket.on('data', (chunk) => got.push(chunk.toString('latin1')));

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
-import type { Echoed, GatewayOptions, RunningGateway } from '../helpers.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   echo,
   exchange,
@@ -14,11 +14,11 @@ import {
   noLimits,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   values,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const MAX_BYTES = 2_000_000;
 const FITTING = JSON.stringify({ x: 'x'.repeat(MAX_BYTES - '{"x":""}'.length) });
@@ -26,10 +26,10 @@ const HEAD = 'POST / HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';
 const EXPECT = 'Expect: 100-continue\r\n';
 const END = '0\r\n\r\n';
 
-async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningGateway> {
+async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
   const { origin } = await startUpstream(t, echo);
   const upstream = { requestBufferBytes: MAX_BYTES };
-  return startGateway(t, { servers: [origin], upstream, ...options });
+  return startProxy(t, { servers: [origin], upstream, ...options });
 }
 
 /** Returns a chunked request without its last chunk. */
@@ -84,7 +84,7 @@ test('waits for a slow body', async (t) => {
 
   // Meanwhile, a gateway without the setting stops collecting a body that has begun later.
   const { origin } = await startUpstream(t, (_, response) => response.end());
-  const streaming = await startGateway(t, { servers: [origin] });
+  const streaming = await startProxy(t, { servers: [origin] });
   await exchange(t, streaming.port, unfinished('{}'));
 
   client.send(END);
@@ -123,7 +123,7 @@ for (const type of ['application/grpc', 'application/connect+proto']) {
     t.after(() => void server.close());
     const address = server.address();
     assert(typeof address === 'object' && address !== null);
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [`http://127.0.0.1:${address.port}`],
       upstream: { http2: true, requestBufferBytes: 1 },
     });

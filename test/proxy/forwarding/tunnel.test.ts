@@ -8,7 +8,7 @@ import { describe, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
-import type { Echoed } from '../helpers.ts';
+import type { Echoed } from '../../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
@@ -16,13 +16,13 @@ import {
   limitSet,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const UPGRADE = 'GET /chat HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n';
 const SWITCHED =
@@ -69,7 +69,7 @@ function connect(port: number, path: string): Promise<{ socket: WebSocket; messa
 describe('upgrades', { concurrency: true }, () => {
   test('WebSocket messages of all sizes and the close frame pass both ways', async (t) => {
     const origin = await startWebSockets(t);
-    const { port, event } = await startGateway(t, { servers: [origin] });
+    const { port, event } = await startProxy(t, { servers: [origin] });
     const { socket, messages } = await connect(port, '/chat?x=1');
     await until(() => messages.length === 1, 'the greeting');
     assert.equal(String(messages[0]), 'hello /chat?x=1 for 127.0.0.1');
@@ -91,7 +91,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('a WebSocket that either side closes is not an error', async (t) => {
     const origin = await startWebSockets(t);
-    const { port, event } = await startGateway(t, { servers: [origin] });
+    const { port, event } = await startProxy(t, { servers: [origin] });
     const ends: ((socket: WebSocket) => void)[] = [
       (socket) => socket.close(),
       (socket) => socket.terminate(),
@@ -112,7 +112,7 @@ describe('upgrades', { concurrency: true }, () => {
   test('the limiter decides before the upgrade', async (t) => {
     let connections = 0;
     const upstream = await startRawUpstream(t, () => connections++);
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       limits: limitSet(async () => DENIED),
     });
@@ -135,7 +135,7 @@ describe('upgrades', { concurrency: true }, () => {
       });
     });
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startGateway(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.send(`${UPGRADE}early from client`);
     const text = await raw.until((all) => all.includes('echo early from client;'));
@@ -156,7 +156,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(SWITCHED + last)),
     );
-    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.endsWith('x') && text.length > 300_000);
@@ -204,7 +204,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.includes('101'));
@@ -221,7 +221,7 @@ describe('upgrades', { concurrency: true }, () => {
     upstream.server.on('upgrade', (_req, socket) =>
       socket.end('HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno'),
     );
-    const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     const response = parseResponse(await raw.closed());
@@ -231,7 +231,7 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('an upgrade to an upstream that is down gets a 502', async (t) => {
-    const { port } = await startGateway(t, {});
+    const { port } = await startProxy(t, {});
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     assert.equal(parseResponse(await raw.closed()).status, 502);
@@ -239,7 +239,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('an upgrade to h2c or TLS, or with a body, is a normal request', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const h2c = await exchange(
       t,
       port,
@@ -272,7 +272,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(`${SWITCHED}done`)),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(`${UPGRADE.replace('GET', 'POST').slice(0, -2)}${withLength('')}`);
     const { status, body } = parseResponse(await client.closed());
@@ -297,7 +297,7 @@ describe('upgrades', { concurrency: true }, () => {
       });
       // No timer runs, so the pool closes no idle connection.
       const clock = { ...stoppedClock().clock, after: NEVER, every: NEVER };
-      const { port } = await startGateway(t, { servers: [upstream.origin], clock });
+      const { port } = await startProxy(t, { servers: [upstream.origin], clock });
       const client = await RawClient.open(t, port);
       client.send(UPGRADE.replace('GET', method));
       await until(() => ending !== undefined, 'the end of the upstream connection');
@@ -309,7 +309,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
   });
 
@@ -327,7 +327,7 @@ describe('upgrades', { concurrency: true }, () => {
         push();
       }),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.socket.pause();
     raw.send(UPGRADE);
@@ -355,7 +355,7 @@ describe('upgrades', { concurrency: true }, () => {
         }),
       );
       const closed: string[] = [];
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: [upstream.origin],
         // Without ticks, only received bytes cause a check.
         clock: { ...stoppedClock().clock, every: NEVER },
@@ -384,7 +384,7 @@ describe('upgrades', { concurrency: true }, () => {
     );
     let heldTasks: (() => void)[] | undefined;
     const closed: string[] = [];
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       clock: {
         ...stoppedClock().clock,
@@ -419,7 +419,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 150 },
     });

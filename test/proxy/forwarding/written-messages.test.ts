@@ -15,10 +15,23 @@ import fc from 'fast-check';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../../src/limiter/limit-set.ts';
-import { END_STREAM, FRAMES, frame, headers, RawHttp2Client } from '../../http/http2/raw-client.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import {
+  END_STREAM,
+  FRAMES,
+  frame,
+  headers,
+  RawHttp2Client,
+} from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { DENIED, limitSet, RawClient, route, startGateway, until } from '../helpers.ts';
+import {
+  DENIED,
+  limitSet,
+  RawClient,
+  route,
+  startProxy,
+  until,
+} from '../../support/instances/proxy.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';
 type IncomingRequest = http.IncomingMessage | http2.Http2ServerRequest;
@@ -212,7 +225,7 @@ async function checkRequests(
     ...plain,
     body: { paths: ['user'], keyAndConditionPaths: [], isRequired: false },
   };
-  const { port, events } = await startGateway(t, {
+  const { port, events } = await startProxy(t, {
     servers: [oracle.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2', maxConnections: 1 },
     routes: [
@@ -376,7 +389,7 @@ async function checkResponses(
     void respond(response, pending.pop() ?? assert.fail('a request that the client did not send'));
   });
   const charges = { settle: () => {}, meter: METER_WITH_EMPTY_REST };
-  const { port } = await startGateway(t, {
+  const { port } = await startProxy(t, {
     servers: [upstream.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2' },
     limits: limitSet(() => ({ ...UNLIMITED, charges })),

@@ -5,19 +5,19 @@ import type { Socket } from 'node:net';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
-import { freePort } from '../../support/machine/free-port.ts';
 import {
   exchange,
   parseResponse,
   RawClient,
   respondWith,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   stoppedClock,
   until,
   values,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
+import { freePort } from '../../support/machine/free-port.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -30,7 +30,7 @@ const DEAD = 'http://127.0.0.1:9';
 
 describe('upstream failures', () => {
   test('an upstream that is down causes a 502, as problem+json without internals', async (t) => {
-    const { port, event } = await startGateway(t, { servers: [DEAD] });
+    const { port, event } = await startProxy(t, { servers: [DEAD] });
     const response = await exchange(t, port, GET);
     assert.equal(response.status, 502);
     assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -44,7 +44,7 @@ describe('upstream failures', () => {
 
   test('an upstream that is too slow causes a 504, and its connection is closed', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { timeoutMs: 100 },
     });
@@ -59,7 +59,7 @@ describe('upstream failures', () => {
       req.resume();
       req.on('end', () => res.end('done'));
     });
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { timeoutMs: 600 },
     });
@@ -83,7 +83,7 @@ describe('upstream failures', () => {
       const upstream = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.write(answer)),
       );
-      const { port, event } = await startGateway(t, { servers: [upstream.origin] });
+      const { port, event } = await startProxy(t, { servers: [upstream.origin] });
       const raw = await RawClient.open(t, port);
       raw.send(GET);
       await raw.until((text) => text.includes('half'));
@@ -104,7 +104,7 @@ describe('upstream failures', () => {
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.0\r\n\r\n');
     await raw.until((text) => text.includes('half'));
@@ -118,7 +118,7 @@ describe('upstream failures', () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { bodyTimeoutMs: 100 },
     });
@@ -131,7 +131,7 @@ describe('upstream failures', () => {
   test('if the first server is down, requests with any method go to another one', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('alive'));
     let retries = 0;
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [DEAD, upstream.origin],
       telemetry: { upstreamRetry: () => void retries++ },
     });
@@ -147,7 +147,7 @@ describe('upstream failures', () => {
     t.after(() => server.close().closeAllConnections());
     // As with a Kubernetes Service, the second connection reaches a server and the first does not.
     const upstreamRetry = (): void => void server.listen(serverPort, '127.0.0.1');
-    const { port } = await startGateway(t, { servers: [origin], telemetry: { upstreamRetry } });
+    const { port } = await startProxy(t, { servers: [origin], telemetry: { upstreamRetry } });
     assert.equal((await exchange(t, port, POST)).body, 'alive');
   });
 
@@ -161,7 +161,7 @@ describe('upstream failures', () => {
     ] as const) {
       let retries = 0;
       const telemetry = { upstreamRetry: () => void retries++ };
-      const { port } = await startGateway(t, { servers: [server], upstream, telemetry });
+      const { port } = await startProxy(t, { servers: [server], upstream, telemetry });
       assert.equal((await exchange(t, port, POST)).status, 502);
       assert.equal(retries, expected);
     }
@@ -175,7 +175,7 @@ describe('upstream failures', () => {
       });
       req.on('end', () => res.end(String(size)));
     });
-    const { port } = await startGateway(t, { servers: [DEAD, upstream.origin] });
+    const { port } = await startProxy(t, { servers: [DEAD, upstream.origin] });
     const bigHead = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n';
     const big = bigHead + 'x'.repeat(100_000);
     for (let i = 0; i < 2; i++) assert.equal((await exchange(t, port, big)).body, '100000');
@@ -195,7 +195,7 @@ describe('upstream failures', () => {
         socket.destroy();
       }),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin, other.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin, other.origin] });
     assert.equal((await exchange(t, port, POST)).status, 502);
     assert.equal(seen, 1, 'the POST was sent once');
     assert.equal((await exchange(t, port, POST.replace('POST', 'PATCH'))).status, 502);
@@ -220,7 +220,7 @@ describe('upstream failures', () => {
           else socket.destroy();
         });
       });
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: [upstream.origin],
         upstream: { retries: 0 },
       });
@@ -244,7 +244,7 @@ describe('upstream failures', () => {
         isClosed = true;
       });
     });
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       clock: { ...stoppedClock().clock, every },
     });
@@ -262,7 +262,7 @@ describe('upstream failures', () => {
         socket.end('HTTP/1.1 200 OK\r\nContent-Le');
       }),
     );
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin, DEAD],
       upstream: { retries: 3 },
     });
@@ -290,7 +290,7 @@ describe('upstream failures', () => {
       every: (ms, fn) => systemClock.every(ms, fn),
       endOfIteration: (fn) => systemClock.endOfIteration(fn),
     };
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       clock,
       // Otherwise, connections that are opened right after the clock has skipped an hour count as
       // idle for that long.
@@ -320,7 +320,7 @@ describe('upstream failures', () => {
       const listener = (socket: Socket): void => void socket.once('data', () => refuse(socket));
       const upstreams = [await startRawUpstream(t, listener), await startRawUpstream(t, listener)];
       const ejected: string[] = [];
-      const { port } = await startGateway(t, {
+      const { port } = await startProxy(t, {
         servers: upstreams.map(({ origin }) => origin),
         upstream: { ejectAfter: 1, timeoutMs },
         telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
@@ -337,7 +337,7 @@ describe('upstream failures', () => {
   test('a server to which an upgrade cannot connect is ejected', async (t) => {
     const steady = await startUpstream(t, (_req, res) => res.end('steady'));
     const ejected: string[] = [];
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [DEAD, steady.origin],
       upstream: { ejectAfter: 1 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
@@ -354,7 +354,7 @@ describe('upstream failures', () => {
         socket.end('nonsense\r\n\r\n');
       }),
     );
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { ejectAfter: 1 },
     });
@@ -372,7 +372,7 @@ describe('upstream failures', () => {
           socket.write(`HTTP/1.1 401 Unauthorized\r\n${head}\r\n\r\nno`, () => socket.destroy());
         });
       });
-      const { port } = await startGateway(t, { servers: [upstream.origin] });
+      const { port } = await startProxy(t, { servers: [upstream.origin] });
       const upload = async (): Promise<string> => {
         const raw = await RawClient.open(t, port);
         raw.send(
@@ -395,7 +395,7 @@ describe('upstream failures', () => {
         socket.write('HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig'),
       ),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${'x'.repeat(50_000)}`);
     const response = parseResponse(await raw.until((text) => text.endsWith('big')));
@@ -409,7 +409,7 @@ describe('upstream failures', () => {
       t,
       respondWith(`${KEPT}Content-Length: 2\r\n\r\nok${KEPT}Content-Length: 6\r\n\r\npoison`),
     );
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (let i = 0; i < 3; i++) {
       assert.equal((await exchange(t, port, GET)).body, 'ok');
       await until(() => upstream.sockets.size === 0, 'the connection to be closed');
@@ -426,7 +426,7 @@ describe('upstream failures', () => {
         t,
         respondWith(`${KEPT.replace('200 OK', head)}\r\n`),
       );
-      const { port } = await startGateway(t, { servers: [upstream.origin] });
+      const { port } = await startProxy(t, { servers: [upstream.origin] });
       assert.equal((await exchange(t, port, GET)).status, Number(head.slice(0, 3)));
       await until(() => upstream.sockets.size === 0, `the connection to be closed after ${head}`);
     }
@@ -434,7 +434,7 @@ describe('upstream failures', () => {
 
   test('data on an idle connection does not become the next response', async (t) => {
     const upstream = await startRawUpstream(t, respondWith(`${KEPT}Content-Length: 2\r\n\r\nok`));
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     await exchange(t, port, GET);
     for (const socket of upstream.sockets) socket.write(`${KEPT}Content-Length: 6\r\n\r\npoison`);
     await until(() => upstream.sockets.size === 0, 'the connection to be dropped');
@@ -448,7 +448,7 @@ describe('upstream failures', () => {
       req.resume();
       res.end('ok');
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (let i = 0; i < 5; i++) await exchange(t, port, i % 2 === 0 ? GET : POST);
     assert.equal(ports.size, 1);
   });
@@ -463,7 +463,7 @@ describe('upstream failures', () => {
         res.end('ok');
       }, 20);
     });
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { maxConnections: 2 },
     });

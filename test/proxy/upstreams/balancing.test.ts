@@ -10,19 +10,19 @@ import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
-import type { GatewayOptions } from '../helpers.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
   exchange,
   failOnBug,
   parseResponse,
   RawClient,
   SERVER,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   UPSTREAM,
   until,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
@@ -35,7 +35,7 @@ async function startNamed(t: TestContext, names: string, upstream: Partial<Upstr
     Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))),
   );
   const origins = servers.map(({ origin }) => origin);
-  const { gateway, port, snapshot } = await startGateway(t, { servers: origins, upstream });
+  const { gateway, port, snapshot } = await startProxy(t, { servers: origins, upstream });
   const send = async (fields = ''): Promise<string> =>
     (await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`)).body;
   return { gateway, snapshot, origins, send };
@@ -81,7 +81,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       servers: servers.map(({ origin }) => origin),
       trustedProxies: ['127.0.0.1'],
     };
-    const { gateway, port, snapshot } = await startGateway(t, settings);
+    const { gateway, port, snapshot } = await startProxy(t, settings);
     const reload = (upstream: Partial<UpstreamConfig>): void =>
       gateway.apply(snapshot({ ...settings, upstream }));
 
@@ -175,7 +175,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       socket.destroy();
     });
     const healthy = await startUpstream(t, (_request, response) => void response.end());
-    const { port } = await startGateway(t, {
+    const { port } = await startProxy(t, {
       servers: [failing.origin, healthy.origin],
       // With these weights, the round robin alone would send a retry to the failing server again.
       upstream: { maxConnections: 8, weights: [9, 1], ejectAfter: 3 },

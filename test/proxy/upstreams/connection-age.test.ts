@@ -6,7 +6,13 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
-import { exchange, startGateway, startUpstream, stoppedClock, until } from '../helpers.ts';
+import {
+  exchange,
+  startProxy,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../../support/instances/proxy.ts';
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -17,7 +23,7 @@ test('an HTTP/1.1 connection is closed after the request in which it gets too ol
     ports.push(req.socket.remotePort);
     res.end();
   });
-  const { port } = await startGateway(t, { servers: [upstream.origin], clock });
+  const { port } = await startProxy(t, { servers: [upstream.origin], clock });
   for (const ms of [0, 47_000, 25_000, 0]) {
     skip(ms);
     assert.equal((await exchange(t, port, REQUEST)).status, 200);
@@ -49,7 +55,7 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
     },
   });
   t.after(() => server.forceShutdown());
-  const gateway = await startGateway(t, {
+  const gateway = await startProxy(t, {
     servers: [`http://127.0.0.1:${port}`],
     upstream: { http2: true },
     clock,

@@ -4,16 +4,16 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { GatewayOptions, RawResponse } from '../helpers.ts';
+import type { GatewayOptions, RawResponse } from '../../support/instances/proxy.ts';
 import {
   exchange,
   parseResponse,
   RawClient,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   until,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 /** Clients are identified by the address that a trusted proxy forwards. */
 const PROXY: GatewayOptions = {
@@ -51,7 +51,7 @@ describe('connections to a server', { concurrency: true }, () => {
       if (req.url === '/') res.end('ok');
       else res.write(`stream ${++streams}`);
     });
-    const { port } = await startGateway(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     const greedy = await open(t, port, request(GREEDY, '/stream'));
     await until(() => streams === 5, 'the streams');
     await assertServed(t, port, OTHER);
@@ -74,7 +74,7 @@ describe('connections to a server', { concurrency: true }, () => {
         );
       }),
     );
-    const { port } = await startGateway(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     const greedy = await open(
       t,
       port,
@@ -94,7 +94,7 @@ describe('connections to a server', { concurrency: true }, () => {
 
   test('are not used while a small request body is still being received', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startGateway(t, { ...PROXY, servers: [upstream.origin] });
+    const { port, gateway } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Content-Length: 65536', 'x'));
     await until(() => gateway.inFlight === 20, 'the uploads');
     assert.equal(upstream.sockets.size, 0);
@@ -106,7 +106,7 @@ describe('connections to a server', { concurrency: true }, () => {
     const upstream = await startUpstream(t, (req, res) => {
       if (req.method === 'GET') res.end('ok');
     });
-    const { port } = await startGateway(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Transfer-Encoding: chunked', '1\r\nx\r\n'));
     await until(() => upstream.sockets.size === 5, 'the uploads');
     await assertServed(t, port, OTHER);
@@ -122,7 +122,7 @@ describe('connections to a server', { concurrency: true }, () => {
         res.writeHead(401, { 'WWW-Authenticate': 'NTLM' });
       res.end(user ?? 'unknown');
     });
-    const { port } = await startGateway(t, { servers: [upstream.origin] });
+    const { port } = await startProxy(t, { servers: [upstream.origin] });
     const [alice, bob] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     const ask = async (client: RawClient, message = ''): Promise<string> => {
       const before = client.text.length;
@@ -146,7 +146,7 @@ describe('connections to a server', { concurrency: true }, () => {
       seen.push(String(req.headers['x-forwarded-for']).split(',')[0] ?? '');
       held.push(res);
     });
-    const { port, gateway, events } = await startGateway(t, {
+    const { port, gateway, events } = await startProxy(t, {
       ...PROXY,
       servers: [upstream.origin],
       upstream: { maxConnections: 1, connectTimeoutMs: 5_000 },
@@ -168,7 +168,7 @@ describe('connections to a server', { concurrency: true }, () => {
 
   test('have a queue in which requests wait for no longer than connectTimeout', async (t) => {
     const upstream = await startUpstream(t, () => {});
-    const { port, event } = await startGateway(t, {
+    const { port, event } = await startProxy(t, {
       servers: [upstream.origin],
       upstream: { maxConnections: 1, connectTimeoutMs: 100 },
     });

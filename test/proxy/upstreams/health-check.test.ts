@@ -10,9 +10,15 @@ import { systemClock } from '../../../src/base/clock.ts';
 import type { Logger } from '../../../src/base/logger.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import {
+  exchange,
+  RawClient,
+  startProxy,
+  startRawUpstream,
+  startUpstream,
+} from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { GatewayOptions } from '../helpers.ts';
-import { exchange, RawClient, startGateway, startRawUpstream, startUpstream } from '../helpers.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n';
@@ -67,7 +73,7 @@ async function start(t: TestContext, options: GatewayOptions) {
     void lines.push(`${level} ${text}: ${JSON.stringify(fields)}`);
   const logger: Logger = { ...silentLogger, info: log('info'), warn: log('warn') };
   const upstream = { healthCheck: CHECK, ...options.upstream };
-  const running = await startGateway(t, { logger, ...options, upstream });
+  const running = await startProxy(t, { logger, ...options, upstream });
   const isUnhealthy = (index = 0): boolean | undefined =>
     running.gateway.upstreams()[0]?.servers[index]?.isUnhealthy;
   const names = async (count: number): Promise<string> => {

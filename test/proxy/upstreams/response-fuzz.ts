@@ -16,6 +16,7 @@ import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { FrameReader } from '../../../src/http/http2/frames.ts';
 import { HpackDecoder } from '../../../src/http/http2/hpack.ts';
+import { openSession } from '../../support/clients/node-http2.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -25,9 +26,8 @@ import {
   headerBlock,
   PREFACE,
   uint32,
-} from '../../http/http2/raw-client.ts';
-import { openSession } from '../../support/clients/node-http2.ts';
-import { RawClient, startGateway, startRawUpstream, until } from '../helpers.ts';
+} from '../../support/clients/raw-http2.ts';
+import { RawClient, startProxy, startRawUpstream, until } from '../../support/instances/proxy.ts';
 
 /** In random responses: the path of the request, without the slash. */
 const TOKEN = '<token>_';
@@ -303,7 +303,7 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
       else timer = setTimeout(() => socket.end(), 3);
     });
   });
-  const { port, gateway } = await startGateway(t, { servers: [origin] });
+  const { port, gateway } = await startProxy(t, { servers: [origin] });
   const send = clientOf(t, port);
   const method = fc.constantFrom('GET', 'GET', 'GET', 'HEAD', 'DELETE');
   const exchange = fc.record({ script, method, isHttp2: fc.boolean() });
@@ -534,7 +534,7 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
       (paths) => void respond(socket, paths),
     );
   });
-  const { port, gateway } = await startGateway(t, { servers: [origin], upstream: { http2: true } });
+  const { port, gateway } = await startProxy(t, { servers: [origin], upstream: { http2: true } });
   const send = clientOf(t, port);
   const property = fc.asyncProperty(conversation, fc.boolean(), async (next, isHttp2) => {
     current = next;
@@ -629,8 +629,8 @@ export async function fuzzFloods(
     });
   });
   const gateways = {
-    http1: await startGateway(t, { servers: [origin] }),
-    http2: await startGateway(t, { servers: [origin], upstream: { http2: true } }),
+    http1: await startProxy(t, { servers: [origin] }),
+    http2: await startProxy(t, { servers: [origin], upstream: { http2: true } }),
   };
   const property = fc.asyncProperty(
     flood,

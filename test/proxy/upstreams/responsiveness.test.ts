@@ -14,12 +14,12 @@ import {
   noLimits,
   RawClient,
   route,
-  startGateway,
+  startProxy,
   startUpstream,
   stoppedClock,
   UPSTREAM,
   until,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
 
@@ -55,7 +55,7 @@ async function startSite(t: TestContext) {
   const atStart = metrics.totals();
   const events: RequestEvent[] = [];
   const options = { servers: [origin], routes: [route({ limits })] };
-  const { gateway, port, snapshot } = await startGateway(t, {
+  const { gateway, port, snapshot } = await startProxy(t, {
     ...options,
     clock,
     telemetry: {

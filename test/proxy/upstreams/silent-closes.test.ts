@@ -5,8 +5,14 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
-import type { GatewayOptions } from '../helpers.ts';
-import { exchange, startGateway, startRawUpstream, stoppedClock, until } from '../helpers.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import {
+  exchange,
+  startProxy,
+  startRawUpstream,
+  stoppedClock,
+  until,
+} from '../../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -39,7 +45,7 @@ async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
   };
   const { clock, skip } = stoppedClock();
   const messages: unknown[] = [];
-  const { port } = await startGateway(t, {
+  const { port } = await startProxy(t, {
     servers: [upstream.origin],
     upstream: options,
     clock: { ...clock, every },

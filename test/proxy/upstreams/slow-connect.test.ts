@@ -21,8 +21,15 @@ import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts'
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { send } from '../../http/http2/pool-client.ts';
+import {
+  echo,
+  failOnBug,
+  SERVER,
+  startRawUpstream,
+  startUpstream,
+  UPSTREAM,
+} from '../../support/instances/proxy.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
-import { echo, failOnBug, SERVER, startRawUpstream, startUpstream, UPSTREAM } from '../helpers.ts';
 
 const CONNECT_MS = 400;
 /** The servers listen only on the first address. */

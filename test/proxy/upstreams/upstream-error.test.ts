@@ -3,16 +3,16 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/base/vocabulary/telemetry.ts';
-import type { GatewayOptions } from '../helpers.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
   exchange,
   RawClient,
   respondWith,
-  startGateway,
+  startProxy,
   startRawUpstream,
   startUpstream,
   until,
-} from '../helpers.ts';
+} from '../../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -22,7 +22,7 @@ async function errorOf(
   options: GatewayOptions,
   status = 502,
 ): Promise<UpstreamError> {
-  const { port, event } = await startGateway(t, options);
+  const { port, event } = await startProxy(t, options);
   const response = await exchange(t, port, GET);
   assert.equal(response.status, status);
   const { upstreamError } = await event(0);
@@ -66,7 +66,7 @@ describe('a failed request is logged with cause, server and hint', () => {
   test('no free connection', async (t) => {
     const { origin, sockets } = await startRawUpstream(t, (socket) => void socket.resume());
     const upstream = { maxConnections: 1, connectTimeoutMs: 100 };
-    const { port, event } = await startGateway(t, { servers: [origin], upstream });
+    const { port, event } = await startProxy(t, { servers: [origin], upstream });
     (await RawClient.open(t, port)).send(GET);
     await until(() => sockets.size === 1, 'the first request to take the connection');
     assert.equal((await exchange(t, port, GET)).status, 503);
@@ -131,7 +131,7 @@ describe('a failed request is logged with cause, server and hint', () => {
     const { origin } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
-    const { port, event } = await startGateway(t, { servers: [origin] });
+    const { port, event } = await startProxy(t, { servers: [origin] });
     const client = await RawClient.open(t, port);
     client.send(GET);
     await client.closed();
@@ -144,7 +144,7 @@ describe('a failed request is logged with cause, server and hint', () => {
 
   test('nothing is logged if another server has responded', async (t) => {
     const { origin } = await startUpstream(t, (_req, res) => res.end());
-    const { port, event } = await startGateway(t, { servers: ['http://127.0.0.1:9', origin] });
+    const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:9', origin] });
     for (const index of [0, 1]) {
       assert.equal((await exchange(t, port, GET)).status, 200);
       assert.equal((await event(index)).upstreamError, undefined);

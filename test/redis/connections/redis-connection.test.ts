@@ -13,7 +13,7 @@ import {
   checkOf,
   forever,
   gatewayOn,
-} from '../../integration/redis/redis-gateways.ts';
+} from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';

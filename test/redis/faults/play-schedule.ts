@@ -1,11 +1,11 @@
 /** Sets up Redis and three gateways for a schedule, plays it, and removes everything again. */
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { Referee } from './checker.ts';
 import { ClusterStore } from './cluster-store.ts';
 import { Instance } from './instance.ts';
 import { Loop } from './loop.ts';
 import { Nemesis } from './nemesis.ts';
-import { Referee } from './referee.ts';
 import type { Schedule } from './schedule.ts';
 import { CLUSTER_NODES, GATEWAYS, PRIMARIES } from './schedule.ts';
 import { SentinelStore } from './sentinel-store.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { readAclRule } from '../../docs/redis-acl-rule.ts';
+import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import type { NodeRole, Seeds } from './schedule.ts';
 import type { Command, Server } from './server.ts';

@@ -10,8 +10,8 @@ import { overrideLookup } from '../../../src/limiter/plans/overrides.ts';
 import { cookieValue, parameterText } from '../../../src/request/credential-spellings.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 import { escapeValue, normalizeEscapes } from '../../../src/request/keys/key-text.ts';
-import { API_KEY, facts, IP } from '../../limiter/setup.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { API_KEY, facts, IP } from '../../support/instances/limiter.ts';
 
 const COOKIE: KeySource = { kind: 'cookie', name: 'sid' };
 const QUERY: KeySource = { kind: 'query', name: 'sid' };

@@ -17,7 +17,7 @@ import {
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision, Strategy } from '../../../src/sharing/strategy.ts';
 import { decideWithoutCounters, NOT_COUNTED, UNAVAILABLE } from '../../../src/sharing/strategy.ts';
-import { check, strategyConformance } from '../../conformance/strategy.ts';
+import { check, strategyConformance } from '../../support/conformance/strategy.ts';
 
 /** Connects a worker and its supervisor as a pipe does. */
 function connect<Remote extends Api>(

@@ -6,7 +6,7 @@ import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { check, release, strategyConformance } from '../../conformance/strategy.ts';
+import { check, release, strategyConformance } from '../../support/conformance/strategy.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: 60_000 };
 

@@ -5,7 +5,7 @@ import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../../src/algorithms/sliding-window.ts';
 import { encodeBatch } from '../../../src/sharing/redis/check-batch.ts';
 import type { CheckGroup, StoreCheck } from '../../../src/sharing/remote/counter-store.ts';
-import { checkOf } from '../../integration/redis/redis-gateways.ts';
+import { checkOf } from '../../support/instances/redis-strategies.ts';
 
 /** Each script has its own copy of the counters, under its name. */
 const SCRIPT_NAMES = ['check', 'checkSliding'] as const;

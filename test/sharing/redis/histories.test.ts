@@ -4,9 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { History, HistoryEvent } from '../../../tools/lab/simulation/history.ts';
-import type { PlayedHistory, PlayedRequest } from '../../../tools/lab/simulation/play-history.ts';
-import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import type { History, HistoryEvent } from '../../support/simulator/history.ts';
+import type { PlayedHistory, PlayedRequest } from '../../support/simulator/play-history.ts';
+import { playHistory } from '../../support/simulator/play-history.ts';
 
 const NEAR = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
 const FAR = { minMs: 5, maxMs: 9, slowShare: 0, slowMs: 0 };

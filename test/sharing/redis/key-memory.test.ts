@@ -7,8 +7,13 @@ import { describe, it } from 'node:test';
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
-import { readPage } from '../../docs/markdown.ts';
-import { checkOf, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
+import { readPage } from '../../support/docs/markdown.ts';
+import {
+  checkOf,
+  gatewayOn,
+  redisKey,
+  reserveIn,
+} from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { ENDLESS_MS } from '../../support/time/endless-window.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';

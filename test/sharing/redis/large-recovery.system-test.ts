@@ -14,8 +14,8 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { check } from '../../conformance/strategy.ts';
+import { check } from '../../support/conformance/strategy.ts';
+import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;

@@ -15,8 +15,8 @@ import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RedisStrategy } from '../../../src/sharing/redis/redis-strategy.ts';
 import type { Phase } from '../../../src/sharing/remote/counter-store.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { check } from '../../conformance/strategy.ts';
+import { check } from '../../support/conformance/strategy.ts';
+import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const NODE = 'redis';

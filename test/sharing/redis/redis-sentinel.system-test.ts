@@ -1,14 +1,14 @@
 /** The redis strategy with a primary behind Sentinel. */
 
 import { test } from 'node:test';
-import { strategyConformance } from '../../conformance/strategy.ts';
+import { strategyConformance } from '../../support/conformance/strategy.ts';
 import {
   checkOf,
   forever,
   gatewayOn,
   reserveIn,
   sentinelAddress,
-} from '../../integration/redis/redis-gateways.ts';
+} from '../../support/instances/redis-strategies.ts';
 import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

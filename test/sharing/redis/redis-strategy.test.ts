@@ -6,9 +6,14 @@ import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
-import { check, strategyConformance, WINDOWED } from '../../conformance/strategy.ts';
-import type { GatewayOptions, TestGateway } from '../../integration/redis/redis-gateways.ts';
-import { forever, gatewayOn, redisKey, reserveIn } from '../../integration/redis/redis-gateways.ts';
+import { check, strategyConformance, WINDOWED } from '../../support/conformance/strategy.ts';
+import type { GatewayOptions, TestGateway } from '../../support/instances/redis-strategies.ts';
+import {
+  forever,
+  gatewayOn,
+  redisKey,
+  reserveIn,
+} from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';

@@ -4,14 +4,14 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { TestGateway } from '../../integration/redis/redis-gateways.ts';
+import type { TestGateway } from '../../support/instances/redis-strategies.ts';
 import {
   checkOf,
   forever,
   gatewayOn,
   reserveIn,
   sentinelAddress,
-} from '../../integration/redis/redis-gateways.ts';
+} from '../../support/instances/redis-strategies.ts';
 import { hasEnded, spawnOwned } from '../../support/machine/child.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
@@ -94,7 +94,7 @@ describe('close', () => {
   it('lets the process exit while it asks a frozen cluster for its topology', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     const module = fileURLToPath(
-      new URL('../../integration/redis/redis-gateways.ts', import.meta.url),
+      new URL('../../support/instances/redis-strategies.ts', import.meta.url),
     );
     const script = `
       import { gatewayOn } from ${JSON.stringify(module)};

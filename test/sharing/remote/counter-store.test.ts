@@ -11,8 +11,8 @@ import { Ledger, partitionOf } from '../../../src/extensions/peers/leaders/ledge
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type { CheckReply, RestoreRequest } from '../../../src/sharing/remote/counter-store.ts';
-import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
+import { RedisData } from '../../support/simulator/redis-data.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const MIDNIGHT = 20_000 * DAY_MS;

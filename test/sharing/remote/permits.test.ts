@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { MIN_PERMIT_TTL_MS } from '../../../src/algorithms/concurrency.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { Permits } from '../../../src/sharing/remote/permits.ts';
-import { check } from '../../conformance/strategy.ts';
+import { check } from '../../support/conformance/strategy.ts';
 
 /** Holds one permit, and records when it was granted and renewed. */
 function holdPermit(permitTtlMs: number) {

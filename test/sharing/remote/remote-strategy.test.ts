@@ -14,8 +14,8 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
-import { RedisData } from '../../../tools/lab/simulation/redis-data.ts';
-import { check } from '../../conformance/strategy.ts';
+import { check } from '../../support/conformance/strategy.ts';
+import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const MINUTE = 60_000;

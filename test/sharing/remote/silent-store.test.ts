@@ -1,9 +1,9 @@
 /** What an instance allows with `onFailure: local` while its checks time out, in the simulator. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { isAllowed } from '../../../tools/lab/simulation/check-quota.ts';
-import type { HistoryEvent } from '../../../tools/lab/simulation/history.ts';
-import { playHistory } from '../../../tools/lab/simulation/play-history.ts';
+import { isAllowed } from '../../support/simulator/check-quota.ts';
+import type { HistoryEvent } from '../../support/simulator/history.ts';
+import { playHistory } from '../../support/simulator/play-history.ts';
 
 const QUOTA = 6;
 const INSTANCES = 3;

@@ -13,7 +13,7 @@ import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import { stepsOf } from '../../../src/sharing/remote/steps.ts';
 import type { Check, KeyGranularity } from '../../../src/sharing/strategy.ts';
-import { checkOf, forever } from '../../integration/redis/redis-gateways.ts';
+import { checkOf, forever } from '../../support/instances/redis-strategies.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const TIMEOUT_MS = 50;

@@ -15,7 +15,7 @@ import { CheckQueue } from '../../../src/sharing/remote/check-queue.ts';
 import { RemoteStrategy } from '../../../src/sharing/remote/remote-strategy.ts';
 import { StoreNodes } from '../../../src/sharing/remote/store-nodes.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
-import { checkOf, forever } from '../../integration/redis/redis-gateways.ts';
+import { checkOf, forever } from '../../support/instances/redis-strategies.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const TIMEOUT_MS = 50;

@@ -1,5 +1,5 @@
 /**
- * Starts the applications in test/frameworks. `/login` responds with the text `login`, and
+ * Starts the applications in test/support/servers/frameworks. `/login` responds with the text `login`, and
  * `/credentials` with a JSON list of the credentials that the framework finds: the X-Api-Key and
  * Authorization headers, the cookie `sid` and the query parameter `api_key`. `/user` responds with
  * a JSON list of the `username` in the body. Rails also has `/users/:id`, and Express has
@@ -14,7 +14,7 @@ import { freePort } from '../machine/free-port.ts';
 import { respondsOk, startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
-const SOURCES = fileURLToPath(new URL('../../frameworks', import.meta.url));
+const SOURCES = fileURLToPath(new URL('./frameworks', import.meta.url));
 const source = (name: string): string => join(SOURCES, name);
 
 /** Compiles the application into `dir` if necessary. PORT in an argument stands for the port. */

@@ -1,8 +1,8 @@
 /** Reads what a fleet and its store have counted since they started. */
 import assert from 'node:assert/strict';
 import type { SharingName } from '../../../src/base/vocabulary/sharings.ts';
-import type { PeerInstance } from '../../../test/integration/peers/peers-fleet.ts';
-import { callAdmin } from '../../../test/integration/peers/peers-fleet.ts';
+import type { PeerInstance } from '../../../test/support/instances/peer-fleet.ts';
+import { callAdmin } from '../../../test/support/instances/peer-fleet.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 
 /** Sums over all instances. Messages and bytes are those of the strategy, without membership. */

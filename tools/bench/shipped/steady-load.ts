@@ -12,7 +12,10 @@ import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parentPort, Worker, workerData } from 'node:worker_threads';
-import { FORWARDED_BROWSER_REQUEST, formatTemplate } from '../request-shapes.ts';
+import {
+  FORWARDED_BROWSER_REQUEST,
+  formatTemplate,
+} from '../../../test/support/inputs/request-shapes.ts';
 
 export const RATE = 1_000;
 export const CONNECTIONS = 64;

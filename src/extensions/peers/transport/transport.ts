@@ -16,7 +16,7 @@ export const MAX_PENDING_BYTES = 64 * 1024 ** 2;
 
 /**
  * Sends bytes between instances. Every implementation, including the simulated network, must pass
- * test/conformance/transport.ts.
+ * test/support/conformance/transport.ts.
  */
 export interface Transport {
   /** Maximum size of a message in bytes. */

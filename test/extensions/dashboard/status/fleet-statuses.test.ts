@@ -12,8 +12,8 @@ import { StatusSource } from '../../../../src/extensions/dashboard/status/status
 import { addUpTops } from '../../../../src/extensions/dashboard/top-keys/fleet-top.ts';
 import { ALL_LIMITS, TopKeys } from '../../../../src/extensions/dashboard/top-keys/top-keys.ts';
 import { readTop, writeTop } from '../../../../src/extensions/dashboard/top-keys/top-messages.ts';
-import type { AdminOptions } from '../../../admin/harness.ts';
-import { startAdmin } from '../../../admin/harness.ts';
+import type { AdminOptions } from '../../../support/instances/admin-server.ts';
+import { startAdmin } from '../../../support/instances/admin-server.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const HEALTHY: InstanceStatus = {

@@ -12,8 +12,8 @@ import { HitCounters } from '../../../../src/extensions/envoy/counting/hit-count
 import type { PrimaryAddress } from '../../../../src/redis/connections/redis-connection.ts';
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { CounterMemory } from '../../../../src/sharing/counter-map.ts';
-import type { TestGateway } from '../../../integration/redis/redis-gateways.ts';
-import { gatewayOn } from '../../../integration/redis/redis-gateways.ts';
+import type { TestGateway } from '../../../support/instances/redis-strategies.ts';
+import { gatewayOn } from '../../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';

@@ -13,6 +13,8 @@ import type {
   UnaryMethod,
 } from '../../../../src/extensions/envoy/protocol/grpc-service.ts';
 import { GrpcError, grpcService } from '../../../../src/extensions/envoy/protocol/grpc-service.ts';
+import { EchoClient } from '../../../support/clients/grpc.ts';
+import { request } from '../../../support/clients/http.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -22,12 +24,10 @@ import {
   POST,
   RawHttp2Client,
   uint32,
-} from '../../../http/http2/raw-client.ts';
-import { RawClient, startGateway, stoppedClock, until } from '../../../proxy/helpers.ts';
-import { EchoClient } from '../../../support/clients/grpc.ts';
-import { request } from '../../../support/clients/http.ts';
+} from '../../../support/clients/raw-http2.ts';
 import type { KeyPair } from '../../../support/inputs/certificates.ts';
 import { createCertificates } from '../../../support/inputs/certificates.ts';
+import { RawClient, startProxy, stoppedClock, until } from '../../../support/instances/proxy.ts';
 import { withoutLinux } from '../../../support/machine/machine.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 
@@ -40,7 +40,7 @@ interface Setup {
 }
 
 async function start(t: TestContext, { method, endpoints = {}, tls }: Setup): Promise<number> {
-  const { gateway } = await startGateway(t, {});
+  const { gateway } = await startProxy(t, {});
   const methods = new Map([
     [PATH, method ?? ((message) => message.toString('latin1').toUpperCase())],
   ]);
@@ -179,7 +179,7 @@ describe('a gRPC service', { concurrency: true }, () => {
 
   test('keeps idle connections, unlike the proxy', async (t) => {
     const { clock, skip } = stoppedClock();
-    const { gateway, port } = await startGateway(t, {
+    const { gateway, port } = await startProxy(t, {
       clock,
       routes: [],
       server: { keepAliveTimeoutMs: 100 },

@@ -9,7 +9,7 @@ import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import { Ledger } from '../../../../src/extensions/peers/leaders/ledger.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
-import { RedisData } from '../../../../tools/lab/simulation/redis-data.ts';
+import { RedisData } from '../../../support/simulator/redis-data.ts';
 
 const counter = 'a:t:k';
 const OLD = { algorithm: 'token-bucket', limit: 5, windowMs: 1_000, burst: 10 } as const;

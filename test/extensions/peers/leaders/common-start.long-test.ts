@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PeerLink } from '../../../../src/extensions/peers/leaders/wire/peer-link.ts';
-import type { History, HistoryEvent } from '../../../../tools/lab/simulation/history.ts';
-import { playHistory } from '../../../../tools/lab/simulation/play-history.ts';
+import type { History, HistoryEvent } from '../../../support/simulator/history.ts';
+import { playHistory } from '../../../support/simulator/play-history.ts';
 
 const LIMIT = 100;
 const CLIENTS = 8;

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import type { InstanceSharing } from '../../../../src/runtime/limiter/instance-sharing.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 import { ENDLESS_MS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';

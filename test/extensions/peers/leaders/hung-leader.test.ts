@@ -12,7 +12,7 @@ import { partitionOf } from '../../../../src/extensions/peers/leaders/ledger.ts'
 import { PeerStore } from '../../../../src/extensions/peers/leaders/peer-store.ts';
 import { MAX_CALL_AGE_MS } from '../../../../src/extensions/peers/leaders/wire/overdue-calls.ts';
 import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import type { Instance } from './protocol-bench.ts';
 import { Bench } from './protocol-bench.ts';

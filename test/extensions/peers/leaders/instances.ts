@@ -14,7 +14,7 @@ import { Swim } from '../../../../src/extensions/peers/membership/swim.ts';
 import { Messenger } from '../../../../src/extensions/peers/wire/messenger.ts';
 import { CounterMemory } from '../../../../src/sharing/counter-map.ts';
 import type { Reservation } from '../../../../src/sharing/strategy.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';

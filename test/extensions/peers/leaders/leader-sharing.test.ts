@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import { partitionOf } from '../../../../src/extensions/peers/leaders/ledger.ts';
-import { check, strategyConformance } from '../../../conformance/strategy.ts';
+import { check, strategyConformance } from '../../../support/conformance/strategy.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import type { LeaderInstance } from './instances.ts';
 import { areSettled, counterOn, startLeader, startLeaders, TEN_A_DAY, use } from './instances.ts';

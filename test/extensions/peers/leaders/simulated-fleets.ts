@@ -1,10 +1,10 @@
 /** Plays the start and the growth of a fleet with leaders in the simulator. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { checkFleet } from '../../../../tools/lab/simulation/check-fleet.ts';
-import { isAllowed } from '../../../../tools/lab/simulation/check-quota.ts';
-import { FLEET_QUOTA, fleetHistory } from '../../../../tools/lab/simulation/draw-fleet.ts';
-import { playHistory } from '../../../../tools/lab/simulation/play-history.ts';
+import { checkFleet } from '../../../support/simulator/check-fleet.ts';
+import { isAllowed } from '../../../support/simulator/check-quota.ts';
+import { FLEET_QUOTA, fleetHistory } from '../../../support/simulator/draw-fleet.ts';
+import { playHistory } from '../../../support/simulator/play-history.ts';
 
 /** The fleet sends at most this many claims for each of its instances. */
 const CLAIMS_PER_INSTANCE = 100;

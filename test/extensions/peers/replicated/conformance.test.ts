@@ -3,7 +3,7 @@ import { it } from 'node:test';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { systemRandom } from '../../../../src/base/random.ts';
 import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
-import { check, strategyConformance } from '../../../conformance/strategy.ts';
+import { check, strategyConformance } from '../../../support/conformance/strategy.ts';
 import { CODEC, PeerNet } from '../../../support/stand-ins/peer-net.ts';
 import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';
 

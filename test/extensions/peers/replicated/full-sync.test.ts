@@ -5,7 +5,7 @@ import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import type { Receiver } from '../../../../src/extensions/peers/peer.ts';
 import { MeshStrategy } from '../../../../src/extensions/peers/replicated/mesh-strategy.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { CODEC, NetMembership } from '../../../support/stand-ins/peer-net.ts';
 
 /**

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { Fleet, INTERVAL, mesh } from './virtual-cluster.ts';
 
 const POLICY: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };

@@ -1,11 +1,11 @@
 /** An instance that wakes up from a pause receives several seconds of its peers' counts at once. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { isAllowed } from '../../../../tools/lab/simulation/check-quota.ts';
-import { DELAYS } from '../../../../tools/lab/simulation/draw-quota.ts';
-import type { HistoryEvent } from '../../../../tools/lab/simulation/history.ts';
-import type { PlayedRequest } from '../../../../tools/lab/simulation/play-history.ts';
-import { playHistory } from '../../../../tools/lab/simulation/play-history.ts';
+import { isAllowed } from '../../../support/simulator/check-quota.ts';
+import { DELAYS } from '../../../support/simulator/draw-quota.ts';
+import type { HistoryEvent } from '../../../support/simulator/history.ts';
+import type { PlayedRequest } from '../../../support/simulator/play-history.ts';
+import { playHistory } from '../../../support/simulator/play-history.ts';
 
 const INSTANCES = 4;
 const START_AT = 3_000;

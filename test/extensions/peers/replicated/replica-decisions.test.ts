@@ -6,7 +6,7 @@ import { algorithmOf } from '../../../../src/algorithms/registry.ts';
 import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import { LocalStrategy } from '../../../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision } from '../../../../src/sharing/strategy.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
 import { HORIZON, INTERVAL, Simulation } from './replica-simulation.ts';
 

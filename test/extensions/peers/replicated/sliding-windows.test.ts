@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { algorithmOf } from '../../../../src/algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../../../src/algorithms/sliding-window.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
 import { INTERVAL, Simulation } from './replica-simulation.ts';
 

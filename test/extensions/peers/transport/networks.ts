@@ -6,7 +6,7 @@ import type { TransportOptions } from '../../../../src/extensions/peers/transpor
 import { TcpTransport } from '../../../../src/extensions/peers/transport/tcp-transport.ts';
 import type { Transport } from '../../../../src/extensions/peers/transport/transport.ts';
 import { UdpTransport } from '../../../../src/extensions/peers/transport/udp-transport.ts';
-import type { Network } from '../../../conformance/transport.ts';
+import type { Network } from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 
 /** False in many containers. */

@@ -20,8 +20,8 @@ import {
   MAX_REQUEST,
   REQUEST_TIMEOUT_MS,
 } from '../../../../src/extensions/peers/transport/transport.ts';
-import type { TestInstance } from '../../../conformance/transport.ts';
-import { isPeerError, startInstance } from '../../../conformance/transport.ts';
+import type { TestInstance } from '../../../support/conformance/transport.ts';
+import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { network } from './networks.ts';
 

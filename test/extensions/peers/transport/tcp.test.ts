@@ -6,9 +6,13 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { codeOf } from '../../../../src/base/errors.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
-import type { TestInstance } from '../../../conformance/transport.ts';
-import { deliver, startInstance, transportConformance } from '../../../conformance/transport.ts';
 import { sendAndResetSync } from '../../../support/clients/resets.ts';
+import type { TestInstance } from '../../../support/conformance/transport.ts';
+import {
+  deliver,
+  startInstance,
+  transportConformance,
+} from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { HAS_IPV6, network } from './networks.ts';

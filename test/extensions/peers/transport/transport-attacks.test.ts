@@ -18,8 +18,8 @@ import {
   REQUEST,
 } from '../../../../src/extensions/peers/transport/frame.ts';
 import { MAX_PENDING_REQUESTS } from '../../../../src/extensions/peers/transport/transport.ts';
-import type { TestInstance } from '../../../conformance/transport.ts';
-import { isPeerError, startInstance } from '../../../conformance/transport.ts';
+import type { TestInstance } from '../../../support/conformance/transport.ts';
+import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { network } from './networks.ts';
 

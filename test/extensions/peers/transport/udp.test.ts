@@ -6,7 +6,11 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { SluiceError } from '../../../../src/base/errors.ts';
 import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
-import { deliver, startInstance, transportConformance } from '../../../conformance/transport.ts';
+import {
+  deliver,
+  startInstance,
+  transportConformance,
+} from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { HAS_IPV6, makeTransport, network } from './networks.ts';

@@ -3,7 +3,7 @@ import { afterEach, describe, it } from 'node:test';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { WireError } from '../../../../src/base/errors.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
-import { isPeerError } from '../../../conformance/transport.ts';
+import { isPeerError } from '../../../support/conformance/transport.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import type { Instance } from './instances.ts';
 

@@ -6,7 +6,7 @@ import {
   LlmRequest,
   usesTokens,
 } from '../../../../src/limiter/costs/llm/llm-request.ts';
-import { facts, jsonBody } from '../../setup.ts';
+import { facts, jsonBody } from '../../../support/instances/limiter.ts';
 
 const STREAM = ['Content-Type', 'text/event-stream'];
 

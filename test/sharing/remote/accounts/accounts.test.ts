@@ -17,8 +17,8 @@ import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
 import { Account } from '../../../../src/sharing/remote/accounts/account.ts';
 import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
 import type { Check, Decision, Reservation } from '../../../../src/sharing/strategy.ts';
-import { RedisData } from '../../../../tools/lab/simulation/redis-data.ts';
-import { check } from '../../../conformance/strategy.ts';
+import { check } from '../../../support/conformance/strategy.ts';
+import { RedisData } from '../../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 
 const MINUTE = 60_000;

@@ -1,0 +1,171 @@
+/** The search field of the dashboard, in a browser. */
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Browser, Page } from 'playwright-core';
+import { hashText } from '../../../../src/request/keys/key-hash.ts';
+import { accessibilityErrors } from '../../../support/clients/axe.ts';
+import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
+import { request } from '../../../support/clients/http.ts';
+import type { RunningApp } from '../../../support/instances/app.ts';
+import { startApp } from '../../../support/instances/app.ts';
+import { startRedis } from '../../../support/servers/redis.ts';
+import { eventually } from '../../../support/time/eventually.ts';
+
+const KEY = 'sk.live-Secret';
+
+/** Starts an instance on which Acme Corp is banned, and Acme staging has sent nothing. */
+async function startWithCustomers(settings: object = {}): Promise<RunningApp> {
+  const app = await startApp({
+    ...settings,
+    log: { level: 'debug' },
+    customers: 'header:x-api-key',
+    routes: [{ respond: {}, limits: ['api', 'address'] }],
+    limits: {
+      api: { key: 'header:x-api-key', rate: '1/1h', ban: '2h', plans: { pro: { rate: '2/1h' } } },
+      address: { key: 'ip', rate: '100/1h' },
+    },
+  });
+  const customers = {
+    [KEY]: { label: 'Acme Corp', plan: 'pro' },
+    other: { label: 'Acme staging' },
+  };
+  await request({
+    port: app.adminPort,
+    method: 'PUT',
+    path: '/v1/customers',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ customers }),
+  });
+  for (let i = 0; i < 3; i++) await status(app);
+  return app;
+}
+
+async function status({ port }: RunningApp): Promise<number> {
+  return (await request({ port, headers: { 'x-api-key': KEY } })).status;
+}
+
+async function expectText(page: Page, selector: string, text: RegExp): Promise<void> {
+  await eventually(String(text), async () => text.test(await textOf(page, selector)));
+}
+
+async function search(page: Page, text: string): Promise<void> {
+  await page.fill('#search-text', text);
+  await page.keyboard.press('Enter');
+}
+
+describe('the search on the dashboard', () => {
+  let browser: Browser;
+
+  before(async () => {
+    browser = await startBrowser();
+  });
+  after(() => browser.close());
+
+  it('shows first which limits have denied a customer', async () => {
+    await using redis = await startRedis();
+    await using app = await startWithCustomers({ redis: { url: redis.url } });
+    const viewport = { width: 390, height: 844 };
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`, { viewport });
+    const { page } = watched;
+    await eventually('the history in Redis', async () =>
+      (await redis.cli('KEYS', '*')).includes('denials'),
+    );
+
+    await search(page, 'Acme Corp');
+    const shown = /Denied by api: 1 request, at .* UTC from 127\.0\.0\.1 .* 0 of 2 left/;
+    await expectText(page, '#search-matches', shown);
+
+    await search(page, 'Acme staging');
+    await expectText(page, '#search-matches', /No denials recorded in the last 24 hours/);
+
+    await search(page, '127.0.0.1');
+    await expectText(page, '#search-matches', /see the log, .* only for registered customers/);
+  });
+
+  it('finds a client by label, key, hash and address, and fits a phone', async () => {
+    await using app = await startWithCustomers();
+    const viewport = { width: 390, height: 844 };
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`, { viewport });
+    const { page, errors } = watched;
+
+    for (const [text, matchedBy] of [
+      ['acme corp', 'label'],
+      [KEY, 'key'],
+      [hashText(KEY), 'hash'],
+    ] as const) {
+      await search(page, text);
+      const shown = `^Acme Corp Matched by ${matchedBy} · plan pro .* Banned for .* 0 of 2 left`;
+      await expectText(page, '#search-matches', new RegExp(shown));
+    }
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0);
+    assert.deepEqual(await accessibilityErrors(page), []);
+
+    await search(page, '127.0.0.1');
+    await expectText(page, '#search-matches', /Matched by IP address .* of 100 left/);
+
+    await search(page, 'Acme');
+    await expectText(page, '#search-summary', /^2 clients match/);
+    await page.click('[aria-label="Show quota Acme staging"]');
+    await expectText(page, '#search-matches', /^Acme staging .* 1 of 1 left/);
+
+    await search(page, 'Acme Crop');
+    await expectText(page, '#search-summary', /^No customer and no counter matches\.$/);
+    assert.equal(await textOf(page, '#search-matches'), '');
+    assert.deepEqual(errors, []);
+  });
+
+  it('puts a plain key into no URL, no log and no message', async () => {
+    await using app = await startWithCustomers();
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page, errors } = watched;
+    const seen: string[] = [];
+    page.on('request', (sent) => seen.push(sent.url()));
+    page.on('framenavigated', (frame) => seen.push(frame.url()));
+
+    await search(page, `${KEY}-mistyped`);
+    await expectText(page, '#search-summary', /^No customer/);
+    seen.push(await textOf(page, 'body'));
+
+    await page.fill('#x-headers', KEY);
+    await page.click('#explain button');
+    await expectText(page, '#x-error', /^line 1 is not a header/);
+    seen.push(await textOf(page, '#x-error'));
+    await page.fill('#x-headers', `x-api-key: ${KEY}`);
+    await page.click('#explain button');
+    await expectText(page, '#explained', /Banned for .* 0 of 2 left/);
+
+    await search(page, KEY);
+    await page.click('#search-matches button');
+    await page.click('#client-lift');
+    await expectText(page, '#client-quota', /^0 of 2 left/);
+    await page.click('#client-reset');
+    await expectText(page, '#client-quota', /^2 of 2 left/);
+    await page.fill('#c-rate', '7/1h');
+    await page.click('#rate-set');
+    await expectText(page, '#rate-state', /^Override/);
+    await page.click('#client-close');
+    await expectText(page, '#search-matches', /override .* 7 of 7 left/);
+    assert.equal(await status(app), 200);
+
+    await page.click('#client-add');
+    for (const [text, message] of [
+      [KEY, /does not identify a client/],
+      [`header:x-api-key=${KEY}*`, /only a user agent can be a pattern/],
+    ] as const) {
+      await page.fill('#c-client', text);
+      await page.click('[data-list=blocked]');
+      await expectText(page, '#client-error', message);
+      seen.push(await textOf(page, '#client-error'));
+    }
+    await page.fill('#c-client', `header:x-api-key=${KEY}`);
+    await page.click('[data-list=blocked]');
+    await page.waitForSelector('#clients button');
+    assert.equal(await status(app), 403);
+    await search(page, 'Acme Corp');
+    await expectText(page, '#search-matches', /This client is blocked/);
+
+    assert.ok(seen.some((url) => url.includes('/v1/blocked/credential')));
+    assert.doesNotMatch([...seen, page.url(), app.stdout()].join('\n'), /Secret/i);
+    assert.deepEqual(errors, []);
+  });
+});

@@ -1,0 +1,4 @@
+/** Runs the failures of timeline.ts against the strategy `gossip`. */
+import { holdsThroughFailures } from './timeline.ts';
+
+holdsThroughFailures('gossip');

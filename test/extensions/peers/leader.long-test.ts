@@ -1,0 +1,4 @@
+/** Runs the failures of timeline.ts against the strategy `leader`. */
+import { holdsThroughFailures } from './timeline.ts';
+
+holdsThroughFailures('leader');

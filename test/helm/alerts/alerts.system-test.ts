@@ -1,0 +1,134 @@
+/** Checks the Prometheus rules: syntax, behavior, metrics and runbook. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { describe, it } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { parse } from 'yaml';
+import { createFamilies } from '../../../src/telemetry/metrics/metric-families.ts';
+import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { readSections } from '../../support/docs/markdown.ts';
+import { scrapeText } from '../../support/instances/metrics.ts';
+import { requireServer } from '../../support/servers/servers.ts';
+
+const RUNBOOK_TITLES = readSections('docs/guides/respond-to-an-incident.md').map(
+  ({ title }) => title,
+);
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+const RULES = 'helm/sluice/rules/sluice.rules.yaml';
+const TESTS = 'test/helm/alerts/sluice.rules.test.yaml';
+
+interface Rule {
+  readonly alert?: string;
+  readonly record?: string;
+  readonly expr: string;
+  readonly labels?: Readonly<Record<string, string>>;
+  readonly annotations?: Readonly<Record<string, string>>;
+}
+
+interface RuleTests {
+  readonly tests: readonly {
+    readonly alert_rule_test: readonly {
+      readonly alertname: string;
+      readonly exp_alerts: readonly unknown[];
+    }[];
+  }[];
+}
+
+const { groups } = parse(readFileSync(ROOT + RULES, 'utf8')) as { groups: { rules: Rule[] }[] };
+const rules = groups.flatMap((group) => group.rules);
+const alerts = rules.filter((rule) => rule.alert !== undefined);
+
+function promtool(...args: string[]): void {
+  const { status, stdout, stderr } = spawnSync(requireServer('promtool'), args, {
+    cwd: ROOT,
+    encoding: 'utf8',
+  });
+  assert.equal(status, 0, stdout + stderr);
+}
+
+describe('alerts and recording rules', () => {
+  it('are valid', () => promtool('check', 'rules', RULES));
+
+  it('pass the tests of promtool', () => promtool('test', 'rules', TESTS));
+
+  it('have a test in which each alert fires, and one in which it stays silent', () => {
+    const { tests }: RuleTests = parse(readFileSync(ROOT + TESTS, 'utf8'));
+    const checks = tests.flatMap((test) => test.alert_rule_test);
+
+    for (const { alert } of alerts) {
+      const counts = checks
+        .filter(({ alertname }) => alertname === alert)
+        .map((check) => check.exp_alerts.length);
+      assert.ok(
+        counts.some((count) => count > 0),
+        `${alert} never fires`,
+      );
+      assert.ok(counts.includes(0), `${alert} is never silent`);
+    }
+  });
+
+  it('format no number with a prefix such as m for a thousandth', () => {
+    for (const { alert, annotations } of alerts) {
+      assert.doesNotMatch(JSON.stringify(annotations), /\bhumanize(?:1024)?\b/, alert);
+    }
+  });
+
+  it('never merge fleets of different namespaces or clusters', () => {
+    for (const { expr, alert, record } of rules) {
+      const name = alert ?? record;
+      assert.doesNotMatch(expr, /\b(?:sum|min|max|avg|count) ?\(/, name);
+      for (const [clause] of expr.matchAll(/\b(?:by|on) ?\(.*?\)/g)) {
+        assert.match(clause, /\(cluster, namespace, job\b/, name);
+      }
+    }
+  });
+
+  it('have a section in the runbook for each alert, in the same order', () => {
+    const sections = RUNBOOK_TITLES.filter((title) => /^\w+$/.test(title));
+    assert.deepEqual(
+      sections,
+      alerts.map(({ alert }) => alert),
+    );
+    for (const { alert = '', annotations, labels } of alerts) {
+      assert.match(labels?.['severity'] ?? '', /^(critical|warning|info)$/);
+      assert.ok(annotations?.['summary'] && annotations['description'], alert);
+    }
+  });
+
+  it('follow the symptoms in the runbook', () => {
+    assert.deepEqual(RUNBOOK_TITLES.slice(0, -alerts.length), [
+      'The service is slow',
+      'Customers report 429s',
+      'The limit is exceeded',
+      'Traffic has jumped',
+      'A pod is not ready',
+    ]);
+  });
+
+  it('query only metrics that an instance exports or another rule records', async () => {
+    const metrics = new Metrics({ version: '1' });
+    const body = await scrapeText(metrics);
+    metrics.close();
+    const exported = new Set(
+      [...body.matchAll(/^# TYPE (\S+) (\w+)/gm)].flatMap(([, name = '', type]) =>
+        seriesOf(name, type),
+      ),
+    );
+    for (const family of Object.values(createFamilies()))
+      for (const name of seriesOf(family.name, 'histogram')) exported.add(name);
+    const recorded = new Set(rules.flatMap(({ record }) => record ?? []));
+    for (const { expr, alert, record } of rules) {
+      for (const [name] of expr.matchAll(/\b(?:sluice|nodejs|process)[\w:]+(?=[{[ )]|$)/g)) {
+        assert.ok(
+          exported.has(name) || recorded.has(name),
+          `${alert ?? record} queries ${name}, which does not exist`,
+        );
+      }
+    }
+  });
+});
+
+function seriesOf(name: string, type: string | undefined): string[] {
+  return type === 'histogram' ? [name, `${name}_bucket`, `${name}_sum`, `${name}_count`] : [name];
+}

@@ -1,0 +1,442 @@
+/** A client that leaves an LLM call early pays what the upstream reports, within all bounds. */
+import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { constants, createServer as createHttp2Server } from 'node:http2';
+import type { AddressInfo, Socket } from 'node:net';
+import type { Readable, Writable } from 'node:stream';
+import type { TestContext } from 'node:test';
+import { describe, it } from 'node:test';
+import { createGzip, constants as zlib } from 'node:zlib';
+import OpenAI, { APIUserAbortError } from 'openai';
+import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
+import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
+import { formatRequest, request } from '../../support/clients/http.ts';
+import { destroySession, openSession } from '../../support/clients/node-http2.ts';
+import { logLines, startApp } from '../../support/instances/app.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import {
+  limitSet,
+  RawClient,
+  startProxy,
+  startUpstream,
+  stoppedClock,
+  until,
+} from '../../support/instances/proxy.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
+import { eventually } from '../../support/time/eventually.ts';
+
+const PATH = '/v1/chat/completions';
+const QUOTA = 1_000_000;
+/** Nearly all of these tokens are hidden reasoning, which no estimate could guess. */
+const USAGE = { prompt_tokens: 20, completion_tokens: 8_000, total_tokens: 8_020 };
+const CALL = { model: 'm', messages: [{ role: 'user' as const, content: 'Hello' }] };
+const STREAMED_CALL = { ...CALL, stream: true as const, stream_options: { include_usage: true } };
+const JSON_TYPE = { 'content-type': 'application/json' };
+const event = (data: object): string => `data: ${JSON.stringify(data)}\n\n`;
+const WORD = event({ choices: [{ index: 0, delta: { content: 'word' } }] });
+const ENDING = `${event({ choices: [], usage: USAGE })}data: [DONE]\n\n`;
+
+type Response = Writable & { writeHead(status: number, fields: Record<string, string>): unknown };
+
+/** A request that the upstream has received, and that the test answers. */
+class Call {
+  readonly response: Response;
+  isClosed = false;
+
+  constructor(response: Response) {
+    this.response = response;
+    response.on('close', () => {
+      this.isClosed = true;
+    });
+  }
+
+  /** Begins a stream of events with one word, and returns where to write the rest. */
+  stream(isCompressed = false): Writable {
+    const coding = isCompressed ? { 'content-encoding': 'gzip' } : {};
+    this.response.writeHead(200, { 'content-type': 'text/event-stream', ...coding });
+    const gzip = isCompressed ? createGzip({ flush: zlib.Z_SYNC_FLUSH }) : undefined;
+    gzip?.pipe(this.response);
+    const body = gzip ?? this.response;
+    body.write(WORD);
+    return body;
+  }
+}
+
+interface Options {
+  readonly upstream?: { readonly http2?: boolean } & Record<string, unknown>;
+  readonly tokens?: object;
+  readonly limits?: object;
+  readonly config?: object;
+}
+
+/** Starts an upstream and an instance, which reads on for longer than any test takes. */
+async function start(t: TestContext, options: Options = {}) {
+  const calls: Call[] = [];
+  const receive = (message: Readable, response: Response): void => {
+    message.resume().on('end', () => calls.push(new Call(response)));
+  };
+  const server = options.upstream?.http2 ? createHttp2Server(receive) : createServer(receive);
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+
+  const tokens = {
+    key: 'global',
+    rate: `${QUOTA}/1mo`,
+    calendar: MID_MONTH,
+    cost: 'llm-tokens',
+    ...options.tokens,
+  };
+  const limits = { tokens, ...options.limits };
+  const app = await startApp({
+    log: { access: 1 },
+    upstreams: { llm: { servers: [origin], usageTimeout: '10m', ...options.upstream } },
+    routes: [{ upstream: 'llm', limits: Object.keys(limits) }],
+    limits,
+    ...options.config,
+  });
+  t.after(async () => {
+    for (const call of calls) call.response.destroy();
+    await app[Symbol.asyncDispose]();
+    server.close();
+  });
+
+  let hasClientLeft = false;
+  const watch = (message: unknown): void => {
+    const { socket } = message as { socket: Socket };
+    if (socket.localPort !== app.port) return;
+    socket.on('close', () => {
+      hasClientLeft = true;
+    });
+  };
+  subscribe('net.server.socket', watch);
+  t.after(() => unsubscribe('net.server.socket', watch));
+
+  const openai = new OpenAI({ apiKey: 'key', baseURL: `${app.url}/v1`, maxRetries: 0 });
+  const nextCall = (): Promise<Call> => {
+    const index = calls.length;
+    return eventually('the upstream has the request', () => calls[index]);
+  };
+  const admin = (path: string, method = 'GET') => request({ port: app.adminPort, method, path });
+  const post = { port: app.port, method: 'POST', path: PATH, headers: JSON_TYPE };
+  return {
+    app,
+    calls,
+    openai,
+    nextCall,
+    admin,
+    post: { ...post, body: JSON.stringify(STREAMED_CALL) },
+    /** Waits until the instance has noticed that a client has disconnected. */
+    noticed: () => until(() => hasClientLeft, 'a closed connection'),
+    /** Waits for the first line of the access log with an error. */
+    logged: (error = 'client_aborted') =>
+      eventually(`${error} is logged`, () => logLines(app).find((line) => line['error'] === error)),
+  };
+}
+
+type Setup = Awaited<ReturnType<typeof start>>;
+
+/** Lets the official client abort after the first word. */
+async function leaveStream(setup: Setup, isCompressed = false) {
+  const arrived = setup.nextCall();
+  const answer = setup.openai.chat.completions.create(STREAMED_CALL);
+  const call = await arrived;
+  const body = call.stream(isCompressed);
+  for await (const _ of await answer) break;
+  await setup.noticed();
+  return { call, body };
+}
+
+/** Starts a gateway whose upstream never answers, so that each client that leaves begins a wait. */
+async function startWaiting(t: TestContext, options: GatewayOptions) {
+  const meter: Meter = {
+    body: undefined,
+    awaitsUsage: true,
+    isLlmCall: true,
+    rejected: () => false,
+    begin: () => {},
+    data: (chunk) => chunk,
+    end: () => undefined,
+  };
+  let received = 0;
+  const { origin } = await startUpstream(t, () => received++);
+  const running = await startProxy(t, {
+    servers: [origin],
+    upstream: { usageTimeoutMs: 600_000 },
+    limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),
+    ...options,
+  });
+  /** Sends a request, and disconnects once the upstream has it. */
+  const leaveRequest = async (): Promise<void> => {
+    const before = received;
+    const client = await RawClient.open(t, running.port);
+    client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    await until(() => received > before, 'the request');
+    client.socket.destroy();
+    await until(() => running.gateway.connections === 0, 'the disconnect');
+  };
+  return { ...running, leaveRequest, received: () => received };
+}
+
+function unitsIn(line: Readonly<Record<string, unknown>>): number | undefined {
+  return (line['usage'] as { tokens: { units: number } } | undefined)?.tokens.units;
+}
+
+async function assertChargedExactly(setup: Setup, error?: string): Promise<void> {
+  assert.equal(unitsIn(await setup.logged(error)), USAGE.total_tokens);
+  const reply = await setup.admin('/v1/limits/tokens/keys/global');
+  const { counters } = reply.json() as { counters: { remaining: number }[] };
+  assert.equal(counters[0]?.remaining, QUOTA - USAGE.total_tokens);
+}
+
+for (const http2 of [false, true]) {
+  describe(`with an upstream that speaks HTTP/${http2 ? 2 : 1.1}`, () => {
+    const upstream = { http2 };
+
+    for (const isCompressed of [false, true]) {
+      const kind = isCompressed ? 'a compressed stream' : 'a stream';
+      it(`charges the usage of ${kind} that the official client aborts`, async (t) => {
+        const setup = await start(t, { upstream });
+        const { body } = await leaveStream(setup, isCompressed);
+        body.end(ENDING);
+        await assertChargedExactly(setup);
+      });
+
+      it(`cancels ${kind} as soon as its usage is final`, async (t) => {
+        const setup = await start(t, { upstream });
+        const { call, body } = await leaveStream(setup, isCompressed);
+        body.write(ENDING);
+        await until(() => call.isClosed, 'the call is canceled');
+        await assertChargedExactly(setup);
+      });
+    }
+
+    it('charges the usage if the client aborts before the response header', async (t) => {
+      const setup = await start(t, { upstream });
+      const abort = new AbortController();
+      const answer = setup.openai.chat.completions.create(CALL, { signal: abort.signal });
+      const { response } = await setup.nextCall();
+      abort.abort();
+      await assert.rejects(answer, APIUserAbortError);
+      await setup.noticed();
+
+      response.writeHead(200, JSON_TYPE);
+      response.end(JSON.stringify({ choices: [], usage: USAGE }));
+      await assertChargedExactly(setup);
+      assert.equal((await setup.logged())['status'], 499);
+    });
+
+    it('charges the usage if the client stops reading', async (t) => {
+      const setup = await start(t, { upstream, config: { server: { streamIdleTimeout: '1s' } } });
+      const client = await RawClient.open(t, setup.app.port);
+      client.socket.pause();
+      client.send(String(formatRequest(setup.post)));
+      const body = (await setup.nextCall()).stream();
+      // This is more than the buffers of the operating system hold.
+      const padding = `: ${'x'.repeat(1_000)}\n\n`.repeat(1_000);
+      for (let megabytes = 0; megabytes < 24; megabytes++)
+        if (!body.write(padding)) await once(body, 'drain');
+      body.end(ENDING);
+      await assertChargedExactly(setup, 'stream_idle');
+    });
+  });
+}
+
+describe('a client that leaves', () => {
+  it('is charged after it resets its connection', async (t) => {
+    const setup = await start(t);
+    const client = await RawClient.open(t, setup.app.port);
+    client.send(String(formatRequest(setup.post)));
+    const body = (await setup.nextCall()).stream();
+    await client.until((text) => text.includes('word'));
+    client.socket.resetAndDestroy();
+    await setup.noticed();
+    body.end(ENDING);
+    await assertChargedExactly(setup);
+  });
+
+  it('is charged after it provokes the end of its connection', async (t) => {
+    const setup = await start(t);
+    const client = await RawClient.open(t, setup.app.port);
+    client.send(String(formatRequest(setup.post)));
+    const body = (await setup.nextCall()).stream();
+    await client.until((text) => text.includes('word'));
+    client.send('x'.repeat(200_000));
+    await client.closed();
+    body.end(ENDING);
+    await assertChargedExactly(setup, HTTP_ERRORS.pipelining.code);
+  });
+
+  for (const how of ['resets its stream', 'loses its connection']) {
+    it(`is charged after it ${how} in HTTP/2`, async (t) => {
+      const setup = await start(t);
+      const session = openSession(t, setup.app.url);
+      const stream = session.request({ ':method': 'POST', ':path': PATH, ...JSON_TYPE });
+      stream.end(setup.post.body);
+      const body = (await setup.nextCall()).stream();
+      await once(stream, 'data');
+      if (how === 'resets its stream') {
+        stream.close(constants.NGHTTP2_CANCEL);
+        await once(stream, 'close');
+        await new Promise((resolve) => session.ping(resolve));
+      } else {
+        await destroySession(session);
+        await setup.noticed();
+      }
+      body.end(ENDING);
+      await assertChargedExactly(setup);
+      await destroySession(session);
+    });
+  }
+
+  it('keeps its permit until the usage has arrived', async (t) => {
+    const setup = await start(t, {
+      limits: { parallel: { key: 'global', algorithm: 'concurrency', max: 1 } },
+    });
+    const { body } = await leaveStream(setup);
+    assert.equal((await request(setup.post)).status, 429);
+
+    body.end(ENDING);
+    await setup.logged();
+    const reply = request(setup.post);
+    (await setup.nextCall()).stream().end(ENDING);
+    assert.equal((await reply).status, 200);
+  });
+
+  it('keeps its share of the connections, and its queued requests are never sent', async (t) => {
+    const setup = await start(t, {
+      upstream: { maxConnectionsPerClient: 1, connectTimeout: '1s' },
+    });
+    const { body } = await leaveStream(setup);
+    assert.equal((await request(setup.post)).status, 503);
+
+    const queued = await RawClient.open(t, setup.app.port);
+    queued.socket.end(formatRequest(setup.post));
+    await queued.closed();
+    body.end(ENDING);
+    await setup.app.stop();
+    assert.equal(setup.calls.length, 1);
+  });
+
+  it('causes no second attempt if the server rejects the added fields', async (t) => {
+    const setup = await start(t);
+    const client = await RawClient.open(t, setup.app.port);
+    const body = JSON.stringify({ ...CALL, stream: true });
+    client.send(String(formatRequest({ ...setup.post, body })));
+    const { response } = await setup.nextCall();
+    client.socket.destroy();
+    await setup.noticed();
+
+    response.writeHead(400, JSON_TYPE);
+    response.end('{}');
+    assert.equal(unitsIn(await setup.logged()), undefined);
+    assert.equal(setup.calls.length, 1);
+  });
+});
+
+describe('the call is canceled', () => {
+  it('after usageTimeout, although the server keeps sending', async (t) => {
+    const setup = await start(t, { upstream: { usageTimeout: '200ms' } });
+    const { call, body } = await leaveStream(setup);
+    await until(() => call.isClosed || !body.write(WORD), 'the call is canceled');
+    await setup.logged();
+  });
+
+  const cases: Record<string, Options> = {
+    'with usageTimeout: 0': { upstream: { usageTimeout: 0 } },
+    'for a shadow limit': { tokens: { mode: 'shadow' } },
+    'for other costs': { tokens: { cost: { response: 'body:credits' } } },
+    'without costs': { tokens: { cost: 1 } },
+  };
+  for (const [name, options] of Object.entries(cases)) {
+    it(`at once ${name}`, async (t) => {
+      const { call } = await leaveStream(await start(t, options));
+      await until(() => call.isClosed, 'the call is canceled');
+    });
+  }
+
+  it('if the requests of clients that have left hold too much memory', async (t) => {
+    const { events, gateway, leaveRequest, received } = await startWaiting(t, {
+      connectionBytes: 1_000_000,
+    });
+    const count = 20;
+    for (let sent = 1; sent <= count; sent++) {
+      await leaveRequest();
+      if (events.length > 0) break;
+    }
+    await until(() => events.length > 0, 'an eviction');
+    assert.ok(gateway.inFlight > 0);
+    // No client loses a response.
+    assert.equal(await gateway.drain(0), true);
+    assert.equal(events.length, received());
+  });
+});
+
+describe('the usage is not lost', () => {
+  it('if closing other connections of its client frees enough memory', async (t) => {
+    const closed: string[] = [];
+    const { port, events, leaveRequest } = await startWaiting(t, {
+      connectionBytes: 300_000,
+      telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
+    });
+    await leaveRequest();
+    for (let i = 0; i < 50; i++) await RawClient.open(t, port);
+    await until(() => closed.includes('memory'), 'an eviction');
+    assert.equal(events.length, 0);
+  });
+
+  it('before the last step of load shedding', async (t) => {
+    const { clock, skip } = stoppedClock();
+    let share = 0;
+    let measurements = 0;
+    const shares = (): number[] => {
+      measurements++;
+      return [share];
+    };
+    const gauge = new MemoryGauge(clock, { shares, collect: () => {} });
+    const { events, leaveRequest } = await startWaiting(t, {
+      clock,
+      gauge,
+      // Short timeouts make the gateway measure its memory more often.
+      server: { headersTimeoutMs: 200 },
+    });
+    await leaveRequest();
+
+    share = 0.82;
+    let steps = 0;
+    while (events.length === 0) {
+      const before = measurements;
+      skip(1_000);
+      await until(() => measurements > before, 'a measurement');
+      steps++;
+    }
+    assert.ok(steps >= 7, `the wait was evicted in step ${steps}`);
+  });
+
+  it('in a reload', async (t) => {
+    const setup = await start(t);
+    const { body } = await leaveStream(setup);
+    const config = JSON.parse(readFileSync(setup.app.configFile, 'utf8'));
+    config.upstreams.llm.servers = ['http://127.0.0.1:1'];
+    writeFileSync(setup.app.configFile, JSON.stringify(config));
+    assert.equal((await setup.admin('/v1/reload', 'POST')).status, 200);
+    body.end(ENDING);
+    await assertChargedExactly(setup);
+  });
+
+  it('in a shutdown', async (t) => {
+    const setup = await start(t);
+    const { body } = await leaveStream(setup, true);
+    const stopped = setup.app.stop();
+    await eventually('the instance is draining', async () => {
+      return (await setup.admin('/readyz')).status === 503 || undefined;
+    });
+    body.end(ENDING);
+    await stopped;
+    assert.equal(unitsIn(await setup.logged()), USAGE.total_tokens);
+  });
+});

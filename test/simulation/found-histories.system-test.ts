@@ -1,0 +1,358 @@
+/** Histories that random seeds have found, as plain data that does not depend on the drawing. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { checkFleet } from '../support/simulator/check-fleet.ts';
+import { checkHistory } from '../support/simulator/check-history.ts';
+import { isAllowed } from '../support/simulator/check-quota.ts';
+import { checkData } from '../support/simulator/data-scenario.ts';
+import { drawPartition } from '../support/simulator/draw-fleet.ts';
+import type { History, HistoryEvent } from '../support/simulator/history.ts';
+import { configOf } from '../support/simulator/history.ts';
+import { playHistory } from '../support/simulator/play-history.ts';
+import { checkSteadyClient, withOnlySteadyClient } from '../support/simulator/steady-client.ts';
+import { checkWaiting } from '../support/simulator/waiting-scenario.ts';
+
+const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
+const WITH_REDIS = { seed: 1, instances: 3, nodes: 1, delays };
+const WITH_PEERS = { ...WITH_REDIS, nodes: 0, peers: { settings: {}, loss: 0 } };
+
+/** One request for each millisecond from `from` on, by `clients` clients in rotation. */
+function requests(on: number, from: number, count: number, clients = 1): HistoryEvent[] {
+  return Array.from({ length: count }, (_, i) => ({
+    at: from + i,
+    do: 'request',
+    on,
+    client: i % clients,
+  }));
+}
+
+describe('a request whose estimate falls and rises again', () => {
+  const historyFrom = (at: number): History => ({
+    ...WITH_REDIS,
+    limits: { a: { algorithm: 'fixed-window', rate: '30/5s', cost: 'header:x-cost' } },
+    events: [
+      { at, do: 'request', on: 0, client: 0, ms: 4_000, units: 1, estimates: [0, 1, 0] },
+      { at: 19_900, do: 'read', on: 0, limit: 'a', client: 0 },
+    ],
+  });
+
+  it('may be charged for each increase after its window has ended', async () => {
+    const history = historyFrom(13_500);
+    const played = await playHistory(history);
+
+    assert.equal(played.reads[0]?.counters?.[0]?.remaining, 28);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+
+  it('must be charged only once within its window', async () => {
+    const history = historyFrom(15_500);
+    const played = await playHistory(history);
+    assert.deepEqual(checkHistory(history, played), []);
+
+    const { reads } = await playHistory(historyFrom(13_500));
+    assert.match(checkHistory(history, { ...played, reads }).join(), /2 units .* at most 1/);
+  });
+});
+
+describe('checks that time out, and that Redis runs when it wakes', () => {
+  it('may each cost a steady client one request, but no more', async () => {
+    const history = withOnlySteadyClient({
+      ...WITH_REDIS,
+      instances: 2,
+      limits: { a: { rate: '14/10s' } },
+      events: [{ at: 19_615, do: 'redis hangs', node: 0, ms: 4_000 }, ...requests(0, 40_000, 1)],
+    });
+    assert.ok(history);
+    const played = await playHistory(history);
+    assert.deepEqual(checkSteadyClient(history, played), []);
+
+    const firstTimeout = played.requests.find(({ fallbacks }) => fallbacks.size > 0);
+    const withOneTimeout = played.requests.filter(
+      (request) => request === firstTimeout || request.fallbacks.size === 0,
+    );
+    const violations = checkSteadyClient(history, { ...played, requests: withOneTimeout });
+    assert.match(violations.join(), /is denied 1 times/);
+  });
+});
+
+describe('a leader that crashes while its backup is cut off', () => {
+  /** The key of this client has instance 0 as its leader, and instance 2 as its backup. */
+  const ofClient = (events: HistoryEvent[]) => events.map((event) => ({ ...event, client: 2 }));
+
+  it('may lose the counts of the split, but no earlier ones', async () => {
+    const history: History = {
+      ...WITH_PEERS,
+      instances: 4,
+      limits: { b: { sharing: 'random-leaders', onFailure: 'deny', rate: '20/20s' } },
+      events: [
+        ...ofClient(requests(0, 5_000, 8)),
+        { at: 7_780, do: 'isolate', all: [2], ms: 4_000 },
+        ...ofClient(requests(0, 9_500, 3)),
+        { at: 11_129, do: 'crash', on: 0, ms: 1_000 },
+        ...ofClient(requests(1, 15_000, 20)),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.equal(played.requests.filter(isAllowed).length, 23);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
+describe('a leader whose clock is set back by one window', () => {
+  const limitsWith = (rate: string) => ({ a: { sharing: 'random-leaders', rate } });
+  const history: History = {
+    ...WITH_PEERS,
+    instances: 1,
+    limits: limitsWith('10/20s'),
+    events: [
+      ...requests(0, 8_000, 10),
+      { at: 9_000, do: 'set clock', on: 0, by: -20_000 },
+      ...requests(0, 42_000, 1),
+      ...requests(0, 50_000, 11),
+    ],
+  };
+
+  it('may keep units for that much longer, but no longer', async () => {
+    const played = await playHistory(history);
+    const denied = played.requests.filter(({ decision }) => decision?.response !== undefined);
+    assert.deepEqual(
+      denied.map(({ sentAt }) => sentAt),
+      [42_000, 50_010],
+    );
+    assert.deepEqual(checkHistory(history, played), []);
+
+    const configs = [{ from: 0, config: configOf(history, limitsWith('15/20s')) }];
+    assert.match(checkHistory(history, { ...played, configs }).join(), /false denial at 50010/);
+  });
+});
+
+describe('a leader whose clock is ahead by one window, and which crashes', () => {
+  it('may leave units that count for that much longer', async () => {
+    const history: History = {
+      ...WITH_PEERS,
+      instances: 4,
+      limits: { a: { sharing: 'random-leaders', onFailure: 'deny', rate: '10/20s' } },
+      events: [
+        { at: 5_000, do: 'set clock', on: 2, by: 20_000 },
+        ...requests(0, 15_000, 10),
+        { at: 15_800, do: 'crash', on: 2, ms: 1_000 },
+        ...requests(0, 43_000, 1),
+        ...requests(0, 61_000, 10),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    const denied = played.requests.filter(({ decision }) => decision?.response !== undefined);
+    assert.deepEqual(
+      denied.map(({ sentAt }) => sentAt),
+      [43_000],
+    );
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
+describe('a check for a permit that times out in a short network partition', () => {
+  it('reaches the leader before its release, and so leaves no permit behind', async () => {
+    const request = { do: 'request', on: 0, client: 1 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      limits: {
+        a: { algorithm: 'concurrency', sharing: 'random-leaders', max: 4, leaseTime: '10s' },
+      },
+      events: [
+        { at: 3_633, do: 'isolate', all: [0], ms: 250 },
+        { ...request, at: 3_738, ms: 153 },
+        ...[9_700, 9_800, 9_900, 10_000].map((at) => ({ ...request, at, ms: 1_000 })),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.equal(played.requests[0]?.fallbacks.size, 1);
+    assert.deepEqual(checkHistory(history, played), []);
+  });
+});
+
+describe('a leader whose link to its backup breaks, and which chooses another backup', () => {
+  it('is followed by a leader that has the counts of the new backup', async () => {
+    const history = drawPartition(1052);
+    assert.ok(history);
+    const failures = history.events.filter((event) => event.do === 'one-way partition');
+    assert.equal(failures.length, 2, 'the seed still draws a link that breaks in both directions');
+
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
+describe('a leader that hears no peer, but still reaches its backup', () => {
+  it('copies the charges of its last moments before it stops leading', async () => {
+    const request = { do: 'request', client: 16 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      seed: 812_279_008,
+      epoch: 1_704_888_000_000,
+      limits: { a: { sharing: 'leader', onFailure: 'deny', rate: '6/1d' } },
+      events: [
+        { at: 5_697, do: 'one-way partition', from: [0, 1], to: [2], ms: 20_000 },
+        // Instance 2 takes both links for broken before the last of these, and withdraws at 13 s.
+        ...[10_555, 11_154, 12_601].map((at) => ({ ...request, at, on: 2 })),
+        ...[16_461, 19_771, 21_024, 21_236].map((at) => ({ ...request, at, on: 1 })),
+      ],
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.deepEqual(checkFleet(history, played), []);
+    assert.equal(played.requests.filter(isAllowed).length, 6);
+  });
+});
+
+describe('an instance that waits for the counters of a partition', () => {
+  it('gets no new share when it replies for another partition', async () => {
+    const request = { do: 'request', on: 1, client: 7 } as const;
+    const history: History = {
+      ...WITH_PEERS,
+      seed: 133,
+      instances: 6,
+      epoch: 1_704_888_000_000,
+      peers: { settings: { forgetAfter: '10m' }, loss: 0 },
+      limits: { a: { sharing: 'leader', onFailure: 'local', rate: '24/1d' } },
+      events: [
+        { at: 5_429, do: 'isolate', all: [4, 0], ms: 20_000 },
+        ...[5_645, 11_119].map((at) => ({ ...request, at })),
+        { ...request, at: 14_690, client: 5 },
+        ...[15_439, 15_654, 15_745].map((at) => ({ ...request, at })),
+      ],
+      restMs: 200,
+    };
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
+describe('restarts of simulated peers', () => {
+  for (const disturbance of ['stop', 'crash'] as const) {
+    it(`start one successor if a ${disturbance} overlaps with another`, async () => {
+      const history: History = {
+        ...WITH_PEERS,
+        limits: { a: { sharing: 'random-leaders', rate: '100/10s' } },
+        events: [
+          { at: 2_000, do: disturbance, on: 2, ms: 1_000 },
+          { at: 2_600, do: disturbance, on: 2, ms: 1_000 },
+          ...requests(2, 3_500, 200, 40),
+        ],
+        restMs: 200,
+      };
+      const played = await playHistory(history);
+
+      const successors = new Set(played.requests.map(({ instance }) => instance));
+      assert.equal(successors.size, 1);
+      assert.equal(played.requests.length, 200);
+      assert.deepEqual(checkHistory(history, played), []);
+    });
+  }
+
+  it('register a new instance before it serves, so that it finds the next leaders', async () => {
+    // The delays of the seed decide whether a peer connects before the instance has joined.
+    for (let seed = 1; seed <= 6; seed++) {
+      const history: History = {
+        ...WITH_PEERS,
+        seed,
+        limits: { a: { sharing: 'leader', rate: '100/10s' } },
+        events: [
+          { at: 1_000, do: 'stop', on: 2, ms: 1_000 },
+          { at: 1_600, do: 'stop', on: 0, ms: 1_000 },
+          ...requests(2, 2_650, 40, 40),
+        ],
+        restMs: 200,
+      };
+      const played = await playHistory(history);
+
+      assert.equal(played.requests.length, 40, `seed ${seed}`);
+      assert.deepEqual(checkHistory(history, played), [], `seed ${seed}`);
+    }
+  });
+});
+
+describe('data files after a crash of all instances', () => {
+  it('keep quotas while claims wait for the registration of an absent instance', async () => {
+    const clients = 12;
+    const history: History = {
+      ...WITH_PEERS,
+      epoch: Date.parse('2024-01-10T12:00Z'),
+      hasData: true,
+      limits: { a: { sharing: 'leader', rate: '1/1d' } },
+      events: [
+        ...requests(0, 9_314, clients, clients),
+        { at: 15_858, do: 'crash', on: 0, ms: 100 },
+        { at: 15_858, do: 'crash', on: 1, ms: 100 },
+        { at: 15_858, do: 'crash', on: 2, ms: 12_000 },
+        ...requests(1, 35_918, clients, clients),
+      ],
+      seed: 912_290_195,
+      restMs: 200,
+    };
+    const played = await playHistory(history);
+
+    assert.deepEqual(checkData(history, played), []);
+    assert.equal(played.requests.filter(isAllowed).length, clients);
+  });
+});
+
+describe('a reload during a check that times out', () => {
+  async function play(wait: string) {
+    const limitsWith = (rate: string) => ({ a: { rate, onFailure: 'deny', wait } });
+    const history: History = {
+      ...WITH_REDIS,
+      limits: limitsWith('10/2s'),
+      events: [
+        { at: 2_911, do: 'redis hangs', node: 0, ms: 1_000 },
+        ...requests(0, 3_083, 1),
+        { at: 3_084, do: 'reload', limits: limitsWith('17/2s') },
+      ],
+      restMs: 6_000,
+    };
+    const played = await playHistory(history);
+    assert.deepEqual(checkWaiting(history, played), []);
+    return played.requests.map(isAllowed);
+  }
+
+  it('starts no second check for a request whose wait is over', async () => {
+    assert.deepEqual(await play('30ms'), [false]);
+  });
+
+  it('lets a request with time left wait until Redis is back', async () => {
+    assert.deepEqual(await play('5s'), [true]);
+  });
+});
+
+describe('a leader that stops gracefully', () => {
+  const CLIENTS = 12;
+  const QUOTA = 3;
+  const STOP_AT = 5_000;
+
+  it('counts each request once, even if it is slow to answer after its goodbye', async () => {
+    // These calls leave before the goodbye arrives, and wait for the end of the pause.
+    const lastCalls = requests(1, 0, CLIENTS, CLIENTS).map((each) => ({
+      ...each,
+      at: STOP_AT + 0.02,
+    }));
+    const played = await playHistory({
+      ...WITH_PEERS,
+      limits: { a: { sharing: 'random-leaders', rate: `${QUOTA}/1h` } },
+      events: [
+        { at: STOP_AT, do: 'stop', on: 0, ms: 0 },
+        // A call is slow after 30 ms, and times out after 50 ms.
+        { at: STOP_AT + 0.01, do: 'pause', on: 0, ms: 40 },
+        ...lastCalls,
+        ...requests(2, STOP_AT + 5_000, CLIENTS * QUOTA, CLIENTS),
+      ],
+      restMs: 200,
+    });
+
+    assert.equal(played.requests.filter(isAllowed).length, CLIENTS * QUOTA);
+    assert.equal(played.requests.filter(({ fallbacks }) => fallbacks.size > 0).length, 0);
+  });
+});

@@ -1,0 +1,474 @@
+/** Real proxies, upstreams and clients on real sockets. */
+import assert from 'node:assert/strict';
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
+import { createServer } from 'node:http';
+import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
+import { connect, createServer as createNetServer } from 'node:net';
+import type { TestContext } from 'node:test';
+import type { Clock } from '../../../src/base/clock.ts';
+import { systemClock } from '../../../src/base/clock.ts';
+import type { Logger } from '../../../src/base/logger.ts';
+import { ErrorLog, silentLogger } from '../../../src/base/logger.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import type { RequestEvent, Telemetry } from '../../../src/base/vocabulary/telemetry.ts';
+import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
+import type { ListenerTls, ServerConfig, UpstreamConfig } from '../../../src/config/config.ts';
+import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
+import { serverSettings } from '../../../src/config/schema/server.ts';
+import { upstreamSettings } from '../../../src/config/schema/upstreams.ts';
+import { ANONYMOUS } from '../../../src/customers/callers.ts';
+import { LimitComposition } from '../../../src/limiter/compiling/limit-composition.ts';
+import type { RequestDecision, Stopped } from '../../../src/limiter/deciding/request-decision.ts';
+import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import type { LimitSet } from '../../../src/limiter/limit-set.ts';
+import type { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
+import { Gateway } from '../../../src/proxy/gateway.ts';
+import type { Route } from '../../../src/proxy/router.ts';
+import type { ProxySnapshot } from '../../../src/proxy/routing-snapshot.ts';
+import type { LimitedRequest } from '../../../src/request/limited-request.ts';
+import type { DescribedRequest } from '../../../src/request/normalized-request.ts';
+import { fieldsOf } from '../../../src/request/normalized-request.ts';
+import { trusting } from '../inputs/address-files.ts';
+import { errorLogOf } from '../stand-ins/error-log.ts';
+import { PATIENCE_MS } from '../time/patience.ts';
+
+export const SERVER: ServerConfig = {
+  ...defaultsOf(serverSettings.settings),
+  headersTimeoutMs: 30_000,
+  requestTimeoutMs: 60_000,
+  keepAliveTimeoutMs: 5_000,
+  maxConnectionAgeMs: 0,
+  streamIdleTimeoutMs: 60_000,
+  maxConnections: 1_000,
+  maxConnectionsPerClient: 1_000,
+};
+
+export const UPSTREAM = {
+  ...defaultsOf(upstreamSettings.settings),
+  timeoutMs: 30_000,
+  connectTimeoutMs: PATIENCE_MS,
+  bodyTimeoutMs: 30_000,
+};
+
+/** The error log for connections without a gateway. It lets a bug fail the test. */
+export const failOnBug = new ErrorLog(
+  systemClock,
+  {
+    ...silentLogger,
+    error: (fields) => assert.fail(JSON.stringify(fields)),
+  },
+  () => {},
+);
+
+/** A limiter that returns the decisions of `decide`. */
+export function limitSet(
+  decide: (facts: LimitedRequest) => RequestDecision | Promise<RequestDecision>,
+): LimitSet {
+  return {
+    names: ['test'],
+    credentials: undefined,
+    mayWait: false,
+    decide,
+    bodyOf() {
+      return this.body;
+    },
+    composition: new LimitComposition([]),
+    recompose() {
+      return this;
+    },
+    explain: () => [],
+    identify: () => ANONYMOUS,
+    deniesWithoutBody: async () => undefined,
+    chargeAddress: async (refused) => refused,
+    quota: async () => ({ status: 200, detail: '', body: '' }),
+  };
+}
+
+export const noLimits = limitSet(() => UNLIMITED);
+
+export const DENIED: Stopped = {
+  kind: 'stop',
+  response: { status: 429, detail: 'Over the limit.', body: '{"title":"over the limit"}' },
+  headers: ['RateLimit', '"test";a=0;w=60', 'Retry-After', '60'],
+  denied: ['test'],
+  shadowDenied: [],
+};
+
+export function route(
+  options: Partial<Omit<Route, 'match'>> & { match?: Partial<Route['match']> } = {},
+): Route {
+  return {
+    name: 'all',
+    upstream: 'main',
+    redirect: undefined,
+    respond: undefined,
+    usage: undefined,
+    maxBodyBytes: undefined,
+    requireCustomer: false,
+    priority: undefined,
+    replacePrefix: undefined,
+    requestHeaders: undefined,
+    responseHeaders: undefined,
+    limits: noLimits,
+    ...options,
+    match: {
+      host: undefined,
+      path: undefined,
+      methods: undefined,
+      pathMode: 'loose',
+      ...options.match,
+    },
+  };
+}
+
+export interface GatewayOptions {
+  /** A port from `freePort`, for a test that needs the port to stay closed after a drain. */
+  port?: number;
+  servers?: readonly string[];
+  routes?: readonly Route[];
+  limits?: LimitSet;
+  upstream?: Partial<UpstreamConfig>;
+  server?: Partial<ServerConfig>;
+  trustedProxies?: readonly string[];
+  tls?: ListenerTls;
+  telemetry?: Partial<Telemetry>;
+  clock?: Clock;
+  logger?: Logger;
+  errors?: ErrorLog;
+  connectionBytes?: number;
+  gauge?: MemoryGauge;
+}
+
+export interface RunningProxy {
+  readonly gateway: Gateway;
+  readonly port: number;
+  readonly events: RequestEvent[];
+  snapshot(change: GatewayOptions): ProxySnapshot;
+  /** The next event, or an earlier one by its number. */
+  event(index: number): Promise<RequestEvent>;
+}
+
+export function snapshotOf(options: GatewayOptions): ProxySnapshot {
+  return {
+    routes: options.routes ?? [
+      route(options.limits === undefined ? {} : { limits: options.limits }),
+    ],
+    upstreams: [
+      {
+        ...UPSTREAM,
+        name: 'main',
+        servers: options.servers ?? ['http://127.0.0.1:9'],
+        ...options.upstream,
+      },
+    ],
+    addressFiles: trusting(options.trustedProxies ?? []),
+    ipv6Prefix: 56,
+    tls: options.tls,
+  };
+}
+
+/** A proxy on a free port. It is drained when the test ends. */
+export async function startProxy(t: TestContext, options: GatewayOptions): Promise<RunningProxy> {
+  const events: RequestEvent[] = [];
+  const gateway = new Gateway({
+    clock: options.clock ?? systemClock,
+    random: seededRandom(1),
+    telemetry: {
+      ...silentTelemetry,
+      requestFinished: (event) => void events.push(event),
+      ...options.telemetry,
+    },
+    logger: options.logger ?? silentLogger,
+    errors: options.errors ?? errorLogOf(options.logger ?? silentLogger),
+    server: { ...SERVER, ...options.server },
+    snapshot: snapshotOf(options),
+    connectionBytes: options.connectionBytes ?? 100_000_000,
+    gauge: options.gauge,
+  });
+  const { port } = await gateway.listen({ host: '127.0.0.1', port: options.port ?? 0 });
+  t.after(() => gateway.drain(0));
+  return {
+    gateway,
+    port,
+    events,
+    snapshot: snapshotOf,
+    event: async (index) => {
+      await until(() => events.length > index, `event ${index}`);
+      const event = events[index];
+      assert.ok(event);
+      return event;
+    },
+  };
+}
+
+/** A real HTTP upstream. */
+export async function startUpstream(
+  t: TestContext,
+  listener: RequestListener,
+): Promise<{ origin: string; server: Server; sockets: Set<Socket> }> {
+  const server = createServer({ keepAliveTimeout: 60_000 }, listener);
+  const sockets = new Set<Socket>();
+  server.on('connection', (socket) => {
+    sockets.add(socket);
+    socket.on('close', () => sockets.delete(socket));
+  });
+  await listening(server);
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
+  return { origin: originOf(server), server, sockets };
+}
+
+/** An upstream that writes raw bytes, for responses that no HTTP library would send. */
+export async function startRawUpstream(
+  t: TestContext,
+  listener: (socket: Socket) => void,
+): Promise<{ origin: string; sockets: Set<Socket> }> {
+  const sockets = new Set<Socket>();
+  const server = createNetServer({ allowHalfOpen: true }, (socket) => {
+    sockets.add(socket);
+    socket.on('error', () => {});
+    socket.on('close', () => sockets.delete(socket));
+    socket.on('end', () => socket.end());
+    listener(socket);
+  });
+  await listening(server);
+  t.after(() => {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  });
+  return { origin: originOf(server), sockets };
+}
+
+/** An upstream that responds to each request header with the given bytes. */
+export function respondWith(
+  response: string | ((head: string) => string),
+): (socket: Socket) => void {
+  return (socket) => {
+    let text = '';
+    socket.on('data', (chunk) => {
+      text += chunk.toString('latin1');
+      for (;;) {
+        const end = text.indexOf('\r\n\r\n');
+        if (end === -1) return;
+        const head = text.slice(0, end + 4);
+        text = text.slice(end + 4);
+        socket.write(typeof response === 'string' ? response : response(head), 'latin1');
+      }
+    });
+  };
+}
+
+/** An upstream that responds with the received request as JSON. */
+export const echo: RequestListener = (req: IncomingMessage, res: ServerResponse) => {
+  const chunks: Buffer[] = [];
+  req.on('data', (chunk: Buffer) => chunks.push(chunk));
+  req.on('end', () => {
+    const { method, url, rawHeaders, rawTrailers } = req;
+    const body = Buffer.concat(chunks).toString('latin1');
+    res.setHeader('content-type', 'application/json');
+    res.end(JSON.stringify({ method, url, rawHeaders, rawTrailers, body }));
+  });
+};
+
+export interface Echoed {
+  method: string;
+  url: string;
+  rawHeaders: string[];
+  rawTrailers: string[];
+  body: string;
+}
+
+/** All values of a field in a flat list. */
+export function values(raw: readonly string[], name: string): string[] {
+  const out: string[] = [];
+  for (let i = 0; i < raw.length; i += 2)
+    if (raw[i]?.toLowerCase() === name) out.push(raw[i + 1] ?? '');
+  return out;
+}
+
+/** A client that writes raw bytes. */
+export class RawClient {
+  readonly socket: Socket;
+  text = '';
+  ended = false;
+  failed = false;
+  constructor(socket: Socket) {
+    this.socket = socket;
+    socket.on('data', (chunk) => {
+      this.text += chunk.toString('latin1');
+    });
+    socket.on('end', () => {
+      this.ended = true;
+    });
+    socket.on('error', () => {
+      this.failed = true;
+    });
+  }
+  static async open(t: TestContext, port: number, localAddress = '127.0.0.1'): Promise<RawClient> {
+    const socket = connect({ port, host: '127.0.0.1', localAddress, allowHalfOpen: true });
+    t.after(() => socket.destroy());
+    await new Promise<void>((resolve, reject) => {
+      socket.once('connect', resolve);
+      socket.once('error', reject);
+    });
+    return new RawClient(socket);
+  }
+  send(text: string): void {
+    this.socket.write(text, 'latin1');
+  }
+  /** Waits until the received text meets the condition. */
+  async until(done: (text: string) => boolean, what = 'a response'): Promise<string> {
+    await until(
+      () => done(this.text),
+      () => `${what}; got: ${JSON.stringify(this.text)}`,
+    );
+    return this.text;
+  }
+  /** Waits until the peer has closed the connection. */
+  async closed(): Promise<string> {
+    await until(
+      () => this.ended || this.failed || this.socket.destroyed,
+      () => `the end; got: ${JSON.stringify(this.text)}`,
+    );
+    return this.text;
+  }
+}
+
+export interface RawResponse {
+  readonly status: number;
+  readonly head: string;
+  readonly body: string;
+  readonly fields: string[];
+}
+
+/** Sends bytes, and returns the first complete response. */
+export async function exchange(
+  t: TestContext,
+  port: number,
+  request: string,
+): Promise<RawResponse> {
+  const client = await RawClient.open(t, port);
+  client.send(request);
+  await until(
+    () => isWhole(client.text, request.startsWith('HEAD')) || client.ended || client.failed,
+    () => `a response; got: ${JSON.stringify(client.text)}`,
+  );
+  client.socket.destroy();
+  return parseResponse(client.text);
+}
+
+/** Whether a text contains one complete response with Content-Length or chunks. */
+export function isWhole(text: string, bodiless = false): boolean {
+  const end = text.indexOf('\r\n\r\n');
+  if (end === -1) return false;
+  const head = text.slice(0, end).toLowerCase();
+  const status = Number(text.slice(9, 12));
+  if (status < 200 && status !== 101) return isWhole(text.slice(end + 4), bodiless);
+  if (bodiless || status === 204 || status === 304 || status === 101) return true;
+  const length = /\r\ncontent-length: (\d+)/.exec(head);
+  if (length !== null) return text.length >= end + 4 + Number(length[1]);
+  return head.includes('transfer-encoding: chunked') && /\r\n0\r\n([^\r\n]+\r\n)*\r\n$/.test(text);
+}
+
+export function parseResponse(text: string): RawResponse {
+  const end = text.indexOf('\r\n\r\n');
+  const head = end === -1 ? text : text.slice(0, end);
+  const fields: string[] = [];
+  for (const line of head.split('\r\n').slice(1)) {
+    const colon = line.indexOf(':');
+    fields.push(line.slice(0, colon), line.slice(colon + 1).trim());
+  }
+  const status = Number(text.slice(9, 12));
+  const body = end === -1 ? '' : text.slice(end + 4);
+  return {
+    status: text.startsWith('HTTP/1.1 ') ? status : 0,
+    head,
+    body: dechunk(head, body),
+    fields,
+  };
+}
+
+function dechunk(head: string, body: string): string {
+  if (!/\r\ntransfer-encoding: chunked/i.test(head)) return body;
+  let out = '';
+  let at = 0;
+  for (;;) {
+    const line = body.indexOf('\r\n', at);
+    if (line === -1) return out;
+    const size = Number.parseInt(body.slice(at, line), 16);
+    if (!(size > 0)) return out;
+    out += body.slice(line + 2, line + 2 + size);
+    at = line + 4 + size;
+  }
+}
+
+/**
+ * A monotonic clock that only the test advances, so that slow machines cause no timeouts. Timers
+ * run normally.
+ */
+export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
+  let now = 0;
+  const clock: Clock = {
+    now: () => systemClock.now(),
+    monotonic: () => now,
+    after: (ms, fn) => systemClock.after(ms, fn),
+    every: (ms, fn) => systemClock.every(ms, fn),
+    endOfIteration: (fn) => systemClock.endOfIteration(fn),
+  };
+  const skip = (ms: number): void => {
+    now += ms;
+  };
+  return { clock, skip };
+}
+
+const POLL_MS = 3;
+
+/**
+ * Waits for a condition, which it checks every few milliseconds. `nudge` runs before each check.
+ *
+ * `timeoutMs` counts only the planned pauses between checks, so a busy machine gets as many checks
+ * and nudges as an idle one. In real time, the wait ends after {@link PATIENCE_MS}.
+ */
+export async function until(
+  condition: () => boolean,
+  what: string | (() => string),
+  timeoutMs = PATIENCE_MS,
+  nudge?: () => Promise<void>,
+): Promise<void> {
+  const end = Date.now() + PATIENCE_MS;
+  for (let pausedMs = 0; ; pausedMs += POLL_MS) {
+    await nudge?.();
+    if (condition()) return;
+    if (pausedMs > timeoutMs || Date.now() > end)
+      assert.fail(`timeout while waiting for ${typeof what === 'string' ? what : what()}`);
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+}
+
+async function listening(server: Server | NetServer): Promise<void> {
+  await new Promise<void>((resolve) => {
+    server.listen(0, '127.0.0.1', resolve);
+  });
+}
+
+function originOf(server: Server | NetServer): string {
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** A request that another proxy has received. */
+export function original({
+  host = 'h',
+  headers = {},
+  uri = '/',
+  method = 'GET',
+}: {
+  host?: string;
+  headers?: Parameters<typeof fieldsOf>[0];
+  uri?: string;
+  method?: string;
+} = {}): DescribedRequest {
+  const fields = fieldsOf({ ...headers, host: host === '' ? undefined : host });
+  return { method, target: uri, fields, peer: '192.0.2.1' };
+}

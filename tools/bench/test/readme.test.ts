@@ -1,0 +1,56 @@
+/** Compares the numbers of the README with the pages that it links to, and with their sources. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { it } from 'node:test';
+import { readPage } from '../../../test/support/docs/markdown.ts';
+import { filesWithSharings } from '../sharing/published-sharings.ts';
+import { SHARINGS } from '../sharing/sharing-results.ts';
+
+const NUMBER = /\d+(?:[.,]\d+)*/g;
+
+it('each number in a list item of the README is on a page that the item links to', () => {
+  const claims = readPage('README.md').listItems.filter(({ text }) => /\d/.test(text));
+  assert.ok(claims.length > 0);
+
+  for (const claim of claims) {
+    assert.equal(claim.links.length, 1, claim.text);
+    const pages = claim.links.map(({ target }) => readPage(target.replace(/#.*/, '')));
+    const published = new Set(pages.flatMap(({ text }) => text.match(NUMBER) ?? []));
+    const claimed = claim.text.match(NUMBER) ?? [];
+
+    const missing = claimed.filter((number) => !published.has(number));
+    assert.deepEqual(missing, [], claim.text);
+  }
+});
+
+/** Returns the cells of each row of a page's tables, by the first cell of the row. */
+function rowsOf(path: string): Map<string, string[]> {
+  const lines = readPage(path).text.match(/^\|.*\|$/gm) ?? [];
+  const rows = lines.map((line) => line.split('|').map((cell) => cell.trim()));
+  return new Map(rows.map(([, first = '', ...rest]) => [first, rest.slice(0, -1)]));
+}
+
+it('the table of the README shows the measurements, the simulation and the fleet sizes', () => {
+  const shown = rowsOf('README.md');
+  const measured = rowsOf('tools/bench/README.md');
+  const sizes = rowsOf('docs/concepts/fleet-sizes.md');
+  const lab = readPage('docs/concepts/sharing.md').text.matchAll(/^([a-z-]+) .* % +([\d.]+) % /gm);
+  const simulated = new Map(Array.from(lab, ([, name, excess]) => [name, Number(excess)]));
+
+  for (const [column, sharing] of SHARINGS.entries()) {
+    const medianOf = (row: string) => measured.get(row)?.[column]?.replace(/ \(.*/, '');
+    const rounded = Number(simulated.get(sharing)?.toPrecision(1));
+
+    assert.deepEqual(shown.get(`\`${sharing}\``)?.slice(1, -1), [
+      `${medianOf('`many`: median decision time, ms')} ms`,
+      rounded === 0 ? '0%' : `about ${rounded}%`,
+      `up to ${sizes.get(`\`${sharing}\``)?.[0]}`,
+    ]);
+  }
+});
+
+it('the tables of sharing strategies show the stored measurements', () => {
+  for (const [path, text] of filesWithSharings()) {
+    assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench:publish`);
+  }
+});

@@ -1,0 +1,28 @@
+/** The test scripts of package.json load this module before each test file, with `--import`. */
+import { enableCompileCache } from 'node:module';
+import { relative } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { isMainThread } from 'node:worker_threads';
+import '../../test/support/inputs/random-runs.ts';
+import { printTimes } from './file-times.ts';
+import { GROUPS } from './groups.ts';
+import { skipTestsWithoutServers } from './skip-without-servers.ts';
+import { startWatchdog } from './watchdog.ts';
+
+const COMPILE_CACHE = fileURLToPath(new URL('../../node_modules/.cache/node', import.meta.url));
+
+// Threads and forks of a test inherit `--import`.
+const isTestFile = isMainThread && process.send === undefined;
+
+if (isTestFile) {
+  // The variable also speeds up the instances of Sluice that tests start.
+  process.env['NODE_COMPILE_CACHE'] ??= COMPILE_CACHE;
+  enableCompileCache();
+
+  startWatchdog();
+  skipTestsWithoutServers();
+
+  // A group prints the times of each of its files instead.
+  const file = relative('.', process.argv[1] ?? '.');
+  if (!file.startsWith(GROUPS)) process.on('exit', () => printTimes(file));
+}

@@ -1,0 +1,170 @@
+/** Instances behind a load balancer, which are replaced one by one as the guide describes it. */
+import assert from 'node:assert/strict';
+import { mkdtempDisposableSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { request } from '../../test/support/clients/http.ts';
+import type { Gateway } from '../../test/support/instances/gateway-process.ts';
+import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { freePort } from '../../test/support/machine/free-port.ts';
+import { startRedis } from '../../test/support/servers/redis.ts';
+import { eventually } from '../../test/support/time/eventually.ts';
+import { PATIENCE } from '../../test/support/time/patience.ts';
+
+export type Sharing = 'redis' | 'peers';
+/** The command that runs one version of Sluice. */
+export type Program = readonly string[];
+
+/** With three instances, each version is once in the minority. */
+export const FLEET_SIZE = 3;
+const PARTITIONS = 64;
+
+interface PeerList {
+  readonly peers: readonly { readonly state: string }[];
+  readonly leaders: readonly { readonly partitions: number }[];
+}
+
+export class Fleet implements AsyncDisposable {
+  readonly sharing: Sharing;
+  /** The running instances. During a replacement, the list has the stopped instance. */
+  readonly instances: Gateway[] = [];
+  /** The number of responses with status 200 for each API key. */
+  readonly allowed = new Map<string, number>();
+  /** All processes that have run, for their logs. */
+  readonly #started: Gateway[] = [];
+  readonly #configs: object[] = [];
+  readonly #resources = new AsyncDisposableStack();
+  /** The instances to which the load balancer sends requests, with their requests in progress. */
+  readonly #inRotation = new Map<Gateway, Set<Promise<unknown>>>();
+  #position = 0;
+
+  constructor(sharing: Sharing) {
+    this.sharing = sharing;
+  }
+
+  /** Starts all instances with `program`. `settings` are the limits and routes. */
+  async start(program: Program, settings: object): Promise<void> {
+    const shared = this.sharing === 'redis' ? await this.#withRedis() : await this.#asPeers();
+    for (const sharingSettings of shared) {
+      this.#configs.push({
+        listen: `127.0.0.1:${await freePort()}`,
+        admin: { listen: `127.0.0.1:${await freePort()}` },
+        log: { access: 'off' },
+        ...sharingSettings,
+        ...settings,
+      });
+    }
+    for (const index of this.#configs.keys()) await this.#startInstance(index, program);
+    await this.#waitUntilFormed();
+  }
+
+  /** Drains one instance, stops it gracefully, and starts `program` with the same settings. */
+  async replace(index: number, program: Program): Promise<void> {
+    const instance = this.instances[index];
+    assert.ok(instance);
+    const inProgress = this.#inRotation.get(instance) ?? [];
+    this.#inRotation.delete(instance);
+    await Promise.allSettled(inProgress);
+
+    assert.equal(await instance.stop(), 0, instance.stderr());
+    await this.#startInstance(index, program);
+    await this.#waitUntilFormed();
+  }
+
+  /**
+   * Sends a request to `instance`, or else to the next one in round-robin order. Returns the
+   * status.
+   */
+  async send(apiKey: string, instance = this.#next()): Promise<number> {
+    const response = request({ port: instance.port, headers: { 'x-api-key': apiKey } });
+    const inProgress = this.#inRotation.get(instance);
+    inProgress?.add(response);
+    const { status } = await response.finally(() => inProgress?.delete(response));
+    if (status === 200) this.allowed.set(apiKey, (this.allowed.get(apiKey) ?? 0) + 1);
+    return status;
+  }
+
+  /** Returns the lines that any process has logged as errors. */
+  loggedErrors(): readonly string[] {
+    const lines = this.#started.flatMap((instance) => instance.stdout().split('\n'));
+    return lines.filter((line) => line.includes('"level":"error"'));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#resources.disposeAsync();
+  }
+
+  #next(): Gateway {
+    const instance = [...this.#inRotation.keys()][this.#position++ % this.#inRotation.size];
+    assert.ok(instance);
+    return instance;
+  }
+
+  async #withRedis(): Promise<readonly object[]> {
+    const { url } = this.#resources.use(await startRedis());
+    return Array.from({ length: FLEET_SIZE }, () => ({ redis: { url, timeout: PATIENCE } }));
+  }
+
+  async #asPeers(): Promise<readonly object[]> {
+    const folder = this.#resources.use(mkdtempDisposableSync(join(tmpdir(), 'sluice-data-')));
+    const hosts: string[] = [];
+    while (hosts.length < FLEET_SIZE) hosts.push(`127.0.0.1:${await freePort()}`);
+
+    return hosts.map((address, index) => ({
+      data: join(folder.path, String(index)),
+      peers: {
+        listen: address,
+        advertise: address,
+        secret: 's'.repeat(32),
+        timeout: '5s',
+        discovery: { hosts },
+      },
+    }));
+  }
+
+  async #startInstance(index: number, program: Program): Promise<void> {
+    const config = this.#configs[index];
+    assert.ok(config);
+    const instance = this.#resources.use(await startGateway({ program, config }));
+    this.#started.push(instance);
+    this.instances[index] = instance;
+
+    await eventually('the instance is ready', async () => {
+      const { status } = await request({ port: instance.adminPort, path: '/readyz' });
+      return status === 200;
+    });
+    this.#inRotation.set(instance, new Set());
+  }
+
+  async #waitUntilFormed(): Promise<void> {
+    if (this.sharing === 'redis') return;
+
+    await eventually('the peers form one fleet, with a leader for each partition', async () => {
+      for (const instance of this.instances) {
+        const { peers, leaders } = await callAdmin<PeerList>(instance, 'GET', '/v1/peers');
+        const alive = peers.filter(({ state }) => state === 'alive');
+        const partitions = leaders.reduce((sum, leader) => sum + leader.partitions, 0);
+        assert.equal(alive.length, FLEET_SIZE - 1);
+        assert.equal(leaders.length, FLEET_SIZE);
+        assert.equal(partitions, PARTITIONS);
+      }
+      return true;
+    });
+  }
+}
+
+/** Calls the admin API of an instance, and returns its JSON. Rejects unless the call succeeds. */
+export async function callAdmin<Result>(
+  instance: Gateway,
+  method: string,
+  path: string,
+  body?: object,
+): Promise<Result> {
+  const content = body && {
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  };
+  const reply = await request({ port: instance.adminPort, method, path, ...content });
+  assert.ok(reply.status < 300, `${method} ${path}: ${reply.status} ${reply.body}`);
+  return reply.json() as Result;
+}
