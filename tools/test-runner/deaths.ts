@@ -48,7 +48,7 @@ export class Deaths {
   }
 
   #addIfDeath(test: EventData.TestFail): void {
-    const ending = endingOf(test);
+    const ending = endingOf(test.details.error);
     if (ending === undefined) return;
 
     const path = pathOf(test);
@@ -61,7 +61,7 @@ export class Deaths {
 }
 
 /** Returns the signal or the exit code if a process has failed, and `undefined` for a test. */
-export function endingOf({ details: { error } }: EventData.TestFail): string | undefined {
+export function endingOf(error: Error): string | undefined {
   if (!('exitCode' in error && 'signal' in error)) return undefined;
   return String(error.signal ?? `exit code ${error.exitCode}`);
 }

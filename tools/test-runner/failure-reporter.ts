@@ -31,7 +31,8 @@ async function failuresIn(events: AsyncIterable<TestEvent>): Promise<Failure[]> 
   for await (const event of events) {
     deaths.add(event);
     const { type, data } = event;
-    if (type !== 'test:fail' || data.todo !== undefined || endingOf(data) !== undefined) continue;
+    if (type !== 'test:fail' || data.todo !== undefined) continue;
+    if (endingOf(data.details.error) !== undefined) continue;
 
     const failureType = Reflect.get(data.details.error, 'failureType');
     if (failureType === 'subtestsFailed') continue;

@@ -1,6 +1,7 @@
 /**
  * The output of the test scripts: Node's reporter `spec`, followed by the times of the files,
- * the reasons for skips, and the last output of each process that has crashed or leaked.
+ * the reasons for skips, and the last output of each process that has crashed or leaked. A failed
+ * test is also printed immediately, with its error, so that an interrupted run does not lose it.
  *
  * `npm test` gets a line for each finished folder instead of the tests that pass or are skipped.
  * Node's reporter `dot` has no summary, and hides what a file prints, such as why it has crashed.
@@ -8,13 +9,17 @@
 import { Readable } from 'node:stream';
 import type { TestEvent } from 'node:test/reporters';
 import { spec } from 'node:test/reporters';
-import { Deaths, formatFailure } from './deaths.ts';
+import { inspect } from 'node:util';
+import { Deaths, endingOf, formatFailure, linesOf } from './deaths.ts';
 import { FileTimes, reportsTimes } from './file-times.ts';
 import { GROUPS } from './groups.ts';
 import { Skips } from './skips.ts';
 
 /** `npm test` has hundreds of files, so it lists only the slowest ones outside of CI. */
 const MAX_LISTED_FILES = process.env['CI'] === undefined ? 10 : Number.POSITIVE_INFINITY;
+
+/** These types of failure only follow from the failure of another test or suite. */
+const CONSEQUENCES = ['subtestsFailed', 'cancelledByParent'];
 
 // biome-ignore lint/style/noDefaultExport: `--test-reporter` requires it.
 export default async function* report(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
@@ -27,7 +32,8 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
     return !reportsTimes(event);
   });
   const runsGroups = process.argv.some((argument) => argument.startsWith(GROUPS));
-  const shown = runsGroups ? all.map(showProgress).filter(needsAttention) : all;
+  const withFailures = all.map(showFailure);
+  const shown = runsGroups ? withFailures.map(showProgress).filter(needsAttention) : withFailures;
 
   yield* shown.compose(new spec());
   yield* times.lines(runsGroups ? MAX_LISTED_FILES : Number.POSITIVE_INFINITY);
@@ -58,9 +64,29 @@ async function* trackSkips(
 }
 
 /**
- * Turns the end of a group of `groups.ts` into a line of output. Only `test:complete` arrives at
- * once: the runner holds back other events until the groups before this one have ended. The line
- * has no tick, because this event does not tell whether all tests of the group were skipped.
+ * Turns the end of a failed test into its name and its error. Only `test:complete` arrives
+ * immediately: the runner holds back other events until the files before this one have ended, and
+ * `spec` prints errors only at the end of the run.
+ */
+function showFailure(event: TestEvent): TestEvent {
+  if (event.type !== 'test:complete') return event;
+
+  const { name, todo, details, file = '' } = event.data;
+  const { error } = details;
+  if (error === undefined || todo !== undefined) return event;
+  if (CONSEQUENCES.includes(Reflect.get(error, 'failureType'))) return event;
+
+  const ending = endingOf(error);
+  const failure =
+    ending === undefined
+      ? { title: name, details: linesOf(inspect(error.cause)) }
+      : { title: `${name} has ended with ${ending}`, details: [] };
+  return { type: 'test:stdout', data: { file, message: formatFailure(failure) } };
+}
+
+/**
+ * Turns the end of a group of `groups.ts` into a line of output. The line has no tick, because
+ * `test:complete` does not tell whether all tests of the group were skipped.
  */
 function showProgress(event: TestEvent): TestEvent {
   if (event.type !== 'test:complete') return event;
