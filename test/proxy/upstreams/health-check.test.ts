@@ -5,8 +5,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { constants, createServer as createHttp2Server } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { Clock } from '../../../src/base/clock.ts';
-import { systemClock } from '../../../src/base/clock.ts';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Logger } from '../../../src/base/logger.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
@@ -19,6 +18,7 @@ import {
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { ManualClock } from '../../support/time/manual-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n';
@@ -213,39 +213,29 @@ describe('health checks', { concurrency: true }, () => {
   });
 
   test('a server whose connections are all in use stays healthy', async (t) => {
-    let isBusy = false;
-    const { origin } = await startUpstream(t, (req, res) => {
-      if (req.url === CHECK.path) res.end();
-      else isBusy = true;
-    });
-    const healthCheck = { ...CHECK, timeoutMs: 5_001 };
-    const timeouts: (() => void)[] = [];
-    const clock: Clock = {
-      now: () => systemClock.now(),
-      monotonic: () => systemClock.monotonic(),
-      after: (ms, fn) => {
-        if (ms === healthCheck.timeoutMs) timeouts.push(fn);
-        return systemClock.after(ms, fn);
-      },
-      every: (ms, fn) => systemClock.every(ms, fn),
-      endOfIteration: (fn) => systemClock.endOfIteration(fn),
-    };
-    const upstream = {
-      healthCheck,
-      maxConnections: 1,
-      maxConnectionsPerClient: 1,
-      connectTimeoutMs: 300,
-    };
-    const { port, lines } = await start(t, { clock, servers: [origin], upstream });
-    (await RawClient.open(t, port)).send(GET);
-    await eventually('a request that uses the connection', () => isBusy);
-    for (let i = 0; i < 2; i++) {
-      const started = timeouts.length;
-      await eventually('a check', () => timeouts.length > started);
-      timeouts.at(-1)?.();
+    // A check waits for a connection until its own timeout, or until `connectTimeout`.
+    for (const checkTimeoutMs of [100, 500]) {
+      let isBusy = false;
+      const { origin } = await startUpstream(t, (req, res) => {
+        if (req.url === CHECK.path) res.end();
+        else isBusy = true;
+      });
+      const clock = new ManualClock();
+      const healthCheck = { ...CHECK, timeoutMs: checkTimeoutMs };
+      const limits = { maxConnections: 1, maxConnectionsPerClient: 1 };
+      const upstream = { healthCheck, ...limits, connectTimeoutMs: 300 };
+      const { port, lines } = await start(t, { clock, servers: [origin], upstream });
+      (await RawClient.open(t, port)).send(GET);
+      await eventually('a request that uses the connection', () => isBusy);
+
+      for (let elapsedMs = 0; elapsedMs < 1_000; elapsedMs += CHECK.intervalMs) {
+        await clock.advance(CHECK.intervalMs);
+        // A check handles its timeout at the end of an iteration of the event loop.
+        await nextIteration();
+      }
+      assert.equal(lines.length, 1);
+      assert.match(lines[0] ?? '', /has reached maxConnections/);
     }
-    assert.equal(lines.length, 1);
-    assert.match(lines[0] ?? '', /has reached maxConnections/);
   });
 
   test('a server recovers although its HTTP/2 connection was lost without notice', async (t) => {
