@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
+import { SHOP, startInstance } from '../support/instances/shop.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import { SHOP, startInstance } from './instance.ts';
 
 const HASH = hashText('secret');
 const ID = `credential=${HASH}`;

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
+import { SHOP, startInstance } from '../support/instances/shop.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE } from '../support/time/patience.ts';
-import { SHOP, startInstance } from './instance.ts';
 
 it('an instance finds what another instance has just changed', async () => {
   await using redis = await startRedis();

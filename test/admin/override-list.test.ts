@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { startInstance } from './instance.ts';
+import { startInstance } from '../support/instances/shop.ts';
 
 const PATH = '/v1/limits/api/overrides';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { SHOP, startInstance } from './instance.ts';
+import { SHOP, startInstance } from '../support/instances/shop.ts';
 
 const HASH = hashText('secret');
 const ID = `credential=${HASH}`;

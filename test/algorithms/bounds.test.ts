@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
+import { bucketMsOf, orderlyHistory } from '../support/algorithms/arbitraries.ts';
+import type { Step } from '../support/algorithms/history.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';
-import { chargesOf, spanAbove, unitsIn } from './support/charges.ts';
-import type { Step } from './support/history.ts';
+import { chargesOf, spanAbove, unitsIn } from './charges.ts';
 
 /** floor(units × part / whole), without rounding errors. */
 function share(units: number, part: number, whole: number): number {

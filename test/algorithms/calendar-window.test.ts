@@ -4,10 +4,10 @@ import fc from 'fast-check';
 import type { CalendarWindowState } from '../../src/algorithms/calendar-window.ts';
 import { calendarWindow } from '../../src/algorithms/calendar-window.ts';
 import { periodAt } from '../../src/base/calendar.ts';
+import type { Step } from '../support/algorithms/history.ts';
+import { replay } from '../support/algorithms/history.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import type { Step } from './support/history.ts';
-import { replay } from './support/history.ts';
-import { startLuaReplay } from './support/lua-replay.ts';
+import { startLuaReplay } from './lua-replay.ts';
 
 const LIMIT = 10;
 const BERLIN = { timeZone: 'Europe/Berlin', firstDay: 1 };

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import type { LuaReplay } from './support/lua-replay.ts';
-import { startLuaReplay } from './support/lua-replay.ts';
-import type { PermitStep } from './support/permits.ts';
-import { replayPermits } from './support/permits.ts';
+import type { LuaReplay } from './lua-replay.ts';
+import { startLuaReplay } from './lua-replay.ts';
+import type { PermitStep } from './permits.ts';
+import { replayPermits } from './permits.ts';
 
 /** Clock changes before a step, as a multiple of the lease time, mostly small. */
 const anyMove = fc.oneof(

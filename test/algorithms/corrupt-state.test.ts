@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
 import { anyCharacter } from '../support/inputs/any-character.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import type { LuaReplay } from './support/lua-replay.ts';
-import { startLuaReplay } from './support/lua-replay.ts';
+import type { LuaReplay } from './lua-replay.ts';
+import { startLuaReplay } from './lua-replay.ts';
 
 const NOW = 1_700_000_000_500;
 const POLICIES: readonly WindowedPolicy[] = [

@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { CounterDecision } from '../../src/algorithms/roles/counting.ts';
+import { anyHistory } from '../support/algorithms/arbitraries.ts';
+import { stateOf } from '../support/algorithms/history.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { anyHistory } from './support/arbitraries.ts';
-import { stateOf } from './support/history.ts';
 
 interface Sample {
   readonly policy: WindowedPolicy;

@@ -3,10 +3,10 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
+import { bucketMsOf, orderlyHistory } from '../support/algorithms/arbitraries.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { bucketMsOf, orderlyHistory } from './support/arbitraries.ts';
-import type { Charge } from './support/charges.ts';
-import { unitsIn } from './support/charges.ts';
+import type { Charge } from './charges.ts';
+import { unitsIn } from './charges.ts';
 
 /**
  * Whether the definition allows `cost`, computed from the exact log of all charges with arbitrary

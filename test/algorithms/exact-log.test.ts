@@ -1,11 +1,11 @@
 /** The sliding window in memory keeps both of its bounds, compared with an exact log. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { drawnHistory } from '../support/algorithms/drawn-histories.ts';
+import { brokenPromise } from '../support/algorithms/exact-log.ts';
+import type { Step } from '../support/algorithms/history.ts';
+import { replay } from '../support/algorithms/history.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { drawnHistory } from './support/drawn-histories.ts';
-import { brokenPromise } from './support/exact-log.ts';
-import type { Step } from './support/history.ts';
-import { replay } from './support/history.ts';
 
 describe('a sliding window, compared with an exact log', () => {
   it('keeps its promise with drawn costs, refunds, raises and jobs on a schedule', () => {

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { Rate } from '../../src/base/vocabulary/rates.ts';
+import { policyOf, WINDOWED } from '../support/algorithms/arbitraries.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { policyOf, WINDOWED } from './support/arbitraries.ts';
 
 type Kind = (typeof WINDOWED)[number];
 

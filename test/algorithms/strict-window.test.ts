@@ -12,9 +12,9 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import { encodeBatch } from '../../src/sharing/redis/check-batch.ts';
 import type { RequestGroup } from '../../src/sharing/remote/decisions.ts';
 import type { Check, CounterView, Decision, Reservation } from '../../src/sharing/strategy.ts';
+import { TIME_KEY, virtualScripts } from '../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { startRedis } from '../support/servers/redis.ts';
-import { TIME_KEY, virtualScripts } from './support/virtual-scripts.ts';
 
 const HISTORIES = randomRuns(1_000);
 const MINUTE: SlidingWindowPolicy = {

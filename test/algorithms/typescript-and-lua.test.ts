@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
+import { anyHistory } from '../support/algorithms/arbitraries.ts';
+import { replay } from '../support/algorithms/history.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { anyHistory } from './support/arbitraries.ts';
-import { replay } from './support/history.ts';
-import type { LuaReplay } from './support/lua-replay.ts';
-import { startLuaReplay } from './support/lua-replay.ts';
+import type { LuaReplay } from './lua-replay.ts';
+import { startLuaReplay } from './lua-replay.ts';
 
 /** Histories per script call. Round trips would take most of the time otherwise. */
 const BATCH = 20;

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import { ALL_ALGORITHMS } from '../../src/algorithms/registry.ts';
-import { replay } from './support/history.ts';
-import type { LuaReplay } from './support/lua-replay.ts';
-import { startLuaReplay } from './support/lua-replay.ts';
-import { replayPermits } from './support/permits.ts';
-import { permitCases, windowedCases } from './support/vectors.ts';
+import { replay } from '../support/algorithms/history.ts';
+import type { LuaReplay } from './lua-replay.ts';
+import { startLuaReplay } from './lua-replay.ts';
+import { replayPermits } from './permits.ts';
+import { permitCases, windowedCases } from './vectors.ts';
 
 describe('vectors for', () => {
   let lua: LuaReplay;

@@ -6,10 +6,10 @@ import { request as forward } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
-import { SHOP } from '../admin/instance.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { SHOP } from '../support/instances/shop.ts';
 
 const TOKEN = 'a-token-long-enough';
 

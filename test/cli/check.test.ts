@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
-import { FIXTURE_ENV } from '../config/fixtures.ts';
+import { FIXTURE_ENV } from '../support/inputs/config-fixtures.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 
 test('a valid file gets one line and exit code 0', () => {

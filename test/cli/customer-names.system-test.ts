@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { SHOP } from '../admin/instance.ts';
 import { request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { SHOP } from '../support/instances/shop.ts';
 
 const TOKEN = 'a-token-long-enough';
 

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { SHOP, startInstance } from '../admin/instance.ts';
 import { request } from '../support/clients/http.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { SHOP, startInstance } from '../support/instances/shop.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { eventually } from '../support/time/eventually.ts';

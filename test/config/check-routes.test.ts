@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import type { PathMode } from '../../src/base/text/patterns.ts';
 import { loosePattern } from '../../src/base/text/patterns.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { hostCovers, pathCovers } from '../base/pattern-model.ts';
+import { hostCovers, pathCovers } from '../support/conformance/pattern-model.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { countLookups } from '../support/time/count-lookups.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig, loadConfigFile } from '../../src/config/load-config.ts';
-import { FIXTURE_ENV, validExamples } from './fixtures.ts';
+import { FIXTURE_ENV, validExamples } from '../support/inputs/config-fixtures.ts';
 
 for (const { file } of validExamples()) {
   test(`${file} loads without warnings`, () => {

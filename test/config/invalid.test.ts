@@ -4,7 +4,11 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { formatConfigError, formatWarning } from '../../src/config/config-errors.ts';
 import { loadFromFile } from '../../src/runtime/config-source.ts';
-import { FIXTURE_ENV, invalidFixtures, warningFixtures } from './fixtures.ts';
+import {
+  FIXTURE_ENV,
+  invalidFixtures,
+  warningFixtures,
+} from '../support/inputs/config-fixtures.ts';
 
 const fixtures = invalidFixtures();
 const warnings = warningFixtures();

@@ -9,7 +9,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig, loadConfigFile, MAX_CONFIG_BYTES } from '../../src/config/load-config.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
-import { SMALL } from './fixtures.ts';
+import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 function errorsOf(text: string, env: Record<string, string> = {}): string[] {
   const result = loadConfig(text, 'f', env);

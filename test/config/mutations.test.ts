@@ -6,8 +6,13 @@ import fc from 'fast-check';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { anyCharacter } from '../support/inputs/any-character.ts';
+import {
+  FIXTURE_ENV,
+  invalidFixtures,
+  SMALL,
+  validExamples,
+} from '../support/inputs/config-fixtures.ts';
 import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
-import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
 
 const sources = [...validExamples(), ...invalidFixtures()]
   .map(({ text }) => text)

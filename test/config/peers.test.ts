@@ -8,7 +8,7 @@ import type { Config } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { diffConfigs, planReload } from '../../src/config/plan-reload.ts';
-import { SMALL } from './fixtures.ts';
+import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 const PEERS = { listen: '127.0.0.1:7946', discovery: { dns: 'peers.internal' } };
 const ETCD = { endpoints: ['http://10.0.0.1:2379'], keyPrefix: 'shop' };

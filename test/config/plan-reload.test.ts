@@ -5,7 +5,7 @@ import type { Config } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { diffConfigs, planReload } from '../../src/config/plan-reload.ts';
-import { SMALL } from './fixtures.ts';
+import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 function config(text: string): Config {
   const result = loadConfig(text, 'f', {});

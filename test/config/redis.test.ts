@@ -8,7 +8,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { SMALL } from './fixtures.ts';
+import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 function load(redis: object, file = 'f.yaml') {
   return loadConfig(`redis: ${JSON.stringify(redis)}\n${SMALL}`, file, {});

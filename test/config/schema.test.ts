@@ -6,7 +6,12 @@ import { parse } from 'yaml';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { EnvMask } from '../../src/config/reading/env-references.ts';
 import { configJsonSchema, printedSchema } from '../../src/config/schema/json-schema.ts';
-import { FIXTURE_ENV, invalidFixtures, SMALL, validExamples } from './fixtures.ts';
+import {
+  FIXTURE_ENV,
+  invalidFixtures,
+  SMALL,
+  validExamples,
+} from '../support/inputs/config-fixtures.ts';
 
 const schema = configJsonSchema();
 const validate = new Ajv({ strict: true, strictTypes: false, allErrors: true }).compile({

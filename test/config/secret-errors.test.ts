@@ -6,7 +6,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import type { ValueType } from '../../src/config/value-types.ts';
 import { readValue } from '../../src/config/value-types.ts';
-import { SMALL } from './fixtures.ts';
+import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 const SHORT = 'hunter2';
 const LONG = SHORT.repeat(4);

@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { stringify } from 'yaml';
+import { at, render } from '../support/helm/chart.ts';
 import { requireServer } from '../support/servers/servers.ts';
-import { at, render } from './chart.ts';
 
 interface Rule {
   readonly alert?: string;

@@ -1,7 +1,7 @@
 /** The annotations by which Argo CD orders a sync. These tests do not run Argo CD itself. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { at, config, container, render } from './chart.ts';
+import { at, config, container, render } from '../support/helm/chart.ts';
 
 const annotation = (manifest: unknown, name: string): unknown =>
   at(manifest, 'metadata', 'annotations', `argocd.argoproj.io/${name}`);

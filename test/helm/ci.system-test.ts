@@ -8,10 +8,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
+import type { Manifest, Rendered } from '../support/helm/chart.ts';
+import { at, CHART, ciFiles, configOf, container, helm, render } from '../support/helm/chart.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
-import type { Manifest, Rendered } from './chart.ts';
-import { at, CHART, ciFiles, configOf, container, helm, render } from './chart.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
 
 const SHARINGS = [

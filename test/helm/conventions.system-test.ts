@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
-import { at, CHART, configOf, helm, render } from './chart.ts';
+import { at, CHART, configOf, helm, render } from '../support/helm/chart.ts';
 
 describe('the chart', { concurrency: 2 }, () => {
   it('works as a subchart with conditions and aliases', async (t) => {

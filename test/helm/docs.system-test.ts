@@ -10,9 +10,9 @@ import { loadConfig } from '../../src/config/load-config.ts';
 import { mergeValues, VALUES } from '../support/docs/main-path.ts';
 import { allPages } from '../support/docs/markdown.ts';
 import { completed } from '../support/docs/partial-config.ts';
+import { ciFiles, configOf, helm, render } from '../support/helm/chart.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
-import { ciFiles, configOf, helm, render } from './chart.ts';
 
 const ENV = {
   SLUICE_ADMIN_TOKEN: 'a-token-long-enough',

@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { Manifest } from './chart.ts';
+import type { Manifest } from '../support/helm/chart.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 

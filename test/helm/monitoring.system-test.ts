@@ -17,8 +17,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { stringify } from 'yaml';
+import { at, CHART, list, render } from '../support/helm/chart.ts';
 import { requireServer } from '../support/servers/servers.ts';
-import { at, CHART, list, render } from './chart.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
 
 const RULES = {

@@ -1,8 +1,8 @@
 /** Where the hook pods can run, and which selectors match their labels. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Rendered } from './chart.ts';
-import { at, config, list, render } from './chart.ts';
+import type { Rendered } from '../support/helm/chart.ts';
+import { at, config, list, render } from '../support/helm/chart.ts';
 
 const NAME = 'app.kubernetes.io/name';
 const REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
-import type { Rendered } from './chart.ts';
-import { at, config, configOf, container, list, render } from './chart.ts';
+import type { Rendered } from '../support/helm/chart.ts';
+import { at, config, configOf, container, list, render } from '../support/helm/chart.ts';
 
 const namesOf = (items: unknown): unknown[] => list(items).map((item) => at(item, 'name'));
 const hookPods = (rendered: Rendered) => ['-check', '-test'].map((end) => rendered.one('Pod', end));

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Limiter } from '../../src/library/types/index.d.ts';
+import { FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE, PATIENCE_MS } from '../support/time/patience.ts';
-import { FRAMEWORKS } from './frameworks.ts';
 
 const CANNOT_WAIT = /^Error: the limiter is closed, so the call cannot wait/;
 

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Denial } from '../../src/library/types/index.d.ts';
 import { Evaluation } from '../../src/limiter/evaluation.ts';
+import { FRAMEWORKS } from '../support/instances/middleware.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { FRAMEWORKS } from './frameworks.ts';
 
 const WITH_PLANS = { name: 'api', rate: '1/1m', plans: { pro: { rate: '3/1m' } } } as const;
 const quiet = { debug() {}, info() {}, warn() {}, error() {} };

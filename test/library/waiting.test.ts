@@ -5,10 +5,10 @@ import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { createLimiter } from '../../src/library/index.ts';
 import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
+import { FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
-import { FRAMEWORKS } from './frameworks.ts';
 
 const ONE_AT_ONCE = { algorithm: 'concurrency', max: 1 } as const;
 const LONG = { wait: '10m' };

@@ -9,7 +9,7 @@ import type { Check, Reservation } from '../../src/sharing/strategy.ts';
 import { decideWithoutCounters } from '../../src/sharing/strategy.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { bench, concurrency, facts, IP, limit } from '../support/instances/limiter.ts';
-import { MemoryStrategy, outage } from './memory-strategy.ts';
+import { MemoryStrategy, outage } from '../support/stand-ins/memory-strategy.ts';
 
 /** Decides and responds when the scheduler runs it, and sometimes fails. */
 class ScheduledStrategy extends MemoryStrategy {

@@ -31,7 +31,6 @@ import { HpackDecoder, HpackEncoder } from '../../src/http/http2/hpack.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { NormalizedRequest } from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
-import { network } from '../extensions/peers/transport/networks.ts';
 import {
   FRAMES,
   frame,
@@ -52,6 +51,7 @@ import {
   startRawUpstream,
   until,
 } from '../support/instances/proxy.ts';
+import { network } from '../support/peers/networks.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');

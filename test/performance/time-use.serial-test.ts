@@ -20,8 +20,8 @@ import { escapeValue } from '../../src/request/keys/key-text.ts';
 import { parametersOf } from '../../src/request/query-parameters.ts';
 import { parseTarget } from '../../src/request/request-target.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { among, TICK } from '../extensions/peers/membership/many-peers.ts';
 import { scrapeText } from '../support/instances/metrics.ts';
+import { among, TICK } from '../support/peers/many-peers.ts';
 
 /** Returns the least CPU time of three runs. One run may include compilation or a full GC. */
 function leastCpuMs(run: () => void): number {

@@ -9,7 +9,7 @@ import { loosePath } from '../../src/base/text/patterns.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
-import { matchesHost, matchesPath } from '../base/pattern-model.ts';
+import { matchesHost, matchesPath } from '../support/conformance/pattern-model.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { route } from '../support/instances/proxy.ts';
 import { countLookups } from '../support/time/count-lookups.ts';

@@ -7,7 +7,7 @@ import { BackgroundFailures } from '../../src/redis/background-failures.ts';
 import { loadScript } from '../../src/redis/lua-script.ts';
 import { storeError } from '../../src/redis/redis-errors.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
-import { runnerOf } from './watermarked-redis.ts';
+import { runnerOf } from '../support/stand-ins/watermarked-redis.ts';
 
 const FAILED = 'redis: background call failed';
 const WORKS = 'redis: background call works again';

@@ -10,9 +10,9 @@ import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../support/instances/redis-strategies.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { noWatermarks, watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { noWatermarks, watermarksOn } from './watermarked-redis.ts';
 
 type Reply = readonly [live: number, resets: number, joined: number];
 

@@ -12,8 +12,8 @@ import { ResetLog } from '../../src/redis/reset-log.ts';
 import { gatewayOn } from '../support/instances/redis-strategies.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { noWatermarks, watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { noWatermarks, watermarksOn } from './watermarked-redis.ts';
 
 const KEYS = redisKeys('team');
 const LARGE = 10_000;

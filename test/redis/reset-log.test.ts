@@ -11,8 +11,8 @@ import { ResetLog } from '../../src/redis/reset-log.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
 import { gatewayOn } from '../support/instances/redis-strategies.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
-import { watermarksOn } from './watermarked-redis.ts';
 
 const PAGE_SIZE = 500;
 const LOG_SIZE = 10_000;

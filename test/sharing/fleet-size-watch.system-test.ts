@@ -5,8 +5,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { SharingName } from '../../src/base/vocabulary/sharings.ts';
 import { FleetSizeWatch } from '../../src/sharing/fleet-size-watch.ts';
-import { createSharing } from '../extensions/peers/create-sharing.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { createSharing } from '../support/peers/create-sharing.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 test('warns once each time that the fleet outgrows a strategy in use', () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { isBuiltin } from 'node:module';
 import { describe, it } from 'node:test';
 import manifest from '../../package.json' with { type: 'json' };
-import { sourceImports } from './source-imports.ts';
+import { sourceImports } from '../support/inputs/source-imports.ts';
 
 /** Returns the package of a module, such as `@scope/name` for `@scope/name/file.js`. */
 function packageOf(moduleName: string): string {

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { seededRandom } from '../../src/base/random.ts';
 import type { AccessLogOptions } from '../../src/telemetry/access-log.ts';
 import { createAccessLog } from '../../src/telemetry/access-log.ts';
-import { requestEvent } from './events.ts';
+import { requestEvent } from '../support/inputs/request-events.ts';
 
 const NOW = Date.UTC(2026, 11, 23, 10, 20, 30, 45);
 

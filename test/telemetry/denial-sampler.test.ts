@@ -6,7 +6,7 @@ import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { RequestEvent } from '../../src/base/vocabulary/telemetry.ts';
 import { createAccessLog } from '../../src/telemetry/access-log.ts';
-import { requestEvent } from './events.ts';
+import { requestEvent } from '../support/inputs/request-events.ts';
 
 interface Line {
   readonly time: string;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { requestEvent } from './events.ts';
+import { requestEvent } from '../support/inputs/request-events.ts';
 
 function createMetrics(): Metrics {
   const metrics = new Metrics({ version: '1' });

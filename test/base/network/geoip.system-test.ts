@@ -7,10 +7,10 @@ import { after, describe, test } from 'node:test';
 import { GeoIp } from '../../../src/base/network/geoip.ts';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { createLimiter } from '../../../src/library/index.ts';
-import { FRAMEWORKS } from '../../library/frameworks.ts';
 import { request } from '../../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { FRAMEWORKS } from '../../support/instances/middleware.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'sluice-geoip-'));

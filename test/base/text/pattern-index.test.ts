@@ -2,8 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { PatternIndex } from '../../../src/base/text/pattern-index.ts';
+import {
+  hostCovers,
+  matchesHost,
+  matchesPath,
+  pathCovers,
+} from '../../support/conformance/pattern-model.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { hostCovers, matchesHost, matchesPath, pathCovers } from '../pattern-model.ts';
 
 type Pattern = readonly [host: string | undefined, path: string | undefined];
 

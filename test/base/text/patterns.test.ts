@@ -7,8 +7,13 @@ import {
   hostPatternError,
   pathPatternError,
 } from '../../../src/base/text/patterns.ts';
+import {
+  hostCovers,
+  matchesHost,
+  matchesPath,
+  pathCovers,
+} from '../../support/conformance/pattern-model.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { hostCovers, matchesHost, matchesPath, pathCovers } from '../pattern-model.ts';
 
 test('a host pattern is a host, or everything below one', () => {
   assert.ok(matchesHost('example.com', 'example.com'));

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadConfig } from '../../../src/config/load-config.ts';
-import { SMALL } from '../fixtures.ts';
+import { SMALL } from '../../support/inputs/config-fixtures.ts';
 
 function codesOf(text: string): string[] {
   const result = loadConfig(text, 'f', {});

@@ -7,7 +7,7 @@ import { parse } from 'yaml';
 import { formatConfigError } from '../../../src/config/config-errors.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import { EnvMask } from '../../../src/config/reading/env-references.ts';
-import { SMALL } from '../fixtures.ts';
+import { SMALL } from '../../support/inputs/config-fixtures.ts';
 
 const load = (head: string, env: Record<string, string>) => {
   const result = loadConfig(head + SMALL, 'f', env);

@@ -9,8 +9,8 @@ import { readTop, writeTop } from '../../../src/extensions/dashboard/top-keys/to
 import { History } from '../../../src/extensions/dashboard/traffic/history.ts';
 import type { TrafficSummary } from '../../../src/extensions/dashboard/traffic/traffic-summary.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { requestEvent } from '../../support/inputs/request-events.ts';
 import { LIMIT, startAdmin } from '../../support/instances/admin-server.ts';
-import { requestEvent } from '../../telemetry/events.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const BOUNDS = [0.001, 0.002, 0.1];

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { SearchMatch, SearchResult } from '../../../src/admin/search/search-schema.ts';
-import { startInstance } from '../../admin/instance.ts';
 import { request } from '../../support/clients/http.ts';
+import { startInstance } from '../../support/instances/shop.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';

@@ -6,7 +6,7 @@ import {
   serverAttributes,
   serverSpanName,
 } from '../../../src/extensions/tracing/sampled-trace.ts';
-import { requestEvent } from '../../telemetry/events.ts';
+import { requestEvent } from '../../support/inputs/request-events.ts';
 
 const route = (path: string | undefined) => ({ match: { path } });
 

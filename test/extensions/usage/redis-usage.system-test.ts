@@ -13,11 +13,11 @@ import { NO_USAGE, plus } from '../../../src/extensions/usage/usage-counts.ts';
 import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { runnerOf, watermarksOn } from '../../redis/watermarked-redis.ts';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { runnerOf, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };

@@ -6,8 +6,8 @@ import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { RedisUsage } from '../../../src/extensions/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/extensions/usage/usage-counts.ts';
 import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/loss-status.ts';
-import { KEYS, WatermarkedRedis, watermarksOn } from '../../redis/watermarked-redis.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { KEYS, WatermarkedRedis, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';
 const PERIOD = { start: 1_699_000_000_000, end: 1_701_600_000_000 };

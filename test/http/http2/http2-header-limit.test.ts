@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import {
   exchange,
@@ -14,7 +15,6 @@ import {
   stoppedClock,
   until,
 } from '../../support/instances/proxy.ts';
-import { openPool, send } from './pool-client.ts';
 
 const LIMIT = 8_192;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';

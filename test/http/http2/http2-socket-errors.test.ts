@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http2';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
+import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { startRawUpstream } from '../../support/instances/proxy.ts';
-import { openPool, send } from './pool-client.ts';
 
 test('a request between the error of a socket and its close gets a new connection', async (t) => {
   const server = createServer((_request, response) => response.end());

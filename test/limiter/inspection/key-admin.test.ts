@@ -9,7 +9,7 @@ import {
   limit,
   OVERRIDE,
 } from '../../support/instances/limiter.ts';
-import { outage } from '../memory-strategy.ts';
+import { outage } from '../../support/stand-ins/memory-strategy.ts';
 
 const keyed = limit({
   key: [[API_KEY, IP]],

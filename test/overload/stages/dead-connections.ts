@@ -1,7 +1,8 @@
 /** Finds the dead connections that Sluice never releases. */
+
+import type { Link } from '../../support/clients/hostile-link.ts';
+import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Link } from './link.ts';
-import { heldSockets } from './proc.ts';
 import type { Scene } from './setup.ts';
 import type { DeadCell } from './sockets.ts';
 import { enter } from './sockets.ts';

@@ -5,12 +5,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { cpuMs } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
 import type { Bounds, FloodResult } from './flood-target.ts';
 import { FloodTarget } from './flood-target.ts';
 import { expectCleanReset } from './last-bytes.ts';
-import { cpuMs } from './proc.ts';
 import { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, FLOOD_CELLS, RESET_CELLS } from './sockets.ts';

@@ -2,15 +2,16 @@
  * The cells of the second table, in which one address repeats a misbehavior on many connections.
  * They come from the matrix in `sockets.ts`, so a new listener, stage or flood appears here, too.
  */
+
+import type { Link } from '../../support/clients/hostile-link.ts';
+import { bytes, FLAG, FRAME, frame, headerBlock } from '../../support/inputs/wire.ts';
 import { Sender } from './flood-target.ts';
 import type { Flood } from './floods.ts';
 import { JUNK, streams } from './floods.ts';
-import type { Link } from './link.ts';
 import type { Cell, SocketRow } from './sockets.ts';
 import { FLOOD_CELLS } from './sockets.ts';
 import type { Stage } from './stages.ts';
 import { afterProxyHeader, encrypted, H2_PREFACE, WHOLE_MESSAGE } from './stages.ts';
-import { bytes, FLAG, FRAME, frame, headerBlock } from './wire.ts';
 
 export interface SiegeCell extends Cell {
   /** Misbehaves on a link that has reached the stage, and that reads nothing more. */

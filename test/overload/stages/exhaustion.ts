@@ -9,15 +9,15 @@ import { connect } from 'node:net';
 import { after, describe, it } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import { MAX_OVER_LIMIT } from '../../../src/overload/connection-limits.ts';
+import { Link } from '../../support/clients/hostile-link.ts';
 import { request } from '../../support/clients/http.ts';
+import { requestHead } from '../../support/inputs/wire.ts';
 import { FROM_SOURCES } from '../../support/instances/gateway-process.ts';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 import type { SiegeCell } from './exhaustion-cells.ts';
-import { Link } from './link.ts';
 import type { Capacity, Setup } from './setup.ts';
 import { Scene } from './setup.ts';
-import { requestHead } from './wire.ts';
 
 const MAX_CONNECTIONS = 24;
 /** This is far more than the default of a quarter, so that one client can also fill the memory. */

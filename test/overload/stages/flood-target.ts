@@ -3,9 +3,9 @@
  * says about it, and by how it serves a visitor. Nothing here knows what Sluice itself counts.
  */
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import type { Link } from '../../support/clients/hostile-link.ts';
+import { bytesRead, cpuMs, residentMiB } from '../../support/machine/proc.ts';
 import type { Flood } from './floods.ts';
-import type { Link } from './link.ts';
-import { bytesRead, cpuMs, residentMiB } from './proc.ts';
 import type { Setup } from './setup.ts';
 import { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';

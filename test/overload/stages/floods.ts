@@ -1,6 +1,6 @@
 /** The behaviors that send without end. Most repeat the smallest unit that a protocol allows. */
-import type { Link, TlsVersion } from './link.ts';
-import type { Bytes } from './wire.ts';
+import type { Link, TlsVersion } from '../../support/clients/hostile-link.ts';
+import type { Bytes } from '../../support/inputs/wire.ts';
 import {
   bytes,
   FLAG,
@@ -11,7 +11,7 @@ import {
   plainRecord,
   RECORD,
   times,
-} from './wire.ts';
+} from '../../support/inputs/wire.ts';
 
 /** Returns the next bytes for the TCP socket. `batch` counts the calls for a link, from 0. */
 export type Flood = (link: Link, batch: number) => Buffer;

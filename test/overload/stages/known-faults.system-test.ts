@@ -5,11 +5,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { heldSockets } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';
-import { heldSockets } from './proc.ts';
 import { Scene } from './setup.ts';
 import type { Cell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';

@@ -1,6 +1,7 @@
 /** Checks what becomes of a connection whose last bytes arrive together with a reset. */
+
+import { descriptorOf, filesOf } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { descriptorOf, filesOf } from './proc.ts';
 import type { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { enter } from './sockets.ts';

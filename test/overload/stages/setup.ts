@@ -8,19 +8,19 @@ import type { ListenOptions, Server, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
+import type { Identity } from '../../support/clients/hostile-link.ts';
+import { Link } from '../../support/clients/hostile-link.ts';
 import { request } from '../../support/clients/http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
+import { bytes, requestHead } from '../../support/inputs/wire.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { unixSocketsOf } from '../../support/machine/proc.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import type { Identity } from './link.ts';
-import { Link } from './link.ts';
-import { unixSocketsOf } from './proc.ts';
-import { bytes, requestHead } from './wire.ts';
 
 interface Features {
   readonly hasTls?: boolean;

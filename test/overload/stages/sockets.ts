@@ -2,9 +2,10 @@
  * Lists every socket from which Sluice reads. A cell of the matrix is one socket in one of its
  * stages, with one behavior. For a new listener, add a row here and its setting to `setup.ts`.
  */
+
+import type { Link } from '../../support/clients/hostile-link.ts';
 import type { Flood } from './floods.ts';
 import { JUNK } from './floods.ts';
-import type { Link } from './link.ts';
 import type { Scene, Setup } from './setup.ts';
 import type { Stage } from './stages.ts';
 import {

@@ -1,6 +1,21 @@
 /** The stages of each protocol: how a link gets there, and which floods are valid there. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Link, TlsVersion } from '../../support/clients/hostile-link.ts';
+import type { Bytes } from '../../support/inputs/wire.ts';
+import {
+  bytes,
+  FLAG,
+  FRAME,
+  frame,
+  HANDSHAKE,
+  headerBlock,
+  http10Head,
+  plainRecord,
+  RECORD,
+  requestHead,
+} from '../../support/inputs/wire.ts';
+import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import type { Floods } from './floods.ts';
 import {
@@ -16,22 +31,7 @@ import {
   PLAIN_RECORDS,
   streams,
 } from './floods.ts';
-import type { Link, TlsVersion } from './link.ts';
-import { heldSockets } from './proc.ts';
 import type { Scene } from './setup.ts';
-import type { Bytes } from './wire.ts';
-import {
-  bytes,
-  FLAG,
-  FRAME,
-  frame,
-  HANDSHAKE,
-  headerBlock,
-  http10Head,
-  plainRecord,
-  RECORD,
-  requestHead,
-} from './wire.ts';
 
 type Step = (link: Link, scene: Scene) => Promise<unknown>;
 

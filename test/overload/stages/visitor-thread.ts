@@ -2,9 +2,9 @@
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { parentPort, workerData } from 'node:worker_threads';
-import { cpuMs } from './proc.ts';
+import { requestHead } from '../../support/inputs/wire.ts';
+import { cpuMs } from '../../support/machine/proc.ts';
 import type { Visit, VisitorOptions } from './visitor.ts';
-import { requestHead } from './wire.ts';
 
 const PAUSE_MS = 4;
 

@@ -4,8 +4,8 @@
  * an iteration of Sluice's event loop, however busy the machine is.
  */
 import { Worker } from 'node:worker_threads';
+import type { Identity } from '../../support/clients/hostile-link.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Identity } from './link.ts';
 import type { Scene } from './setup.ts';
 
 export interface VisitorOptions {

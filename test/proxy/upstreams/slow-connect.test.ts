@@ -20,7 +20,7 @@ import { openSocket, originOf } from '../../../src/http/upstream-socket.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { send } from '../../http/http2/pool-client.ts';
+import { send } from '../../support/clients/http2-pool.ts';
 import {
   echo,
   failOnBug,

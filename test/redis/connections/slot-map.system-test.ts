@@ -15,9 +15,9 @@ import {
 } from '../../../src/base/vocabulary/store-errors.ts';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
-import { HAS_IPV6 } from '../../extensions/peers/transport/networks.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
+import { HAS_IPV6 } from '../../support/peers/networks.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { REDIS_SERVER } from '../../support/servers/redis.ts';
 import type { RedisClusterOptions } from '../../support/servers/redis-cluster.ts';

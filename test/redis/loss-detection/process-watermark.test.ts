@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { lossStatusOf } from '../../../src/redis/loss-detection/loss-status.ts';
 import { ProcessWatermark } from '../../../src/redis/loss-detection/process-watermark.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
-import { KEYS, WatermarkedRedis } from '../watermarked-redis.ts';
+import { KEYS, WatermarkedRedis } from '../../support/stand-ins/watermarked-redis.ts';
 
 const SCRIPT = loadScript('mark');
 const STEP_MS = 10;

@@ -12,7 +12,7 @@ import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { ResetLog } from '../../../src/redis/reset-log.ts';
 import { TimedRunner } from '../../../src/redis/timed-runner.ts';
-import { KEYS, WatermarkedRedis, watermarksOn } from '../watermarked-redis.ts';
+import { KEYS, WatermarkedRedis, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const COUNTER = [KEYS.counter('any')];
 const EMPTY: LossStatus = { kind: 'lost', since: 0 };

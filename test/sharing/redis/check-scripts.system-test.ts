@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
-import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
+import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { ScriptHost } from './compare-check-scripts.ts';

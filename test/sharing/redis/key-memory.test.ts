@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/policy.ts';
-import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
+import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { readPage } from '../../support/docs/markdown.ts';
 import {
   checkOf,

@@ -5,7 +5,7 @@ import type { Policy } from '../../../src/algorithms/policy.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
-import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
+import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { check, strategyConformance, WINDOWED } from '../../support/conformance/strategy.ts';
 import type { GatewayOptions, TestGateway } from '../../support/instances/redis-strategies.ts';
 import {

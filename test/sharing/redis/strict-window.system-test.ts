@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { TIME_KEY, virtualScripts } from '../../algorithms/support/virtual-scripts.ts';
+import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { checkOf, fleetOn } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';

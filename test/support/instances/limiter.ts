@@ -12,7 +12,7 @@ import { createLimiter } from '../../../src/limiter/limiter.ts';
 import { readFields } from '../../../src/request/body/request-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../src/request/limited-request.ts';
 import { normalizePath } from '../../../src/request/normalize-path.ts';
-import { AsyncStrategy, MemoryStrategy } from '../../limiter/memory-strategy.ts';
+import { AsyncStrategy, MemoryStrategy } from '../stand-ins/memory-strategy.ts';
 
 export const IP: KeySource = { kind: 'ip' };
 export const API_KEY: KeySource = { kind: 'header', name: 'x-api-key' };

@@ -4,9 +4,9 @@ import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { requestEvent } from '../../support/inputs/request-events.ts';
 import { scrapeText } from '../../support/instances/metrics.ts';
 import { requireServer } from '../../support/servers/servers.ts';
-import { requestEvent } from '../events.ts';
 
 const NAMES = {
   routes: [{ name: 'orders' }, { name: 'a "quoted"\\ name' }],

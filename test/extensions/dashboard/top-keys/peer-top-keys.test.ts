@@ -17,8 +17,8 @@ import type {
   MemberState,
   Receiver,
 } from '../../../../src/extensions/peers/peer.ts';
+import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
-import { startInstance, stopInstances } from '../../peers/wire/instances.ts';
 
 afterEach(stopInstances);
 

@@ -14,9 +14,13 @@ import { Heartbeat } from '../../../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../../../src/redis/reset-log.ts';
-import { runnerOf, WatermarkedRedis, watermarksOn } from '../../../redis/watermarked-redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../../support/servers/redis.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
+import {
+  runnerOf,
+  WatermarkedRedis,
+  watermarksOn,
+} from '../../../support/stand-ins/watermarked-redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 

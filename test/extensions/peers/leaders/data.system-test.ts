@@ -9,9 +9,9 @@ import { silentLogger } from '../../../../src/base/logger.ts';
 import type { InstanceSharing } from '../../../../src/runtime/limiter/instance-sharing.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
+import { createSharing } from '../../../support/peers/create-sharing.ts';
 import { ENDLESS_MS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { createSharing } from '../create-sharing.ts';
 
 const QUOTA: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: ENDLESS_MS };
 

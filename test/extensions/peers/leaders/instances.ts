@@ -15,10 +15,10 @@ import { Messenger } from '../../../../src/extensions/peers/wire/messenger.ts';
 import { CounterMemory } from '../../../../src/sharing/counter-map.ts';
 import type { Reservation } from '../../../../src/sharing/strategy.ts';
 import { check } from '../../../support/conformance/strategy.ts';
+import { network } from '../../../support/peers/networks.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
-import { network } from '../transport/networks.ts';
 
 export interface LeaderInstance {
   readonly address: string;

@@ -17,8 +17,8 @@ import { PARTITIONS } from '../../../../src/extensions/peers/leaders/wire/messag
 import type { MessageKind } from '../../../../src/extensions/peers/leaders/wire/peer-link.ts';
 import { PeerLink } from '../../../../src/extensions/peers/leaders/wire/peer-link.ts';
 import type { Swim } from '../../../../src/extensions/peers/membership/swim.ts';
-import type { VirtualInstance } from '../membership/virtual-cluster.ts';
-import { VirtualFleet } from '../membership/virtual-cluster.ts';
+import type { VirtualInstance } from '../../../support/peers/virtual-fleet.ts';
+import { VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 export const LIMIT = 3;
 export const POLICY: Policy = {

@@ -14,10 +14,10 @@ import type { PeerStoreOptions } from '../../../../src/extensions/peers/leaders/
 import { PeerStore } from '../../../../src/extensions/peers/leaders/peer-store.ts';
 import { PeerLink } from '../../../../src/extensions/peers/leaders/wire/peer-link.ts';
 import type { Channel, Member, Membership } from '../../../../src/extensions/peers/peer.ts';
+import type { Instance } from '../../../support/peers/messengers.ts';
+import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
-import type { Instance } from '../wire/instances.ts';
-import { startInstance, stopInstances } from '../wire/instances.ts';
 
 afterEach(stopInstances);
 

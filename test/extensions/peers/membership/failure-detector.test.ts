@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { silentLogger } from '../../../../src/base/logger.ts';
-import type { FleetOptions } from './virtual-cluster.ts';
-import { addressOf, VirtualFleet } from './virtual-cluster.ts';
+import type { FleetOptions } from '../../../support/peers/virtual-fleet.ts';
+import { addressOf, VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 /** Starts a fleet. `warned` gets the address of an instance for each of its warnings about UDP. */
 async function startFleet(count: number, network: Omit<FleetOptions, 'seed'> = {}) {

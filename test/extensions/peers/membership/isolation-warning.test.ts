@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Logger } from '../../../../src/base/logger.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
-import { VirtualFleet } from './virtual-cluster.ts';
+import { VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 function threeMachines() {
   const warnings: string[] = [];

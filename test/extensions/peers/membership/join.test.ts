@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Logger } from '../../../../src/base/logger.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
-import { addressOf, VirtualFleet } from './virtual-cluster.ts';
+import { addressOf, VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 function threeMachines(
   options: { forgetAfterMs?: number; logger?: (address: string) => Logger } = {},

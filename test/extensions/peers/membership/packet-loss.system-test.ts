@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
-import { VirtualFleet } from './virtual-cluster.ts';
+import { VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 interface Run {
   readonly instances: number;

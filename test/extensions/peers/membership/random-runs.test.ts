@@ -4,8 +4,8 @@ import { it } from 'node:test';
 import { reasonOf } from '../../../../src/base/errors.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { randomSeeds } from '../../../support/inputs/random-runs.ts';
-import type { VirtualInstance } from './virtual-cluster.ts';
-import { VirtualFleet } from './virtual-cluster.ts';
+import type { VirtualInstance } from '../../../support/peers/virtual-fleet.ts';
+import { VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 const SEEDS = randomSeeds(120);
 

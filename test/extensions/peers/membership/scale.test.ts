@@ -7,8 +7,8 @@ import {
   startRequest,
   writeUpdate,
 } from '../../../../src/extensions/peers/membership/swim-messages.ts';
-import { among, MAX_EXCHANGE, MAX_PAYLOAD, TICK } from './many-peers.ts';
-import { addressOf } from './virtual-cluster.ts';
+import { among, MAX_EXCHANGE, MAX_PAYLOAD, TICK } from '../../../support/peers/many-peers.ts';
+import { addressOf } from '../../../support/peers/virtual-fleet.ts';
 
 it('each of 10,000 peers is probed once in 10,000 periods, with few small messages', () => {
   const { clock, swim, pings, sizes, addresses, response } = among(10_000);

@@ -10,10 +10,10 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
 import { Swim } from '../../../../src/extensions/peers/membership/swim.ts';
 import { Messenger } from '../../../../src/extensions/peers/wire/messenger.ts';
+import type { TransportName } from '../../../support/peers/networks.ts';
+import { network } from '../../../support/peers/networks.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import type { TransportName } from '../transport/networks.ts';
-import { network } from '../transport/networks.ts';
 
 async function startMember(t: TestContext, name: TransportName) {
   const { transport, address } = await network(name).create();

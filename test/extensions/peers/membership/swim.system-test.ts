@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
-import { VirtualFleet } from './virtual-cluster.ts';
+import { VirtualFleet } from '../../../support/peers/virtual-fleet.ts';
 
 const PERIOD = 1_000;
 const SIZES = [2, 3, 5, 30];

@@ -19,7 +19,7 @@ import {
 } from '../../../../src/extensions/peers/discovery/machine-addresses.ts';
 import { ownAddress } from '../../../../src/extensions/peers/discovery/own-address.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
-import { createSharing } from '../create-sharing.ts';
+import { createSharing } from '../../../support/peers/create-sharing.ts';
 
 const SECRET = 'a secret of these tests';
 

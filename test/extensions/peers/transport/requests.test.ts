@@ -22,8 +22,8 @@ import {
 } from '../../../../src/extensions/peers/transport/transport.ts';
 import type { TestInstance } from '../../../support/conformance/transport.ts';
 import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
+import { network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { network } from './networks.ts';
 
 function portOf(address: string): number {
   return Number(address.split(':')[1]);

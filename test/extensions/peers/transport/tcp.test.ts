@@ -14,8 +14,8 @@ import {
   transportConformance,
 } from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
+import { HAS_IPV6, network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { HAS_IPV6, network } from './networks.ts';
 
 transportConformance('tcp', async () => network('tcp'));
 if (HAS_IPV6) transportConformance('tcp over IPv6', async () => network('tcp', {}, [], '::1'));

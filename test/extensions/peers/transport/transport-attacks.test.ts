@@ -20,8 +20,8 @@ import {
 import { MAX_PENDING_REQUESTS } from '../../../../src/extensions/peers/transport/transport.ts';
 import type { TestInstance } from '../../../support/conformance/transport.ts';
 import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
+import { network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { network } from './networks.ts';
 
 const GREETING = Buffer.concat([PEER_PREFACE, frame(HELLO, Buffer.from('valid hello'))]);
 

@@ -12,8 +12,8 @@ import {
   transportConformance,
 } from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
+import { HAS_IPV6, makeTransport, network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { HAS_IPV6, makeTransport, network } from './networks.ts';
 
 transportConformance('udp', async () => network('udp'));
 if (HAS_IPV6) transportConformance('udp over IPv6', async () => network('udp', {}, [], '::1'));

@@ -15,9 +15,9 @@ import {
   REQUEST,
 } from '../../../../src/extensions/peers/transport/frame.ts';
 import { Envelope } from '../../../../src/extensions/peers/wire/envelope.ts';
+import type { Instance } from '../../../support/peers/messengers.ts';
+import { SECRET, startInstance, stopInstances } from '../../../support/peers/messengers.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import type { Instance } from './instances.ts';
-import { SECRET, startInstance, stopInstances } from './instances.ts';
 
 afterEach(stopInstances);
 

@@ -4,14 +4,14 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { WireError } from '../../../../src/base/errors.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import { isPeerError } from '../../../support/conformance/transport.ts';
+import type { Instance } from '../../../support/peers/messengers.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import type { Instance } from './instances.ts';
 
 const OTHER_FORMAT = 'peers: a peer uses a different message format, so messages are rejected';
 const OTHER_SECRET =
   'peers: a peer has a different secret, so limits and records are not shared with it';
 
-import { startInstance, stopInstances } from './instances.ts';
+import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
 
 afterEach(stopInstances);
 

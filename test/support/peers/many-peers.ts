@@ -1,17 +1,17 @@
-import { PeerError } from '../../../../src/base/errors.ts';
-import { silentLogger } from '../../../../src/base/logger.ts';
-import { seededRandom } from '../../../../src/base/random.ts';
-import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
-import { Swim } from '../../../../src/extensions/peers/membership/swim.ts';
+import { PeerError } from '../../../src/base/errors.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import { Swim } from '../../../src/extensions/peers/membership/swim.ts';
 import {
   readMessage,
   startMessage,
   startRequest,
   writeUpdate,
-} from '../../../../src/extensions/peers/membership/swim-messages.ts';
-import type { Channel, Receiver } from '../../../../src/extensions/peers/peer.ts';
-import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
-import { addressOf } from './virtual-cluster.ts';
+} from '../../../src/extensions/peers/membership/swim-messages.ts';
+import type { Channel, Receiver } from '../../../src/extensions/peers/peer.ts';
+import { errorLogOf } from '../stand-ins/error-log.ts';
+import { addressOf } from './virtual-fleet.ts';
 
 export const MAX_PAYLOAD = 1_300;
 export const MAX_EXCHANGE = 100_000;

@@ -11,13 +11,13 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
-import { whileSuspended } from '../../support/clients/resets.ts';
-import { eventually } from '../../support/time/eventually.ts';
-import { farEndOf } from './proc.ts';
-import type { Transcript } from './record-writer.ts';
-import { CIPHERS, Tls12Writer, Tls13Writer } from './record-writer.ts';
-import type { Bytes } from './wire.ts';
-import { bytes, RECORD } from './wire.ts';
+import type { Bytes } from '../inputs/wire.ts';
+import { bytes, RECORD } from '../inputs/wire.ts';
+import { farEndOf } from '../machine/proc.ts';
+import { eventually } from '../time/eventually.ts';
+import { whileSuspended } from './resets.ts';
+import type { Transcript } from './tls-record-writer.ts';
+import { CIPHERS, Tls12Writer, Tls13Writer } from './tls-record-writer.ts';
 
 export type TlsVersion = 'TLSv1.2' | 'TLSv1.3';
 

@@ -2,9 +2,9 @@
  * Collects the charges that an algorithm allows, and finds intervals with more units than its
  * bound.
  */
-import type { WindowedState } from '../../../src/algorithms/policy.ts';
-import { algorithmOf } from '../../../src/algorithms/registry.ts';
-import type { Step } from './history.ts';
+import type { WindowedState } from '../../src/algorithms/policy.ts';
+import { algorithmOf } from '../../src/algorithms/registry.ts';
+import type { Step } from '../support/algorithms/history.ts';
 
 export interface Charge {
   readonly at: number;

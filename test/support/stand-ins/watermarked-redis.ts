@@ -1,14 +1,14 @@
 /** A Redis in virtual time, with the shipped scripts, whose server can be replaced. */
-import { silentLogger } from '../../src/base/logger.ts';
-import { VirtualClock } from '../../src/base/virtual-clock.ts';
-import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
-import type { HeartbeatOptions } from '../../src/redis/heartbeat.ts';
-import type { WatermarksOptions } from '../../src/redis/loss-detection/watermarks.ts';
-import { Watermarks } from '../../src/redis/loss-detection/watermarks.ts';
-import type { ScriptRunner } from '../../src/redis/lua-script.ts';
-import { redisKeys } from '../../src/redis/redis-keys.ts';
-import { RedisData } from '../support/simulator/redis-data.ts';
-import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
+import type { HeartbeatOptions } from '../../../src/redis/heartbeat.ts';
+import type { WatermarksOptions } from '../../../src/redis/loss-detection/watermarks.ts';
+import { Watermarks } from '../../../src/redis/loss-detection/watermarks.ts';
+import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
+import { RedisData } from '../simulator/redis-data.ts';
+import { errorLogOf } from './error-log.ts';
 
 export const KEYS = redisKeys('team');
 const RUN_ID_LENGTH = 40;

@@ -1,15 +1,15 @@
 /** Instances with SWIM membership on a virtual network. Runs with the same seed are identical. */
 
-import type { Clock, Timer } from '../../../../src/base/clock.ts';
-import { repeating } from '../../../../src/base/clock.ts';
-import { PeerError, WireError } from '../../../../src/base/errors.ts';
-import type { Logger } from '../../../../src/base/logger.ts';
-import { silentLogger } from '../../../../src/base/logger.ts';
-import type { Random } from '../../../../src/base/random.ts';
-import { seededRandom } from '../../../../src/base/random.ts';
-import { Swim } from '../../../../src/extensions/peers/membership/swim.ts';
-import type { Channel, Peer, Receiver } from '../../../../src/extensions/peers/peer.ts';
-import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
+import type { Clock, Timer } from '../../../src/base/clock.ts';
+import { repeating } from '../../../src/base/clock.ts';
+import { PeerError, WireError } from '../../../src/base/errors.ts';
+import type { Logger } from '../../../src/base/logger.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { Random } from '../../../src/base/random.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import { Swim } from '../../../src/extensions/peers/membership/swim.ts';
+import type { Channel, Peer, Receiver } from '../../../src/extensions/peers/peer.ts';
+import { errorLogOf } from '../stand-ins/error-log.ts';
 import { Agenda } from './agenda.ts';
 
 export interface FleetOptions {

@@ -1,8 +1,8 @@
 /** The shared vectors in test/algorithms/vectors: manually verified histories with all decisions. */
 import { readFileSync } from 'node:fs';
-import type { ConcurrencyPolicy } from '../../../src/algorithms/concurrency.ts';
-import type { WindowedPolicy } from '../../../src/algorithms/policy.ts';
-import type { Step } from './history.ts';
+import type { ConcurrencyPolicy } from '../../src/algorithms/concurrency.ts';
+import type { WindowedPolicy } from '../../src/algorithms/policy.ts';
+import type { Step } from '../support/algorithms/history.ts';
 import type { PermitStep } from './permits.ts';
 
 type Changes = {
@@ -68,7 +68,7 @@ export interface Case<S> {
 }
 
 function read<Policy, Line>(name: string): readonly Vector<Policy, Line>[] {
-  return JSON.parse(readFileSync(new URL(`../vectors/${name}.json`, import.meta.url), 'utf8'));
+  return JSON.parse(readFileSync(new URL(`./vectors/${name}.json`, import.meta.url), 'utf8'));
 }
 
 function decisionText({ allowed, remaining, retryAfterMs, resetMs }: Numbers): string {

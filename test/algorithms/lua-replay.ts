@@ -8,13 +8,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Redis } from 'ioredis';
-import type { Policy, WindowedPolicy } from '../../../src/algorithms/policy.ts';
-import { algorithmOf } from '../../../src/algorithms/registry.ts';
-import type { LuaScript } from '../../../src/redis/lua-script.ts';
-import { LUA_DIRECTORY, loadScript } from '../../../src/redis/lua-script.ts';
-import { startRedis } from '../../support/servers/redis.ts';
-import type { Step } from './history.ts';
-import { slidingStateOf, stateOf, textOf } from './history.ts';
+import type { Policy, WindowedPolicy } from '../../src/algorithms/policy.ts';
+import { algorithmOf } from '../../src/algorithms/registry.ts';
+import type { LuaScript } from '../../src/redis/lua-script.ts';
+import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
+import type { Step } from '../support/algorithms/history.ts';
+import { slidingStateOf, stateOf, textOf } from '../support/algorithms/history.ts';
+import { startRedis } from '../support/servers/redis.ts';
 import type { PermitStep } from './permits.ts';
 
 export interface LuaReplay extends AsyncDisposable {
@@ -171,7 +171,7 @@ function loadTestScript(name: string): LuaScript {
   const directory = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
   try {
     cpSync(join(LUA_DIRECTORY, 'include'), join(directory, 'include'), { recursive: true });
-    cpSync(fileURLToPath(new URL('../lua/', import.meta.url)), directory, { recursive: true });
+    cpSync(fileURLToPath(new URL('./lua/', import.meta.url)), directory, { recursive: true });
     return loadScript(name, directory);
   } finally {
     rmSync(directory, { recursive: true, force: true });

@@ -1,5 +1,5 @@
 /** A model of the permits that Redis stores for `concurrency`. */
-import type { ConcurrencyPolicy } from '../../../src/algorithms/concurrency.ts';
+import type { ConcurrencyPolicy } from '../../src/algorithms/concurrency.ts';
 
 export interface PermitStep {
   /** `peek`: decides without acquiring. `corrupt`: another program overwrites the key. */

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseAllDocuments } from 'yaml';
-import { requireServer } from '../support/servers/servers.ts';
+import { requireServer } from '../servers/servers.ts';
 
-export const CHART = fileURLToPath(new URL('../../helm/sluice', import.meta.url));
+export const CHART = fileURLToPath(new URL('../../../helm/sluice', import.meta.url));
 
 /** Any part of a manifest. `at` gets a nested value. */
 export type Json =
@@ -45,7 +45,7 @@ interface Run {
 
 /** Runs helm without the user's own settings. Kills it after 60 s. */
 export async function helm(args: readonly string[]): Promise<Run> {
-  const home = fileURLToPath(new URL('../../.cache/helm-home', import.meta.url));
+  const home = fileURLToPath(new URL('../../../.cache/helm-home', import.meta.url));
   const env = {
     PATH: process.env['PATH'],
     // Helm ends before it needs much memory.

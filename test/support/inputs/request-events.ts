@@ -1,4 +1,4 @@
-import type { RequestEvent } from '../../src/base/vocabulary/telemetry.ts';
+import type { RequestEvent } from '../../../src/base/vocabulary/telemetry.ts';
 
 /** A successful request, with the given changes. */
 export function requestEvent(changes: Partial<RequestEvent> = {}): RequestEvent {

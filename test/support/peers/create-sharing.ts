@@ -11,7 +11,7 @@ import {
   InstanceSharing,
   loadSharingModules,
 } from '../../../src/runtime/limiter/instance-sharing.ts';
-import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { errorLogOf } from '../stand-ins/error-log.ts';
 
 /**
  * @param peers the `peers` block of the configuration

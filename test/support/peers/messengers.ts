@@ -1,12 +1,12 @@
-import { systemClock } from '../../../../src/base/clock.ts';
-import type { VirtualClock } from '../../../../src/base/virtual-clock.ts';
-import type { PeerRejection, PeerTraffic } from '../../../../src/base/vocabulary/telemetry.ts';
-import type { Channel, Peer } from '../../../../src/extensions/peers/peer.ts';
-import type { Transport } from '../../../../src/extensions/peers/transport/transport.ts';
-import { Messenger } from '../../../../src/extensions/peers/wire/messenger.ts';
-import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
-import type { TransportName } from '../transport/networks.ts';
-import { network } from '../transport/networks.ts';
+import { systemClock } from '../../../src/base/clock.ts';
+import type { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import type { PeerRejection, PeerTraffic } from '../../../src/base/vocabulary/telemetry.ts';
+import type { Channel, Peer } from '../../../src/extensions/peers/peer.ts';
+import type { Transport } from '../../../src/extensions/peers/transport/transport.ts';
+import { Messenger } from '../../../src/extensions/peers/wire/messenger.ts';
+import { errorLogOf } from '../stand-ins/error-log.ts';
+import type { TransportName } from './networks.ts';
+import { network } from './networks.ts';
 
 export const SECRET = 'a secret that is only used in tests';
 

@@ -1,14 +1,14 @@
-import type { Policy } from '../../src/algorithms/policy.ts';
-import { StoreError } from '../../src/base/errors.ts';
-import type { SharingName } from '../../src/base/vocabulary/sharings.ts';
+import type { Policy } from '../../../src/algorithms/policy.ts';
+import { StoreError } from '../../../src/base/errors.ts';
+import type { SharingName } from '../../../src/base/vocabulary/sharings.ts';
 import type {
   Check,
   CounterView,
   Decision,
   Reservation,
   Strategy,
-} from '../../src/sharing/strategy.ts';
-import { NOT_COUNTED, UNAVAILABLE } from '../../src/sharing/strategy.ts';
+} from '../../../src/sharing/strategy.ts';
+import { NOT_COUNTED, UNAVAILABLE } from '../../../src/sharing/strategy.ts';
 
 /**
  * A minimal strategy for tests: each counter is a number in a Map, which changes only through

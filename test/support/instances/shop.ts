@@ -1,6 +1,6 @@
 /** A whole instance, for tests that change records and then send real requests. */
-import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { request } from '../clients/http.ts';
+import { startApp } from './app.ts';
 
 /** A route that accepts only customers, which are identified by their API key. */
 export const SHOP = {

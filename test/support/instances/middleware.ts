@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { getRequestListener } from '@hono/node-server';
 import fastify from 'fastify';
 import { Hono } from 'hono';
-import type { AdapterOptions, Denial, Limiter } from '../../src/library/types/index.d.ts';
+import type { AdapterOptions, Denial, Limiter } from '../../../src/library/types/index.d.ts';
 
 interface Options extends AdapterOptions<unknown> {
   /** Returns the body with which `onDenied` responds. */

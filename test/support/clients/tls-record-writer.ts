@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { createCipheriv, createHmac } from 'node:crypto';
-import type { Bytes } from './wire.ts';
-import { bytes, HANDSHAKE, RECORD, RECORD_HEAD_BYTES, recordHead } from './wire.ts';
+import type { Bytes } from '../inputs/wire.ts';
+import { bytes, HANDSHAKE, RECORD, RECORD_HEAD_BYTES, recordHead } from '../inputs/wire.ts';
 
 export const CIPHERS = 'TLS_AES_128_GCM_SHA256:ECDHE-ECDSA-AES128-GCM-SHA256';
 

@@ -1,13 +1,13 @@
 import { networkInterfaces } from 'node:os';
-import { systemClock } from '../../../../src/base/clock.ts';
-import { seededRandom } from '../../../../src/base/random.ts';
-import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
-import type { TransportOptions } from '../../../../src/extensions/peers/transport/tcp-transport.ts';
-import { TcpTransport } from '../../../../src/extensions/peers/transport/tcp-transport.ts';
-import type { Transport } from '../../../../src/extensions/peers/transport/transport.ts';
-import { UdpTransport } from '../../../../src/extensions/peers/transport/udp-transport.ts';
-import type { Network } from '../../../support/conformance/transport.ts';
-import { freePort } from '../../../support/machine/free-port.ts';
+import { systemClock } from '../../../src/base/clock.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import type { PeerRejection } from '../../../src/base/vocabulary/telemetry.ts';
+import type { TransportOptions } from '../../../src/extensions/peers/transport/tcp-transport.ts';
+import { TcpTransport } from '../../../src/extensions/peers/transport/tcp-transport.ts';
+import type { Transport } from '../../../src/extensions/peers/transport/transport.ts';
+import { UdpTransport } from '../../../src/extensions/peers/transport/udp-transport.ts';
+import type { Network } from '../conformance/transport.ts';
+import { freePort } from '../machine/free-port.ts';
 
 /** False in many containers. */
 export const HAS_IPV6 = Object.values(networkInterfaces()).some((each) =>
