@@ -13,8 +13,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { repeatUntil } from '../support/time/repeat-until.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const CONTENT = 'y'.repeat(200_000);
@@ -36,14 +37,14 @@ describe('during a request', { concurrency: true }, () => {
     });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => upstream.sockets.size === 1, 'the request upstream');
+    await eventually('the request upstream', () => upstream.sockets.size === 1);
     raw.send(GET.repeat(6_000));
     assert.equal((await event(0)).error, 'pipelining');
     assert.equal(permits, 0);
     assert.deepEqual(closed, ['pipelining']);
-    await until(
-      () => upstream.sockets.size === 0 && gateway.connections === 0,
+    await eventually(
       'all connections to close',
+      () => upstream.sockets.size === 0 && gateway.connections === 0,
     );
   });
 
@@ -52,7 +53,7 @@ describe('during a request', { concurrency: true }, () => {
     const { port, events } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET.repeat(1_000));
-    await until(() => events.length === 1_000, 'all responses');
+    await eventually('all responses', () => events.length === 1_000);
     assert.ok(events.every(({ status }) => status === 200));
   });
 
@@ -61,7 +62,7 @@ describe('during a request', { concurrency: true }, () => {
     const { port, event, gateway } = await startProxy(t, { limits });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf');
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     raw.socket.destroy();
     assert.equal((await event(0)).error, 'client_aborted');
   });
@@ -71,10 +72,10 @@ describe('during a request', { concurrency: true }, () => {
     const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
-    await until(() => upstream.sockets.size === 1, 'the request upstream');
+    await eventually('the request upstream', () => upstream.sockets.size === 1);
     raw.socket.destroy();
     assert.equal((await event(0)).error, 'client_aborted');
-    await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
+    await eventually('the upstream connection to close', () => upstream.sockets.size === 0);
   });
 });
 
@@ -106,7 +107,7 @@ describe('an upload behind a complete response that is still being flushed', () 
     raw.send(GET + UPLOAD);
 
     assert.equal((await event(0)).error, 'stream_idle');
-    await until(() => gateway.connections === 0, 'the connection to close');
+    await eventually('the connection to close', () => gateway.connections === 0);
   });
 });
 
@@ -124,13 +125,12 @@ describe('a request body', () => {
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     // The start of the body is buffered.
     const wait = async () => clock.advance(10);
-    await until(() => upstream.sockets.size === 1, 'the request upstream', 5_000, wait);
+    await repeatUntil('the request upstream', () => upstream.sockets.size === 1, wait);
     const start = clock.monotonic();
-    await until(
-      () => raw.ended,
+    await repeatUntil(
       'the end of the connection',
-      5_000,
-      async () => {
+      () => raw.ended,
+      () => {
         raw.send('1\r\nx\r\n');
         clock.advance(1_000);
       },

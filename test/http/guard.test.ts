@@ -12,13 +12,8 @@ import { systemClock } from '../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../src/base/logger.ts';
 import { runGuarded } from '../../src/http/guard.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import {
-  exchange,
-  RawClient,
-  startProxy,
-  startUpstream,
-  until,
-} from '../support/instances/proxy.ts';
+import { exchange, RawClient, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: example.com\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: example.com\r\nContent-Length: 0\r\n\r\n';
@@ -63,7 +58,7 @@ async function startStreamingUpstream(t: TestContext) {
 async function openStream(t: TestContext, port: number, request = GET): Promise<RawClient> {
   const client = await RawClient.open(t, port);
   client.send(request);
-  await until(() => client.text.includes('first'), 'the start of the stream');
+  await eventually('the start of the stream', () => client.text.includes('first'));
   return client;
 }
 
@@ -93,7 +88,9 @@ test('a bug in the write to one client spares the other streams of an HTTP/2 ups
   responses[0]?.write('second');
   await victim.closed();
   responses[1]?.end('last');
-  await until(() => bystander.text.endsWith('last\r\n0\r\n\r\n'), 'the end of the other stream');
+  await eventually('the end of the other stream', () =>
+    bystander.text.endsWith('last\r\n0\r\n\r\n'),
+  );
 
   assert.equal((await event(0)).error, 'internal');
   assert.equal(bugs.counted, 1);
@@ -132,6 +129,6 @@ for (const method of ['write', 'uncork'] as const) {
 
     assert.equal(bugs.counted, 2);
     assert.equal(bugs.logged.length, 1, 'the same bug is logged once');
-    await until(() => gateway.inFlight === 0, 'the end of all requests');
+    await eventually('the end of all requests', () => gateway.inFlight === 0);
   });
 }

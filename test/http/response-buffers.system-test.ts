@@ -15,7 +15,8 @@ import { ClientRequest, RequestHead } from '../../src/http/http-message.ts';
 import { Http1Response } from '../../src/http/http1/http1-response.ts';
 import { SHARED_READ_BUFFER } from '../../src/http/read-buffer.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startProxy, startUpstream, until } from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const MIB = 1_048_576;
 /** More than the socket buffers of the operating system. */
@@ -107,15 +108,14 @@ async function readByMany(t: TestContext, origin: string): Promise<void> {
   };
   const all = Promise.all(Array.from({ length: CLIENTS }, (_, client) => read(client)));
   let last = -1;
-  await until(
+  await eventually(
+    'backpressure to reach the upstream',
     () => {
       const isPaused = sent > 0 && sent === last;
       last = sent;
       return isPaused;
     },
-    'backpressure to reach the upstream',
-    10_000,
-    () => new Promise((resolve) => setTimeout(resolve, 50)),
+    { every: 50 },
   );
   start();
   await all;

@@ -9,8 +9,8 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({
   count,
@@ -107,14 +107,14 @@ describe('an evaluation', () => {
     };
     const client = await RawClient.open(t, port);
     client.send(GET);
-    await until(() => pending.length === 1, 'the check');
+    await eventually('the check', () => pending.length === 1);
     client.socket.destroy();
     assert.equal((await event(0)).error, 'client_aborted');
     pending[0]?.();
-    await until(() => redis.releases === 1, 'the release');
+    await eventually('the release', () => redis.releases === 1);
     redis.reserve = reserve;
     assert.equal((await exchange(t, port, GET)).status, 200);
-    await until(() => redis.releases === 2, 'the release after a response');
+    await eventually('the release after a response', () => redis.releases === 2);
     assert.equal(redis.permits.size, 0);
   });
 });

@@ -9,9 +9,9 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;
@@ -60,11 +60,11 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     // 50 KB of pipelined requests: less than the limit for one connection.
     modest?.send(GET.repeat(1_850));
     for (const each of greedy) each.send(GET.repeat(1_850));
-    await until(() => closed.length >= 20, 'connections to be closed');
+    await eventually('connections to be closed', () => closed.length >= 20);
     assert.deepEqual(new Set(closed), new Set(['memory']));
-    await until(
-      () => greedy.filter(({ ended }) => ended).length === closed.length,
+    await eventually(
       'the responses',
+      () => greedy.filter(({ ended }) => ended).length === closed.length,
     );
     const closedClient = greedy.find(({ ended }) => ended);
     assert.equal(parseResponse(closedClient?.text ?? '').status, 503);
@@ -87,7 +87,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     for (const each of await open(t, port, 10)) {
       each.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 16000\r\n\r\n${body}`);
     }
-    await until(() => closed.length > 0, 'a connection to be closed');
+    await eventually('a connection to be closed', () => closed.length > 0);
   });
 
   test('unread responses are included', async (t) => {
@@ -113,7 +113,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       each.socket.pause();
       each.send(GET);
     }
-    await until(() => closed.length > 0, 'a connection to be closed');
+    await eventually('a connection to be closed', () => closed.length > 0);
     assert.equal(closed[0], 'memory');
   });
 
@@ -129,7 +129,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     });
     // 10 KB each without the buffers.
     for (const each of await open(t, port, 30)) each.send(GET);
-    await until(() => closed.length > 0, 'a connection to be closed');
+    await eventually('a connection to be closed', () => closed.length > 0);
   });
 
   test('idle and upgraded connections are closed without a response', {
@@ -153,9 +153,9 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     assert.deepEqual({ status, error }, { status: 101, error: 'out_of_memory' });
     const upgraded = closed.length;
     const idle = await open(t, port, 30, '127.0.0.3');
-    await until(
-      () => closed.length > upgraded && idle.some(({ ended }) => ended),
+    await eventually(
       'idle connections to be closed',
+      () => closed.length > upgraded && idle.some(({ ended }) => ended),
     );
     assert.ok([...clients, ...idle].every(({ text }) => !text.includes('503')));
   });

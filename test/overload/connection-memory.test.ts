@@ -14,8 +14,8 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 it('evicts an IPv6 network with many small connections, and not a larger upload', async (t) => {
   const closed: string[] = [];
@@ -39,7 +39,7 @@ it('evicts an IPv6 network with many small connections, and not a larger upload'
       'Content-Length: 2\r\n\r\na',
   );
   for (let i = 1; i <= 80; i++) await sendFrom(`2001:db8:1::${i}`, '');
-  await until(() => closed.includes('memory'), 'an eviction');
+  await eventually('an eviction', () => closed.includes('memory'));
 
   visitor.send('b');
   assert.match(await visitor.closed(), /^HTTP\/1\.1 200 /);
@@ -108,7 +108,7 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   const pass = async (ms: number): Promise<void> => {
     skip(ms);
     const before = ticks;
-    await until(() => ticks >= before + 2, 'a check of the memory');
+    await eventually('a check of the memory', () => ticks >= before + 2);
   };
   return { port, gateway, open, openIdle, fill, pass };
 }
@@ -203,7 +203,7 @@ describe('an eviction', () => {
     const uploads = await fill(async () => {
       const before = gateway.inFlight;
       const upload = await open(UNFINISHED_POST, '127.0.0.1');
-      await until(() => gateway.inFlight > before || upload.text !== '', 'the upload');
+      await eventually('the upload', () => gateway.inFlight > before || upload.text !== '');
       return upload;
     });
 
@@ -252,7 +252,7 @@ describe('an eviction', () => {
     const count = 400;
     const { gateway, open, fill } = await startSmallGateway(t, true, count);
     for (let i = 0; i < count - 10; i++) await open('');
-    await until(() => gateway.connections === count - 10, 'the connections');
+    await eventually('the connections', () => gateway.connections === count - 10);
     const address = t.mock.getter(ClientConnection.prototype, 'address');
     await fill(() => open(''));
 

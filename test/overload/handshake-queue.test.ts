@@ -17,8 +17,9 @@ import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-que
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { RawClient, startProxy, stoppedClock, until } from '../support/instances/proxy.ts';
+import { RawClient, startProxy, stoppedClock } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 describe('HandshakeQueue', () => {
   function createQueue(clock: Clock): HandshakeQueue {
@@ -166,7 +167,7 @@ describe('a burst of TLS handshakes', () => {
     const options = { host: '127.0.0.1', port, ca: readFileSync(files.ca) };
     const waiting = [connect(options), connect(options)];
     for (const socket of waiting) t.after(() => socket.destroy());
-    await until(() => queued().length === MAX_UNFINISHED + waiting.length, 'all hellos');
+    await eventually('all hellos', () => queued().length === MAX_UNFINISHED + waiting.length);
     await stall(t, port, '127.0.0.2');
     assert.ok(waiting.every(({ bytesRead, authorized }) => bytesRead === 0 && !authorized));
 
@@ -207,18 +208,18 @@ describe('a burst of TLS handshakes', () => {
     const first = await RawClient.open(t, port);
     first.socket.end(hello);
     await first.closed();
-    await until(() => gateway.connections === 0, 'the end of the first connection');
+    await eventually('the end of the first connection', () => gateway.connections === 0);
 
     const leaving = await RawClient.open(t, port);
     const waiting = await RawClient.open(t, port);
     for (const { socket } of [leaving, waiting]) socket.write(hello);
-    await until(() => queued().length === 3, 'all hellos');
+    await eventually('all hellos', () => queued().length === 3);
 
     leaving.socket.end();
-    await until(() => gateway.connections === 1, 'the end of one connection');
+    await eventually('the end of one connection', () => gateway.connections === 1);
     skip(10_000);
     assert.equal(await waiting.closed(), '');
-    await until(() => gateway.connections === 0, 'the end of both connections');
+    await eventually('the end of both connections', () => gateway.connections === 0);
     assert.deepEqual(closed, ['tls']);
   });
 

@@ -12,7 +12,8 @@ import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { Connection, request } from '../support/clients/http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { RawClient, startProxy, startRawUpstream, until } from '../support/instances/proxy.ts';
+import { RawClient, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const COLLECTION_MS = 100;
 
@@ -233,7 +234,7 @@ async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   const envoy = await running.gateway.serveAt(address, allow, 'envoy');
   const fill = async (clients: number): Promise<void> => {
     memory.clients = clients;
-    await until(() => memory.collections > 0, 'a measurement');
+    await eventually('a measurement', () => memory.collections > 0);
   };
   return { ...running, memory, shed, auth, envoy, fill };
 }
@@ -300,7 +301,7 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
     const { port, gateway, fill } = await startShedding(t, 1024 ** 2);
     const visitors = Array.from({ length: 60 }, () => RawClient.open(t, port));
     await Promise.all(visitors);
-    await until(() => gateway.connections === visitors.length, 'the connections');
+    await eventually('the connections', () => gateway.connections === visitors.length);
     await fill(0.7);
     gateway.acceptLoadedData();
     assert.equal((await request({ port })).status, 503);
@@ -311,7 +312,7 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
     const visitor = await RawClient.open(t, port);
     await using toAuth = await Connection.open(auth.port);
     await using toEnvoy = await Connection.open(envoy.port);
-    await until(() => gateway.connections === 3, 'the connections');
+    await eventually('the connections', () => gateway.connections === 3);
     await fill(0.7);
 
     // Requests cause measurements, so the steps need not wait for the timer.

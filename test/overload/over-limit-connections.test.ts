@@ -12,9 +12,9 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  until,
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const HANG = 'GET /hang HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -31,7 +31,7 @@ async function startAtLimit(t: TestContext, server: Partial<ServerConfig>) {
   });
   const running = await startProxy(t, { servers: [upstream.origin], server });
   for (let i = 0; i < LIMIT; i++) (await RawClient.open(t, running.port)).send(HANG);
-  await until(() => held.length === LIMIT, 'the requests');
+  await eventually('the requests', () => held.length === LIMIT);
   return { ...running, held };
 }
 
@@ -51,7 +51,7 @@ for (const limit of ['maxConnections', 'maxConnectionsPerClient'] as const) {
     test('are bounded if they never accept their 503', async (t) => {
       const { port, gateway } = await startAtLimit(t, server);
       await leaveRefusalsUnread(t, port);
-      await until(() => gateway.connections <= LIMIT + MAX_OVER_LIMIT, 'connections to close');
+      await eventually('connections to close', () => gateway.connections <= LIMIT + MAX_OVER_LIMIT);
 
       const honest = await RawHttp2Client.connect(t, port);
       honest.send(get(1));
@@ -61,7 +61,7 @@ for (const limit of ['maxConnections', 'maxConnectionsPerClient'] as const) {
     test('make no room for the next connection', async (t) => {
       const { port, gateway } = await startAtLimit(t, server);
       await RawClient.open(t, port);
-      await until(() => gateway.connections === LIMIT + 1, 'the silent connection');
+      await eventually('the silent connection', () => gateway.connections === LIMIT + 1);
       assert.equal((await exchange(t, port, GET)).status, 503);
     });
 
@@ -77,7 +77,7 @@ for (const limit of ['maxConnections', 'maxConnectionsPerClient'] as const) {
       await leaveRefusalsUnread(t, port);
       const inFlight = gateway.inFlight;
       held[0]?.end();
-      await until(() => gateway.inFlight < inFlight, 'the end of a request');
+      await eventually('the end of a request', () => gateway.inFlight < inFlight);
       assert.equal((await exchange(t, port, GET)).status, 200);
     });
   });

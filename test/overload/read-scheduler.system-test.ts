@@ -31,8 +31,8 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 /** The work for this path gets a high estimate, because the path is not ASCII. */
 const LONG_PATH = `/\xff${'a'.repeat(3_999)}`;
@@ -140,7 +140,7 @@ async function start(t: TestContext, { limitChanges, ...options }: Options = {})
       const earlier = visits;
       const visitor = await RawClient.open(t, running.port, '127.0.0.1');
       visitor.send(`PROXY TCP4 192.0.2.9 192.0.2.1 1 1\r\n${http1('/visitor')}`);
-      await until(() => visits > earlier, 'the visitor');
+      await eventually('the visitor', () => visits > earlier);
       visitor.socket.destroy();
       hasNewVisitor = true;
     },
@@ -217,7 +217,7 @@ describe('one address begins a bounded number of requests in an iteration', () =
 
     assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
     target.runFreely();
-    await until(() => responses(client) === 100, 'all responses');
+    await eventually('all responses', () => responses(client) === 100);
   });
 
   test('with one long path on each of many HTTP/1.1 connections', async (t) => {
@@ -231,7 +231,7 @@ describe('one address begins a bounded number of requests in an iteration', () =
     assert.equal(target.begun.length, LONG_PATHS_PER_ITERATION);
     assert.equal(target.endIteration(), LONG_PATHS_PER_ITERATION);
     target.runFreely();
-    await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+    await eventually('all responses', () => clients.every((client) => responses(client) === 1));
   });
 
   test('with headers that are too large to begin a request', async (t) => {
@@ -253,7 +253,7 @@ describe('one address begins a bounded number of requests in an iteration', () =
 
     assert.ok(refused() <= 100, `${refused()} headers in an iteration`);
     target.runFreely();
-    await until(() => refused() === 300, 'all refusals');
+    await eventually('all refusals', () => refused() === 300);
   });
 });
 
@@ -278,7 +278,7 @@ describe('an address is charged with the time that its requests take', () => {
     target.runFreely();
     const denials = (): number =>
       target.events.filter(({ path, status }) => path === SLOW_PATH && status === 429).length;
-    await until(() => denials() === REQUESTS, 'all responses');
+    await eventually('all responses', () => denials() === REQUESTS);
   }
 
   test('with HTTP/1.1', async (t) => {
@@ -314,12 +314,12 @@ describe('an address is charged with the time that its requests take', () => {
 
     target.holdIteration();
     client.send(http1('/').repeat(REQUESTS));
-    await until(() => served > 0, 'the first request');
+    await eventually('the first request', () => served > 0);
     await target.visit();
 
     assert.equal(served, SLOW_PATHS_PER_ITERATION);
     target.runFreely();
-    await until(() => responses(client) === REQUESTS, 'all responses');
+    await eventually('all responses', () => responses(client) === REQUESTS);
   });
 
   const limitsThatAwaitBodies: Record<string, Partial<LimitSet>> = {
@@ -337,7 +337,7 @@ describe('an address is charged with the time that its requests take', () => {
 
       assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
       target.runFreely();
-      await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+      await eventually('all responses', () => clients.every((client) => responses(client) === 1));
     });
 
     test(`under ${name}, if all bodies arrive later and together`, async (t) => {
@@ -355,7 +355,7 @@ describe('an address is charged with the time that its requests take', () => {
       await target.visit();
       assert.equal(target.begun.length, 2 * SLOW_PATHS_PER_ITERATION);
       target.runFreely();
-      await until(() => clients.every((client) => responses(client) === 1), 'all responses');
+      await eventually('all responses', () => clients.every((client) => responses(client) === 1));
     });
   }
 
@@ -377,7 +377,7 @@ describe('an address is charged with the time that its requests take', () => {
 
     assert.equal(checks, SLOW_PATHS_PER_ITERATION);
     target.runFreely();
-    await until(() => checks === REQUESTS, 'all checks');
+    await eventually('all checks', () => checks === REQUESTS);
   });
 
   /** Sends requests, and ends the verification of all their tokens in the same iteration. */
@@ -405,7 +405,7 @@ describe('an address is charged with the time that its requests take', () => {
     const { target, client } = await verifyTogether(t);
 
     client.socket.resetAndDestroy();
-    await until(() => target.events.some(({ status }) => status === 499), 'the disconnect');
+    await eventually('the disconnect', () => target.events.some(({ status }) => status === 499));
 
     assert.equal(target.endIteration(), 0);
     assert.equal(target.begun.length, SLOW_PATHS_PER_ITERATION);
@@ -439,7 +439,7 @@ test('bodies in tiny chunks use up the budget of their address, and arrive later
   const neighbor = await target.open();
   for (const client of clients)
     client.send('PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
-  await until(() => target.begun.length === clients.length, 'the headers');
+  await eventually('the headers', () => target.begun.length === clients.length);
 
   target.holdIteration();
   for (const client of clients) client.send(`${'1\r\nx\r\n'.repeat(8_000)}0\r\n\r\n`);
@@ -527,7 +527,7 @@ describe('while a new connection arrives in each iteration', () => {
     for (let sent = 1; sent <= 400; sent++) {
       const client = await target.open();
       client.send(`GET / HTTP/1.1\r\nHost: h\r\nCookie: ${'c'.repeat(4_000)}\r\n\r\n`);
-      await until(() => target.begun.length === sent, 'the request');
+      await eventually('the request', () => target.begun.length === sent);
       client.socket.destroy();
       target.endOneIteration();
     }
@@ -580,7 +580,7 @@ describe('a wait for a new budget', () => {
     for (const [index, client] of clients.entries())
       client.send(http1(paths[index] ?? '').repeat(100));
 
-    await until(() => target.begun.length === 800, 'all requests');
+    await eventually('all requests', () => target.begun.length === 800);
     for (const path of paths)
       assert.equal(target.begun.filter((each) => each === path).length, 100);
   });

@@ -28,9 +28,9 @@ import {
   RawClient,
   startProxy,
   stoppedClock,
-  until,
 } from '../support/instances/proxy.ts';
-import { PATIENCE_MS } from '../support/time/patience.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { repeatUntil } from '../support/time/repeat-until.ts';
 
 const MEBIBYTE = 1_048_576;
 const BLOCK = Buffer.alloc(4 * MEBIBYTE, 'x');
@@ -146,9 +146,9 @@ function stallingClock() {
       tick();
       ticks++;
     });
-  const awaitTimeoutChecks = (): Promise<void> => {
+  const awaitTimeoutChecks = (): Promise<unknown> => {
     const goal = ticks + 4;
-    return until(() => ticks >= goal, 'the checks of the timeouts');
+    return eventually('the checks of the timeouts', () => ticks >= goal);
   };
 
   const stall = async (ms: number): Promise<void> => {
@@ -185,7 +185,7 @@ describe('the bytes that the gateway reads in one iteration of the event loop', 
       const { port, upstreamPort, received } = await startTransfers(t, kind, COUNT, {});
       const haveAll = (bytes: number): boolean =>
         received.length === COUNT && Math.min(...received) >= bytes;
-      await until(() => haveAll(MEBIBYTE), 'the start of all transfers');
+      await eventually('the start of all transfers', () => haveAll(MEBIBYTE));
 
       const own = sockets.filter(
         (each) => each.localPort === port || each.remotePort === upstreamPort,
@@ -219,13 +219,13 @@ describe('no timeout ends', () => {
         server: { streamIdleTimeoutMs: TIMEOUT_MS, requestTimeoutMs: TIMEOUT_MS },
         upstream: { timeoutMs: TIMEOUT_MS, bodyTimeoutMs: TIMEOUT_MS },
       });
-      await until(others.isKeepingOneWaiting, 'the wait of the transfer');
+      await eventually('the wait of the transfer', others.isKeepingOneWaiting);
 
       await stall(100 * TIMEOUT_MS);
       assert.ok((received[0] ?? 0) < MEBIBYTE, 'the transfer is stopped');
 
       others.leave();
-      await until(() => (received[0] ?? 0) > 4 * MEBIBYTE, 'the rest of the transfer');
+      await eventually('the rest of the transfer', () => (received[0] ?? 0) > 4 * MEBIBYTE);
       await stall(0);
       assert.deepEqual(events, []);
     });
@@ -247,7 +247,7 @@ describe('behind a trusted proxy, an upload waits under the address of its clien
           : request(url, { method: 'POST', headers: fields, agent: false });
       t.after(() => upload.destroy());
       sendEndlessly(upload);
-      await until(others.isKeepingOneWaiting, 'the wait of the upload');
+      await eventually('the wait of the upload', others.isKeepingOneWaiting);
 
       assert.equal(others.waitingAddress(), '2001:db8::/56');
       others.leave();
@@ -273,7 +273,7 @@ describe('headers that arrive byte by byte are queued like transfers, and are se
       const clients: RawClient[] = [];
       while (clients.length < COUNT) clients.push(await RawClient.open(t, port));
       for (const client of clients) client.socket.setNoDelay().write(start, 'latin1');
-      await until(() => gateway.connections === COUNT, 'all connections');
+      await eventually('all connections', () => gateway.connections === COUNT);
       const own = sockets.filter(({ localPort }) => localPort === port);
 
       const readsByIteration: number[] = [];
@@ -287,7 +287,7 @@ describe('headers that arrive byte by byte are queued like transfers, and are se
       // The first reads of each header never wait.
       const maxReads = Math.max(...readsByIteration.slice(10));
       assert.ok(maxReads <= TRANSFER_BUDGET_BYTES / PARTIAL_HEADER_BYTES + 1, `${maxReads} reads`);
-      await until(() => events.length === COUNT, 'all responses');
+      await eventually('all responses', () => events.length === COUNT);
       assert.deepEqual(new Set(events.map(({ status }) => status)), new Set([429]));
     });
 
@@ -302,8 +302,8 @@ describe('headers that arrive byte by byte are queued like transfers, and are se
       const client = await RawClient.open(t, port);
       client.socket.setNoDelay().write(start, 'latin1');
       const unsent = [...header];
-      const sendByte = async (): Promise<void> => client.send(unsent.shift() ?? '');
-      await until(others.isKeepingOneWaiting, 'the wait of the header', PATIENCE_MS, sendByte);
+      const sendByte = (): void => client.send(unsent.shift() ?? '');
+      await repeatUntil('the wait of the header', others.isKeepingOneWaiting, sendByte);
 
       await stall(100 * TIMEOUT_MS);
       others.leave();

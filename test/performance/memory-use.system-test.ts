@@ -49,7 +49,6 @@ import {
   respondWith,
   startProxy,
   startRawUpstream,
-  until,
 } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -152,7 +151,7 @@ test('small parts of bodies do not each keep a pooled buffer of Node.js', async 
   const before = usedMemory().arrayBuffers;
   for (let i = 1; i <= 50; i++) {
     client.send(frame(FRAMES.data, 0, 1, 'x') + PING);
-    await until(() => client.text.split('12345678').length > i, 'a reply');
+    await eventually('a reply', () => client.text.split('12345678').length > i);
     // Other traffic uses up the rest of the pooled buffer.
     for (let part = 0; part < 4; part++) Buffer.allocUnsafe(Buffer.poolSize / 4);
   }
@@ -316,13 +315,13 @@ test('uploads in small chunks occupy little more memory than their content', asy
   const body = '1\r\nx\r\n'.repeat(50_000);
   for (const each of clients)
     each.write(`POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n${body}`);
-  await until(() => received > 30 * 50_000, 'the uploads');
+  await eventually('the uploads', () => received > 30 * 50_000);
   let growth = 0;
   const isLittle = (): boolean => {
     growth = usedMemory().arrayBuffers - before;
     return growth < 4_000_000;
   };
-  await until(isLittle, () => `less than ${growth} bytes for 1,500,000`);
+  await eventually(() => `less than ${growth} bytes for 1,500,000`, isLittle);
 });
 
 test('the body of an HTTP/2 request in single bytes occupies little memory', async (t) => {
@@ -339,7 +338,7 @@ test('the body of an HTTP/2 request in single bytes occupies little memory', asy
     const { port, gateway } = await startProxy(t, options);
     const client = await RawHttp2Client.connect(t, port);
     client.send(headers(1, [...POST, ...length], 0));
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     const before = usedBytes();
     client.send(`${bytes}${PING}`);
     await client.frame(FRAMES.ping);
@@ -349,7 +348,7 @@ test('the body of an HTTP/2 request in single bytes occupies little memory', asy
       growth = usedBytes() - before;
       return growth < 3_000_000;
     };
-    await until(isLittle, () => `less than ${growth} bytes for a body of 60,000, ${what}`);
+    await eventually(() => `less than ${growth} bytes for a body of 60,000, ${what}`, isLittle);
   }
 });
 
@@ -369,13 +368,13 @@ test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes',
     hasReplied ||= chunk.includes('12345678');
   });
   socket?.write(frame(FRAMES.data, 0, 1, 'x').repeat(100_000) + PING, 'latin1');
-  await until(() => hasReplied, 'the reply');
+  await eventually('the reply', () => hasReplied);
   let growth = 0;
   const isLittle = (): boolean => {
     growth = usedBytes() - before;
     return growth < 3_000_000;
   };
-  await until(isLittle, () => `less than ${growth} bytes`);
+  await eventually(() => `less than ${growth} bytes`, isLittle);
 });
 
 const PROXY_HEADER = 'PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\n';

@@ -21,7 +21,6 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -138,9 +137,9 @@ for (const ending of ENDINGS) {
         await eventually('the body is held', () => heldBytes() > 0.8 * BODY_BYTES);
         await ending.cause(upload, sluice);
 
-        await until(
-          () => upload.status() === ending.status,
+        await eventually(
           () => `status ${ending.status}; got ${upload.status()}`,
+          () => upload.status() === ending.status,
         );
         await eventually('the body is released', () => heldBytes() < 0.1 * BODY_BYTES);
       });

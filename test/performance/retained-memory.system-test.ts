@@ -25,7 +25,7 @@ import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../support/instances/gateway-process.ts';
-import { RawClient, startRawUpstream, until } from '../support/instances/proxy.ts';
+import { RawClient, startRawUpstream } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
@@ -273,7 +273,7 @@ it('512 MiB have room for 7,000 event streams of browsers without TLS', async (t
     for (let i = 0; i < 20; i++) {
       const event = `data: ${String(i).padEnd(1_000)}\n\n`;
       streams.at(-1)?.write(event);
-      await until(() => sluice.lastResponse.includes(event), 'the event');
+      await eventually('the event', () => sluice.lastResponse.includes(event));
     }
     const counted = (await sluice.settled()).counted - before.counted;
     t.diagnostic(`a stream over ${version} counts as ${counted} bytes`);
@@ -343,7 +343,7 @@ class ProbedSluice {
   }
 
   async #untilArrived(): Promise<void> {
-    await until(() => this.#setup.haveArrived?.(this.#clients) ?? true, 'the requests arrive');
+    await eventually('the requests arrive', () => this.#setup.haveArrived?.(this.#clients) ?? true);
     await eventually('Sluice has read all requests', async () => {
       const { received } = await this.#read('SIGWINCH');
       return received === this.#sentBytes;

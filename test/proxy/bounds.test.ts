@@ -14,10 +14,10 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { ManualClock } from '../support/time/manual-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -40,7 +40,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     );
     assert.equal(many.status, 431);
     assert.deepEqual(values(many.fields, 'content-type'), ['application/problem+json']);
-    await until(() => events.length === 2, 'two events');
+    await eventually('two events', () => events.length === 2);
   });
 
   test('rejects a declared body over the limit with 413, before the limiter runs', async (t) => {
@@ -76,12 +76,12 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     raw.send(`1f4\r\n${'x'.repeat(500)}\r\n`);
-    await until(() => received === 500, 'the first piece');
+    await eventually('the first piece', () => received === 500);
     raw.send(`1f5\r\n${'x'.repeat(501)}\r\n`);
     const response = parseResponse(await raw.until((text) => text.endsWith('}')));
     assert.equal(response.status, 413);
     assert.equal((await event(0)).error, 'body_too_large');
-    await until(() => closed, 'the upstream request to close');
+    await eventually('the upstream request to close', () => closed);
     assert.equal(ended, false);
   });
 
@@ -118,7 +118,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf');
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     skip(1_000);
     assert.equal(parseResponse(await raw.closed()).status, 408);
     assert.equal((await event(0)).error, 'request_timeout');
@@ -187,12 +187,12 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const clients: RawClient[] = [];
     for (let i = 0; i < 3; i++) {
       clients.push(await RawClient.open(t, port));
-      await until(() => gateway.connections === i + 1, 'the connection');
+      await eventually('the connection', () => gateway.connections === i + 1);
     }
     const [first, second, third] = clients;
     first?.send(GET);
     await first?.until((text) => text.includes('200 OK'));
-    await until(() => gateway.inFlight === 0, 'the end of the request');
+    await eventually('the end of the request', () => gateway.inFlight === 0);
     assert.equal((await exchange(t, port, GET)).status, 200);
     await second?.closed();
     assert.deepEqual([first?.ended, third?.ended], [false, false]);
@@ -210,9 +210,12 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
     const other = await RawClient.open(t, port, '127.0.0.2');
-    await until(() => gateway.connections === 1, 'the other client');
+    await eventually('the other client', () => gateway.connections === 1);
     for (let i = 0; i < 20; i++) await RawClient.open(t, port);
-    await until(() => closed.length === 18 && gateway.connections === 3, 'the closed connections');
+    await eventually(
+      'the closed connections',
+      () => closed.length === 18 && gateway.connections === 3,
+    );
     assert.ok(closed.every((reason) => reason === 'client_limit'));
     other.send(GET);
     await other.until((text) => text.includes('200 OK'));
@@ -224,7 +227,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       trustedProxies: ['127.0.0.1'],
     });
     for (let i = 0; i < 5; i++) await RawClient.open(t, port);
-    await until(() => gateway.connections === 5, 'all connections');
+    await eventually('all connections', () => gateway.connections === 5);
   });
 
   test('responds with 503 to a new connection if none is idle', async (t) => {
@@ -236,7 +239,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     });
     const busy = [await RawClient.open(t, port), await RawClient.open(t, port)];
     for (const client of busy) client.send(GET);
-    await until(() => waiting.length === 2, 'two requests');
+    await eventually('two requests', () => waiting.length === 2);
     const third = await RawClient.open(t, port);
     third.send(GET);
     const response = parseResponse(await third.closed());
@@ -255,7 +258,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const { port, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n');
-    await until(() => received === 5, 'the first piece');
+    await eventually('the first piece', () => received === 5);
     raw.send('zz\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n');
     const text = await raw.closed();
     assert.equal(parseResponse(text).status, 400);

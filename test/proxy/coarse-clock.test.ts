@@ -15,9 +15,9 @@ import {
   SERVER,
   snapshotOf,
   startUpstream,
-  until,
 } from '../support/instances/proxy.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 /** With this timeout, the gateway ticks every 500 ms. */
 const TIMEOUT_MS = 4_000;
@@ -46,7 +46,7 @@ async function startSlowly(t: TestContext) {
   const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 });
   t.after(() => gateway.drain(0));
   const raw = await RawClient.open(t, port);
-  await until(() => gateway.connections === 1, 'the connection');
+  await eventually('the connection', () => gateway.connections === 1);
 
   return {
     clock,
@@ -56,7 +56,7 @@ async function startSlowly(t: TestContext) {
       raw.send(
         `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 150000\r\n\r\n${'x'.repeat(150_000)}`,
       );
-      await until(() => responses.length > 0 || raw.text !== '', 'the upload');
+      await eventually('the upload', () => responses.length > 0 || raw.text !== '');
     },
     /** Lets the server respond after `ms`, and returns the status that the client gets. */
     async respondAfter(ms: number): Promise<number> {

@@ -17,9 +17,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
   values,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -128,11 +128,11 @@ describe('decisions', { concurrency: true }, () => {
       raw.send(`GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
       if (path === '/half') await raw.closed();
       else {
-        await until(() => releases.has('/hang'), 'the decision');
+        await eventually('the decision', () => releases.has('/hang'));
         raw.socket.destroy();
       }
     }
-    await until(() => gateway.inFlight === 0, 'all to end');
+    await eventually('all to end', () => gateway.inFlight === 0);
     assert.deepEqual(Object.fromEntries(releases), {
       '/ok': 1,
       '/die': 1,
@@ -158,7 +158,7 @@ describe('decisions', { concurrency: true }, () => {
     const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => decide !== undefined, 'a check');
+    await eventually('a check', () => decide !== undefined);
     raw.socket.destroy();
     const { outcome, error, status } = await event(0);
     assert.deepEqual(
@@ -166,7 +166,7 @@ describe('decisions', { concurrency: true }, () => {
       { outcome: 'error', error: 'client_aborted', status: 499 },
     );
     decide?.({ ...UNLIMITED, charges: { settle: () => void released++ } });
-    await until(() => released === 1, 'the release');
+    await eventually('the release', () => released === 1);
     assert.equal(requests, 0);
   });
 
@@ -177,13 +177,13 @@ describe('decisions', { concurrency: true }, () => {
     const { port, event } = await startProxy(t, { limits });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => decide.mock.callCount() === 1, 'a check');
+    await eventually('a check', () => decide.mock.callCount() === 1);
     raw.socket.destroy();
     await event(0);
 
     const settle = t.mock.fn();
     decision.resolve({ ...UNLIMITED, charges: { settle } });
-    await until(() => settle.mock.callCount() === 1, 'the release');
+    await eventually('the release', () => settle.mock.callCount() === 1);
   });
 
   test('a bug in settling or reporting a request does not delay a shutdown', async (t) => {
@@ -200,7 +200,7 @@ describe('decisions', { concurrency: true }, () => {
       });
 
       assert.equal((await exchange(t, port, GET)).status, 200);
-      await until(() => gateway.inFlight === 0, 'the end of the request');
+      await eventually('the end of the request', () => gateway.inFlight === 0);
       assert.equal(error.mock.callCount(), 1);
     }
   });

@@ -17,11 +17,11 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -33,7 +33,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const { gateway } = await startProxy(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => waiting.length === 1, 'the request');
+    await eventually('the request', () => waiting.length === 1);
     assert.equal(gateway.inFlight, 1);
     const drained = gateway.drain(5_000);
     await assert.rejects(RawClient.open(t, port), { code: 'ECONNREFUSED' });
@@ -75,7 +75,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
     // Many clients read the response only after the whole upload.
     uploader.socket.end(Buffer.alloc(4_000_000));
-    await until(() => uploader.socket.destroyed, 'the end of the upload');
+    await eventually('the end of the upload', () => uploader.socket.destroyed);
     assert.equal(uploader.failed, false);
     assert.equal(await drained, true);
   });
@@ -95,7 +95,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const { port, gateway, event } = await startProxy(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     assert.equal(await gateway.drain(100), false);
     await raw.closed();
     assert.equal((await event(0)).error, 'drained');
@@ -119,7 +119,7 @@ describe('lifecycle', { concurrency: true }, () => {
     assert.equal(connections.a, 1, 'the connection was kept');
     gateway.apply(snapshotOf({ servers: [b.origin] }));
     assert.equal((await exchange(t, port, GET)).body, 'b');
-    await until(() => a.sockets.size === 0, 'the connection to the removed server to close');
+    await eventually('the connection to the removed server to close', () => a.sockets.size === 0);
   });
 
   test('an exchange in progress on a removed server finishes', async (t) => {
@@ -129,11 +129,11 @@ describe('lifecycle', { concurrency: true }, () => {
     const { port, gateway } = await startProxy(t, { servers: [a.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => waiting.length === 1, 'the request');
+    await eventually('the request', () => waiting.length === 1);
     gateway.apply(snapshotOf({ servers: [b.origin] }));
     waiting[0]?.end('from a');
     await raw.until((text) => text.endsWith('from a'));
-    await until(() => a.sockets.size === 0, 'the connection to close');
+    await eventually('the connection to close', () => a.sockets.size === 0);
   });
 });
 

@@ -10,7 +10,8 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { DENIED, exchange, limitSet, startProxy, until } from '../support/instances/proxy.ts';
+import { DENIED, exchange, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const GRPC = 'application/grpc';
 const CONNECT_STREAM = 'application/connect+proto';
@@ -133,10 +134,10 @@ describe('a stream of Connect', { concurrency: true }, () => {
     const options = { clock, server: { requestTimeoutMs: 1_000 } };
     const { gateway, streams, call } = await start(t, () => {}, options);
     call(CONNECT_STREAM).write('a');
-    await until(() => streams.length === 1, 'the stream');
+    await eventually('the stream', () => streams.length === 1);
     const upload = call('application/proto');
     upload.write('a');
-    await until(() => streams.length === 2, 'the upload');
+    await eventually('the upload', () => streams.length === 2);
 
     clock.advance(20_000);
     const [headers] = await once(upload, 'response');

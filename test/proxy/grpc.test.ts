@@ -10,8 +10,9 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
 import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { DENIED, limitSet, startProxy, until } from '../support/instances/proxy.ts';
+import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 interface Setup {
   readonly gateway: RunningProxy;
@@ -101,7 +102,7 @@ describe('gRPC calls', { concurrency: true }, () => {
     });
     const { stream, reply } = client.upload();
     stream.write('a');
-    await until(() => received.length === 1, 'the first message');
+    await eventually('the first message', () => received.length === 1);
     stream.write('b');
     stream.end();
     assert.equal(await reply, 'a,b');
@@ -154,7 +155,7 @@ describe('gRPC calls', { concurrency: true }, () => {
     await once(stream, 'data');
     stream.cancel();
     await failure(stream);
-    await until(() => open === 0, 'both cancellations');
+    await eventually('both cancellations', () => open === 0);
   });
 });
 
@@ -239,7 +240,7 @@ describe('a gRPC stream', { concurrency: true }, () => {
     const stream = client.chat();
     for (const reply of ['ab', 'abab']) {
       stream.write('a');
-      await until(() => received.length === reply.length - 1, 'the first message');
+      await eventually('the first message', () => received.length === reply.length - 1);
       clock.advance(60_000);
       stream.write('b');
       assert.deepEqual(await once(stream, 'data'), [reply]);
@@ -262,7 +263,7 @@ describe('a gRPC stream', { concurrency: true }, () => {
       { clock, server: { streamIdleTimeoutMs: 100_000 }, upstream: { timeoutMs: 1_000 } },
     );
     const call = client.unary('hello', undefined, { deadline: Date.now() + 60_000 });
-    await until(() => calls === 1, 'the call');
+    await eventually('the call', () => calls === 1);
     clock.advance(9_000);
     assert.equal(gateway.gateway.inFlight, 1);
     clock.advance(55_000);
@@ -308,7 +309,7 @@ test('no gRPC call fails while servers restart one after the other', async (t) =
   await callDuring(client, async () => {
     for (const [i, { server, port }] of servers.entries()) {
       const served = gateway.events.length;
-      await until(() => gateway.events.length > served + 20, 'some calls');
+      await eventually('some calls', () => gateway.events.length > served + 20);
       await promisify(server.tryShutdown.bind(server))();
       servers[i] = await startGrpcServer(service, port);
     }
@@ -331,11 +332,11 @@ test('no gRPC call fails while one of two instances shuts down', async (t) => {
   const client = new EchoClient(first.port, second.port);
   t.after(() => client.close());
   await callDuring(client, async () => {
-    await until(() => first.events.length + second.events.length > 20, 'some calls');
+    await eventually('some calls', () => first.events.length + second.events.length > 20);
     // The client also tries the second address if the first takes more than 250 ms to connect.
     const [used, spare] = first.events.length > 0 ? [first, second] : [second, first];
     assert.equal(await used.gateway.drain(10_000), true);
     const served = spare.events.length;
-    await until(() => spare.events.length > served + 20, 'more calls');
+    await eventually('more calls', () => spare.events.length > served + 20);
   });
 });

@@ -14,8 +14,8 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */
 async function startWaiting(t: TestContext, connectionBytes: number) {
@@ -62,7 +62,7 @@ describe('the memory for connections', () => {
       const client = await RawClient.open(t, port);
       client.send(head + 'x'.repeat(bodyBytes));
       clients.push(client);
-      await until(() => signals.length === count, 'the request waits');
+      await eventually('the request waits', () => signals.length === count);
     }
 
     // An unbounded reader would have exceeded the memory by now.
@@ -94,11 +94,11 @@ describe('a reload that makes a waiting request start again', () => {
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n');
     client.send('Content-Length: 7\r\n\r\n{"a":1}');
-    await until(() => fields.length === 1, 'the request waits');
+    await eventually('the request waits', () => fields.length === 1);
 
     gateway.apply(snapshot({ limits: limitsReading(pathAfter) }));
     waiting?.current?.();
-    await until(() => fields.length === 2, 'the request waits again');
+    await eventually('the request waits again', () => fields.length === 2);
     return fields;
   }
 

@@ -22,9 +22,9 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 interface Limited extends RunningProxy {
   /** The user of each decision; undefined: the body was not read. */
@@ -197,7 +197,7 @@ test('asks for no decision if the client disconnects first', async (t) => {
   const { port, users, event, gateway } = await startLimited(t);
   const client = await RawClient.open(t, port);
   client.send(post('{"username":"ann"}').slice(0, -1));
-  await until(() => gateway.inFlight === 1, 'the request');
+  await eventually('the request', () => gateway.inFlight === 1);
   client.socket.destroy();
   assert.equal((await event(0)).error, 'client_aborted');
   assert.deepEqual(users, []);
@@ -209,7 +209,7 @@ test('ends an upload that pauses for too long', async (t) => {
   const { port, users, gateway } = await startLimited(t, { clock, server });
   const client = await RawClient.open(t, port);
   client.send(post('{"username":"ann"}').slice(0, -1));
-  await until(() => gateway.inFlight === 1, 'the request');
+  await eventually('the request', () => gateway.inFlight === 1);
   skip(20_000);
   await client.until((text) => text.startsWith('HTTP/1.1 408'));
   assert.deepEqual(users, []);
@@ -282,7 +282,7 @@ test('stops collecting the body of a denied client that does not read its 429', 
     });
   };
   sendPart();
-  await until(() => sentBytes >= MAX_READ_BYTES, 'as much as limits may read');
+  await eventually('as much as limits may read', () => sentBytes >= MAX_READ_BYTES);
 
   // The upload has stopped when several round trips bring no permission to send more.
   let earlierBytes: number;

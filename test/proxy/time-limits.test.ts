@@ -14,8 +14,9 @@ import {
   respondWith,
   startProxy,
   startRawUpstream,
-  until,
 } from '../support/instances/proxy.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { repeatUntil } from '../support/time/repeat-until.ts';
 
 const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok';
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -50,11 +51,10 @@ async function upload(
   for (let i = 1; i <= minutes; i++) {
     const before = read();
     raw.send(`${bytes.toString(16)}\r\n${'x'.repeat(bytes)}\r\n`);
-    await until(
-      () => read() >= before + bytes || raw.ended,
+    await repeatUntil(
       'the data',
-      5_000,
-      async () => pass(50),
+      () => read() >= before + bytes || raw.ended,
+      () => pass(50),
     );
     if (raw.ended) return i;
     for (let second = 0; second < 60; second++) pass(1_000);
@@ -79,7 +79,7 @@ describe('with the default time limits', () => {
     raw.send(UPLOAD);
     assert.equal(await upload(raw, pass, 60, 350_000, () => received), 60);
     raw.send('0\r\n\r\n');
-    await until(() => respond !== undefined, 'the end of the request');
+    await eventually('the end of the request', () => respond !== undefined);
     pass(9 * MINUTE);
     respond?.(OK.slice(0, -1));
     await raw.until((text) => text.endsWith('o'));
@@ -105,7 +105,7 @@ describe('with the default time limits', () => {
       raw.send(UPLOAD);
       assert.ok((await upload(raw, pass, 60, 60_000, () => received)) <= 8);
       assert.equal((await event(0)).error, 'request_timeout');
-      await until(() => upstream.sockets.size === 0, 'the end of the upstream connection');
+      await eventually('the end of the upstream connection', () => upstream.sockets.size === 0);
     });
   }
 
@@ -121,13 +121,12 @@ describe('with the default time limits', () => {
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000000\r\n\r\n`);
     raw.socket.write(Buffer.alloc(20_000_000));
-    await until(() => isPaused, 'the request');
+    await eventually('the request', () => isPaused);
     let passed = 0;
-    await until(
-      () => events.length > 0,
+    await repeatUntil(
       'the end of the request',
-      5_000,
-      async () => {
+      () => events.length > 0,
+      () => {
         pass(5_000);
         passed += 5_000;
       },
@@ -161,11 +160,11 @@ describe('with the default time limits', () => {
         const seen = hung;
         const raw = await RawClient.open(t, port);
         raw.send(GET);
-        await until(() => hung > seen || raw.text.endsWith('ok'), 'the request');
+        await eventually('the request', () => hung > seen || raw.text.endsWith('ok'));
         if (isHung && hung > seen) {
           const count = events.length;
           raw.socket.destroy();
-          await until(() => events.length > count, 'the end of the request');
+          await eventually('the end of the request', () => events.length > count);
         }
         pass(1_000);
       }
@@ -193,7 +192,7 @@ describe('with the default time limits', () => {
     const { port, pass, event } = await start(t, [a.origin, b.origin]);
     const raw = await RawClient.open(t, port);
     raw.send(GET);
-    await until(() => requests === 1, 'the request');
+    await eventually('the request', () => requests === 1);
     pass(31_000);
     for (const socket of sockets) socket.destroy();
     assert.equal((await event(0)).status, 502);

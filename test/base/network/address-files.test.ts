@@ -29,10 +29,14 @@ test('a half-written address file is not applied, but the complete file is', asy
   const noticedChanges = (): number =>
     timers.calls.filter((call) => call.arguments[0] === SETTLE_MS).length;
   const advanceUntil = (what: string, isDone: () => boolean) =>
-    eventually(what, () => {
-      clock.advance(100);
-      return isDone();
-    });
+    eventually(
+      what,
+      () => {
+        clock.advance(100);
+        return isDone();
+      },
+      { every: 20 },
+    );
 
   // The file is valid after each part. The second part ends in the middle of 203.0.113.10.
   writeFileSync(path, '198.51.100.1\n');
@@ -65,10 +69,14 @@ test('a list in block that becomes empty is applied with one warning', async (t)
   t.after(() => void files.close());
   const replaceWith = (text: string) => {
     writeFileSync(path, text);
-    return eventually('the file is applied', () => {
-      clock.advance(100);
-      return files.texts[0]?.text === text;
-    });
+    return eventually(
+      'the file is applied',
+      () => {
+        clock.advance(100);
+        return files.texts[0]?.text === text;
+      },
+      { every: 20 },
+    );
   };
 
   await replaceWith('9.9.9.9\n');

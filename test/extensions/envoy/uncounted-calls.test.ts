@@ -24,9 +24,10 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxy, until } from '../../support/instances/proxy.ts';
+import { startProxy } from '../../support/instances/proxy.ts';
 import { encodeRequest } from '../../support/servers/rate-limit-service.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const METHOD = '/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit';
 const WORKING: HitCounter = { add: async (hits) => hits.map(() => ({ count: 1, resetMs: 1_000 })) };
@@ -139,6 +140,6 @@ test('if memory is full, only the largest unfinished call is over the limit', as
 test('calls without a body count toward the memory, too', async (t) => {
   const { client, lines } = await start(t, WORKING);
   client.send(Array.from({ length: 1_000 }, (_, i) => open(1 + 2 * i)).join(''));
-  await until(() => lines.join().includes('unfinished calls'), 'an eviction');
+  await eventually('an eviction', () => lines.join().includes('unfinished calls'));
   assert.equal(await codeOf(client, 1), 'OVER_LIMIT');
 });

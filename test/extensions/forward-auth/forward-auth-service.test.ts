@@ -8,8 +8,9 @@ import { forwardAuthService } from '../../../src/extensions/forward-auth/forward
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { request } from '../../support/clients/http.ts';
-import { startProxy, until } from '../../support/instances/proxy.ts';
+import { startProxy } from '../../support/instances/proxy.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const headers = {
   'X-Forwarded-Method': 'GET',
@@ -65,7 +66,7 @@ test('a shutdown waits for checks in progress', async (t) => {
     'forwardAuth.listen',
   );
   const reply = request({ port, headers });
-  await until(() => pending.length === 1, 'a check');
+  await eventually('a check', () => pending.length === 1);
   const drained = gateway.drain(10_000);
   pending[0]?.(UNLIMITED);
   assert.equal((await reply).status, 200);

@@ -19,8 +19,8 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const MAX_AGE_MS = 1_000;
 const ACK = 1;
@@ -41,7 +41,7 @@ async function start(t: TestContext, options: GatewayOptions = {}) {
 
   /** Returns the response to the next request that reaches the upstream. */
   const next = async (): Promise<ServerResponse> => {
-    await until(() => waiting.length > 0, 'a request');
+    await eventually('a request', () => waiting.length > 0);
     const response = waiting.shift();
     assert.ok(response);
     return response;
@@ -113,7 +113,7 @@ describe('an old HTTP/1.1 connection', { concurrency: true }, () => {
     client.socket.pause();
     client.send(GET);
     (await next()).end(`${'x'.repeat(300_000)}end`);
-    await until(() => gateway.inFlight === 0, 'the end of the response');
+    await eventually('the end of the response', () => gateway.inFlight === 0);
 
     client.send(GET);
     client.socket.resume();
@@ -184,7 +184,7 @@ describe('an old HTTP/2 connection', { concurrency: true }, () => {
     await client.frame(FRAMES.goaway);
     stream.end('last');
     const isEnd = ({ flags }: { flags: number }): boolean => flags === END_STREAM;
-    await until(() => client.ofType(FRAMES.data, 1).some(isEnd), 'the end of the stream');
+    await eventually('the end of the stream', () => client.ofType(FRAMES.data, 1).some(isEnd));
 
     await expire();
     client.send(get(3));
@@ -207,7 +207,7 @@ describe('an old HTTP/2 connection', { concurrency: true }, () => {
     skip(2 * MAX_AGE_MS);
     const ping = await client.frame(FRAMES.ping);
     response.end();
-    await until(() => gateway.inFlight === 0, 'the end of the response');
+    await eventually('the end of the response', () => gateway.inFlight === 0);
     assert.equal(client.frames.at(-1), ping);
 
     client.send(frame(FRAMES.ping, ACK, 0, ping.payload.toString('latin1')));

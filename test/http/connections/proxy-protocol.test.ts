@@ -18,10 +18,11 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const BALANCER = '127.0.0.1';
 const OTHER = '127.0.0.2';
@@ -234,11 +235,10 @@ describe('the PROXY protocol', () => {
     const slow = await RawClient.open(t, port, BALANCER);
     slow.send('PROXY TCP4 198.51');
     // In steps, so that the gateway reads the bytes first.
-    await until(
-      () => slow.ended && silent.ended,
+    await repeatUntil(
       'the connections to close',
-      5_000,
-      async () => clock.advance(500),
+      () => slow.ended && silent.ended,
+      () => clock.advance(500),
     );
     assert.match(slow.text, /^HTTP\/1.1 408 /);
     assert.equal(silent.text, '');
@@ -246,7 +246,7 @@ describe('the PROXY protocol', () => {
     aborted.send('PROXY TCP4 198.51');
     aborted.socket.end();
     assert.equal(await aborted.closed(), '');
-    await until(() => gateway.connections === 0, 'the connections to close');
+    await eventually('the connections to close', () => gateway.connections === 0);
     assert.deepEqual(
       events.map(({ error }) => error),
       ['request_timeout'],

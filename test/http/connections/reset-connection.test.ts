@@ -5,7 +5,8 @@ import { connect } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
-import { startRawUpstream, until } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** Returns both ends of a TCP connection. The far end reads nothing until it is resumed. */
 async function openConnection(t: TestContext): Promise<{ near: Socket; far: Socket }> {
@@ -13,7 +14,7 @@ async function openConnection(t: TestContext): Promise<{ near: Socket; far: Sock
   const near = connect(Number(new URL(origin).port), '127.0.0.1');
   t.after(() => near.destroy());
   await once(near, 'connect');
-  await until(() => sockets.size === 1, 'the connection is accepted');
+  await eventually('the connection is accepted', () => sockets.size === 1);
   const [far] = sockets;
   assert.ok(far);
   return { near, far };

@@ -29,7 +29,6 @@ import {
   SERVER,
   startRawUpstream,
   UPSTREAM,
-  until,
 } from '../../support/instances/proxy.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -335,7 +334,7 @@ describe('a response', () => {
       await transcript(poolOf(origin)),
       'response header larger than 64 KiB; longest field: Set-Cookie',
     );
-    await until(() => sockets.size === 0, 'the connection to be closed');
+    await eventually('the connection to be closed', () => sockets.size === 0);
   });
 });
 
@@ -353,13 +352,13 @@ test('a body in single bytes pauses after a few parts, and then continues', asyn
     for (; hasRoom && written < length; written++) hasRoom = call.write(Buffer.from('x'), true);
   };
   const { call } = send(pool, { method: 'POST', streaming: true, length }, undefined, write);
-  await until(() => received !== '', 'the header');
+  await eventually('the header', () => received !== '');
 
   write();
 
   assert.ok(written < 100, `${written} parts wait in the socket`);
   assert.ok(call.buffered > 100 * written, `they count as ${call.buffered} bytes`);
-  await until(() => received.endsWith('x'.repeat(length)), 'the whole body');
+  await eventually('the whole body', () => received.endsWith('x'.repeat(length)));
 });
 
 test('a call that has ended does not affect the next request on its connection', async (t) => {
@@ -407,7 +406,10 @@ test('the memory of a large request body is free once it cannot be sent again', 
   const silent = poolOf((await startRawUpstream(t, (socket) => socket.resume())).origin);
   const body = Buffer.alloc(60_000);
   const { call } = send(silent, { method: 'POST', body, length: body.length });
-  await until(() => body.length === 0, 'the memory of a POST request, which is sent only once');
+  await eventually(
+    'the memory of a POST request, which is sent only once',
+    () => body.length === 0,
+  );
   call.abort();
 });
 
@@ -429,7 +431,7 @@ test('bytes that arrive before a request is sent are not its response', async (t
   // The clock does not advance, so this request is held.
   void next();
   for (const socket of sockets) socket.write('HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong');
-  await until(() => sockets.size === 0 || ended.length === 2, 'the end of the connection');
+  await eventually('the end of the connection', () => sockets.size === 0 || ended.length === 2);
   await ends(2);
   assert.deepEqual(ended, ['200 Content-Length,2 hi end', 'connection closed before the response']);
 });

@@ -8,8 +8,8 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -171,7 +171,7 @@ describe('a client connection', { concurrency: true }, () => {
       raw.socket.end();
       assert.equal(await raw.closed(), '');
     }
-    await until(() => gateway.connections === 0, 'the connections to close');
+    await eventually('the connections to close', () => gateway.connections === 0);
     assert.equal(events.length, 0);
   });
 

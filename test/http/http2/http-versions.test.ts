@@ -20,8 +20,8 @@ import {
   limitSet,
   startProxy,
   startUpstream,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Outcome {
   readonly status: number;
@@ -68,7 +68,7 @@ class BothVersions {
     const status = await this.#client.status(stream);
     const isDone = () =>
       this.#client.frames.some((frame) => frame.stream === stream && (frame.flags & 1) === 1);
-    await until(isDone, 'the end of the response');
+    await eventually('the end of the response', isDone);
     const body = this.#client
       .ofType(FRAMES.data, stream)
       .map(({ payload }) => payload.toString('latin1'));
@@ -77,7 +77,7 @@ class BothVersions {
 
   async #outcome(status: number, body: string): Promise<Outcome> {
     const { events } = this.#gateway;
-    await until(() => events.length === 1, 'the event');
+    await eventually('the event', () => events.length === 1);
     const [event] = events.splice(0);
     assert.ok(event);
     const { route, outcome, path, error, keys, violated } = event;
@@ -176,7 +176,7 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
     client.send(headers(1, line('post', 'http')));
     assert.equal(await client.status(1), 501);
     client.send(headers(3, line('POST', 'ftp')));
-    await until(() => events.length === 2, 'two events');
+    await eventually('two events', () => events.length === 2);
     assert.deepEqual(
       events.map(({ method, path }) => `${method} ${path}`),
       ['post /a', 'POST /a'],

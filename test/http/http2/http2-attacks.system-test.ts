@@ -29,8 +29,9 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const ENHANCE_YOUR_CALM = 11;
 const CANCEL = uint32(8);
@@ -172,7 +173,7 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
       assert.deepEqual(closed, ['flood']);
       assert.ok(events.length < 1_000, `${events.length} requests`);
       assert.ok(most <= 100);
-      await until(() => gateway.inFlight === 0, 'the end of all requests');
+      await eventually('the end of all requests', () => gateway.inFlight === 0);
     });
   }
 
@@ -198,7 +199,7 @@ test('a client that sends thousands of requests at once does not delay others', 
   await client.status(1);
   assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 404);
   assert.ok(events.length < 2_500, `waited for ${events.length} requests`);
-  await until(() => events.length === 5_001, 'the other responses');
+  await eventually('the other responses', () => events.length === 5_001);
 });
 
 describe('a client that sends much work at once does not delay others', () => {
@@ -238,9 +239,9 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
     assert.equal(gateway.inFlight, 100);
     // The connection stays usable, also if further frames of refused streams were on their way.
     client.send(headers(201, ['x', 'y']) + frame(FRAMES.reset, 0, 1, CANCEL) + get(301));
-    await until(
-      () => gateway.inFlight === 100 && client.ofType(FRAMES.reset, 301).length === 0,
+    await eventually(
       'the next request',
+      () => gateway.inFlight === 100 && client.ofType(FRAMES.reset, 301).length === 0,
     );
     assert.equal(client.ended, false);
   });
@@ -264,7 +265,7 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
     }
     assert.ok(answered < 1_500, `waits for the client after ${answered} responses`);
     client.socket.resume();
-    await until(() => events.length === 2_000, 'the other responses');
+    await eventually('the other responses', () => events.length === 2_000);
   });
 
   test('by not reading replies', async (t) => {
@@ -283,7 +284,7 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
     client.send(headers(3, [':method', 'unknown', ...GET.slice(2)], 0));
     const content = (frame(FRAMES.data, 0, 3, 'x'.repeat(256)) + PING).repeat(500);
     for (let sent = 0; sent < 40; sent++) client.send(content);
-    await until(() => closed.length > 0, 'the end');
+    await eventually('the end', () => closed.length > 0);
     assert.deepEqual(closed, ['flood']);
   });
 
@@ -291,16 +292,15 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
     const upstream = await startRawUpstream(t, (socket) => void socket.pause());
     const { client, gateway } = await start(t, { servers: [upstream.origin] });
     client.send(headers(1, POST, 0));
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     const piece = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     const FLOW_CONTROL_ERROR = 3;
     // What the kernel accepts, and the window.
     let sent = 0;
-    await until(
-      () => client.ofType(FRAMES.reset, 1).length > 0,
+    await repeatUntil(
       'the reset',
-      10_000,
-      async () => {
+      () => client.ofType(FRAMES.reset, 1).length > 0,
+      () => {
         for (let i = 0; i < 16; i++) client.send(piece);
         sent += 16 * 16_384;
       },
@@ -322,7 +322,7 @@ test('when memory is full, a trusted proxy loses only its largest requests', asy
       .map((id) => headers(id, POST, 0) + frame(FRAMES.data, 0, id, 'x'.repeat(10_000)))
       .join(''),
   );
-  await until(() => gateway.inFlight === 3, 'the requests');
+  await eventually('the requests', () => gateway.inFlight === 3);
   client.send(frame(FRAMES.data, 0, 3, 'x'.repeat(16_000)).repeat(15));
   assert.equal(await client.status(3), 503);
   client.send(PING);
@@ -338,9 +338,9 @@ describe('an HTTP/2 client is not disconnected', () => {
     for (let page = 0; page < 4; page++) {
       const ids = streams(400).slice(page * 100, page * 100 + 100);
       client.send(ids.map((id) => get(id)).join(''));
-      await until(() => gateway.inFlight === 100, 'the requests');
+      await eventually('the requests', () => gateway.inFlight === 100);
       client.send(ids.map((id) => frame(FRAMES.reset, 0, id, CANCEL)).join(''));
-      await until(() => gateway.inFlight === 0, 'their end');
+      await eventually('their end', () => gateway.inFlight === 0);
     }
     assert.ok(events.every(({ error }) => error === 'client_aborted'));
     assert.deepEqual([closed, client.ended], [[], false]);
@@ -390,10 +390,13 @@ describe('an HTTP/2 client is not disconnected', () => {
     });
     const { client, closed } = await start(t, { servers: [upstream.origin], clock: FAST });
     client.send(get(1) + PING.repeat(950));
-    await until(() => stream !== undefined, 'the request');
+    await eventually('the request', () => stream !== undefined);
     for (let i = 0; i < 120; i++) {
       stream?.write('x');
-      await until(() => client.ofType(FRAMES.data, 1).length > i || client.ended, 'the message');
+      await eventually(
+        'the message',
+        () => client.ofType(FRAMES.data, 1).length > i || client.ended,
+      );
       client.send(frame(FRAMES.windowUpdate, 0, 0, uint32(1)) + PING);
     }
     assert.deepEqual([closed, client.ended], [[], false]);

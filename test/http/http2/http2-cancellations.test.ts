@@ -23,8 +23,8 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const { NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM } = constants;
 const CALL = [...POST, 'content-type', 'application/grpc'];
@@ -50,7 +50,10 @@ async function start(t: TestContext, options: GatewayOptions) {
   async function send(frames: string): Promise<void> {
     const replies = client.ofType(FRAMES.ping).length;
     client.send(frames + PING);
-    await until(() => client.ofType(FRAMES.ping).length > replies || client.ended, 'the reply');
+    await eventually(
+      'the reply',
+      () => client.ofType(FRAMES.ping).length > replies || client.ended,
+    );
   }
 
   /** Opens streams, and returns their IDs. */
@@ -94,10 +97,10 @@ describe('gRPC calls whose deadlines expire', () => {
     for (let round = 1; round <= 10; round++) {
       longIds.push(...(await open(1)));
       const ids = await open(80);
-      await until(() => streams.size === round + 80, 'the calls');
+      await eventually('the calls', () => streams.size === round + 80);
       skip(100);
       await send(ids.map(cancel).join(''));
-      await until(() => streams.size === round, 'the end of the calls');
+      await eventually('the end of the calls', () => streams.size === round);
     }
     assert.deepEqual([client.ended, client.ofType(FRAMES.reset), warnings], [false, [], []]);
 
@@ -105,7 +108,7 @@ describe('gRPC calls whose deadlines expire', () => {
     assert.ok(sockets.size <= longIds.length, `${sockets.size} connections`);
     for (const stream of streams) stream.respond({ ':status': 200 }, { endStream: true });
     for (const id of longIds) assert.equal(await client.status(id), 200);
-    await until(() => sockets.size <= 1, 'the end of the replaced connections');
+    await eventually('the end of the replaced connections', () => sockets.size <= 1);
   });
 
   test('may have waited in the client for most of their time', async (t) => {
@@ -123,9 +126,9 @@ describe('gRPC calls whose deadlines expire', () => {
 
     for (let round = 1; round <= 12; round++) {
       const ids = await open(100);
-      await until(() => streams.size === 100, 'the calls');
+      await eventually('the calls', () => streams.size === 100);
       for (const stream of streams) stream.close(NGHTTP2_CANCEL);
-      await until(() => client.ofType(FRAMES.reset).length === 100 * round, 'the resets');
+      await eventually('the resets', () => client.ofType(FRAMES.reset).length === 100 * round);
       await send(ids.map(cancel).join(''));
     }
     assert.deepEqual([client.ended, warnings], [false, []]);
@@ -145,9 +148,9 @@ describe('gRPC calls whose deadlines expire', () => {
 
     for (let round = 0; round < 12; round++) {
       const ids = await open(100, call);
-      await until(() => server !== undefined, 'the connection');
+      await eventually('the connection', () => server !== undefined);
       server?.write(ids.map((id) => PING + cancel(id)).join(''), 'latin1');
-      await until(() => gateway.inFlight === 0, 'the end of the calls');
+      await eventually('the end of the calls', () => gateway.inFlight === 0);
     }
     assert.doesNotMatch(JSON.stringify(events), /invalid HTTP\/2/);
     assert.deepEqual([...sockets], [server]);

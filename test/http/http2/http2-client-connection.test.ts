@@ -28,8 +28,8 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_REFUSED_STREAM } = constants;
 
@@ -118,9 +118,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     );
     const received = (id: number): number =>
       client.ofType(FRAMES.data, id).reduce((n, { payload }) => n + payload.length, 0);
-    await until(
-      () => streams.every((id) => received(id) === 65_535),
+    await eventually(
       () => `as much on each stream as its window allows; got ${streams.map(received)}`,
+      () => streams.every((id) => received(id) === 65_535),
     );
     assert.equal((await exchange(t, port, get('/'))).body.length, 100);
     const other = await RawHttp2Client.connect(t, port);
@@ -158,9 +158,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
             (sum, { payload }) => sum + payload.toString('latin1').split(letter).length - 1,
             0,
           );
-      await until(
-        () => received() >= count,
+      await eventually(
         () => `${count} bytes; got ${received()}`,
+        () => received() >= count,
       );
     };
     const begun = await upload('a'.repeat(1_000));
@@ -237,7 +237,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     }
     assert.deepEqual([streams.length, streams.some((stream) => stream.destroyed)], [3, false]);
     for (const stream of streams) stream.end();
-    await until(() => streams.every((stream) => stream.closed), 'the end of the streams');
+    await eventually('the end of the streams', () => streams.every((stream) => stream.closed));
     assert.deepEqual(
       streams.map((stream) => stream.rstCode),
       [0, 0, 0],
@@ -326,7 +326,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n');
-    await until(() => count === 2, 'the second attempt');
+    await eventually('the second attempt', () => count === 2);
     client.send('5\r\n last\r\n0\r\n\r\n');
     assert.equal(parseResponse(await client.until((text) => isWhole(text))).body, 'first last');
   });
@@ -338,7 +338,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     });
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const first = exchange(t, port, get('/'));
-    await until(() => upstream.sessions.size === 1, 'the connection');
+    await eventually('the connection', () => upstream.sessions.size === 1);
     // After `close()`, Node.js would reset a late stream inside its parser, and could crash.
     for (const session of upstream.sessions) session.goaway();
     const second = exchange(t, port, get('/'));
@@ -396,7 +396,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const { port } = await startProxy(t, options);
     await exchange(t, port, get('/first'));
     const report = exchange(t, port, get('/report'));
-    await until(() => finish !== undefined, 'the request');
+    await eventually('the request', () => finish !== undefined);
     skip(10_000);
     assert.equal((await exchange(t, port, get('/other'))).status, 200);
     assert.equal(upstream.sessions.size, 2);
@@ -419,12 +419,12 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const aborted = fetch(`http://127.0.0.1:${port}/`, { signal: abort.signal }).catch(
       () => 'aborted',
     );
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     const other = exchange(t, port, get('/other'));
     abort.abort();
     assert.equal(await aborted, 'aborted');
     assert.equal((await other).status, 200);
-    await until(() => closed === 2, 'the end of both streams');
+    await eventually('the end of both streams', () => closed === 2);
     assert.equal(upstream.sessions.size, 1);
   });
 });

@@ -12,7 +12,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { echo, startProxy, startUpstream, until } from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const SETTINGS = [
   '',
@@ -87,15 +88,18 @@ test('any sequence of frames ends all its requests, and leaves other clients alo
       client.send(text.slice(0, split));
       await new Promise((resolve) => setImmediate(resolve));
       client.send(text.slice(split));
-      await until(() => client.ofType(FRAMES.settings).length > 0 || client.ended, 'the settings');
+      await eventually(
+        'the settings',
+        () => client.ofType(FRAMES.settings).length > 0 || client.ended,
+      );
       await new Promise((resolve) => setTimeout(resolve, delayMs));
       // Also decodes all response headers.
       const opened = new Set(sequence.map((each) => each.charCodeAt(8)));
       assert.ok(client.frames.every(({ stream }) => opened.has(stream) || stream === 0));
       client.socket.destroy();
-      await until(
-        () => gateway.inFlight === 0 && gateway.connections === 0,
+      await eventually(
         'the end of all requests',
+        () => gateway.inFlight === 0 && gateway.connections === 0,
       );
     },
   );

@@ -13,8 +13,8 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const LIMIT = 8_192;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -117,7 +117,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       const server = await startServer(t, limit);
       const { port } = await startProxy(t, { servers: [server.origin], upstream });
       assert.equal((await exchange(t, port, request)).status, 200);
-      await until(() => server.sizes.some((size) => size > LIMIT / 2), 'the large fields');
+      await eventually('the large fields', () => server.sizes.some((size) => size > LIMIT / 2));
     }
   });
 
@@ -139,7 +139,10 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const { port } = await startProxy(t, { servers: [origin], upstream, limits });
 
     const responses = Array.from({ length: 4 }, () => exchange(t, port, padded(LIMIT / 2)));
-    await until(() => arrived === 4 && accepted.length > 0, 'all requests wait for the settings');
+    await eventually(
+      'all requests wait for the settings',
+      () => arrived === 4 && accepted.length > 0,
+    );
     isListening = true;
     for (const socket of accepted) server.emit('connection', socket);
     for (const { status } of await Promise.all(responses)) assert.equal(status, 200);

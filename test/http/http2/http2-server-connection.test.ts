@@ -11,9 +11,9 @@ import {
   limitSet,
   startProxy,
   startUpstream,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined };
@@ -149,10 +149,10 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
     const upstream = await startUpstream(t, () => {});
     const { session, event } = await start(t, { servers: [upstream.origin] });
     const stream = session.request({ ':path': '/' });
-    await until(() => upstream.sockets.size === 1, 'the request at the upstream');
+    await eventually('the request at the upstream', () => upstream.sockets.size === 1);
     stream.close(8);
     assert.equal((await event(0)).error, 'client_aborted');
-    await until(() => upstream.sockets.size === 0, 'the end of the upstream connection');
+    await eventually('the end of the upstream connection', () => upstream.sockets.size === 0);
   });
 
   test('ends gracefully: the client opens no more streams, and open ones complete', async (t) => {
@@ -162,7 +162,7 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
     );
     const { session, gateway } = await start(t, { servers: [upstream.origin] });
     const response = send(session, { ':path': '/' });
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     assert.equal(await gateway.drain(5_000), true);
     assert.equal((await response).body.toString(), 'done');
   });

@@ -3,13 +3,8 @@ import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
-import {
-  DENIED,
-  limitSet,
-  startProxy,
-  startUpstream,
-  until,
-} from '../../support/instances/proxy.ts';
+import { DENIED, limitSet, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {
   test('returns to the window of the connection what was sent, not more', async (t) => {
@@ -27,7 +22,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
     for (let id = 1; id < 120; id += 2) {
       const data = body.slice(0, 5) + frame(0, 0, id).slice(5) + body.slice(9);
       client.send(headers(id, POST, 0) + data + data.slice(0, 8_000));
-      await until(() => gateway.inFlight === 1, 'the request');
+      await eventually('the request', () => gateway.inFlight === 1);
       decide(DENIED);
       assert.equal(await client.status(id), 429);
       client.send(data.slice(8_000) + data);
@@ -50,7 +45,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
       const data = body.slice(0, 5) + frame(0, 0, id).slice(5) + body.slice(9);
       client.send(headers(id, POST, 0) + data.repeat(16));
     }
-    await until(() => gateway.inFlight === 10, 'the requests');
+    await eventually('the requests', () => gateway.inFlight === 10);
     client.send(frame(FRAMES.ping, 0, 0, '12345678'));
     await client.frame(FRAMES.ping);
     assert.equal(client.ofType(FRAMES.goaway).length, 0);

@@ -21,8 +21,9 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const NO_ERROR = 0;
 const MIB = 1024 ** 2;
@@ -55,13 +56,12 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
         server: { headersTimeoutMs: 100 },
       });
       client.send(get(1));
-      await until(() => gateway.inFlight === 1, 'the request');
+      await eventually('the request', () => gateway.inFlight === 1);
       client.send(text);
-      await until(
-        () => client.ended,
+      await repeatUntil(
         'the end',
-        5_000,
-        async () => skip(10),
+        () => client.ended,
+        () => skip(10),
       );
       assert.deepEqual(events.map(({ error }) => error).sort(), [
         'client_aborted',
@@ -87,11 +87,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     assert.equal(await client.status(1), 404);
     skip(5_000);
     assert.equal(await client.goawayError(), NO_ERROR);
-    await until(
-      () => gateway.connections === 0,
+    await repeatUntil(
       'the end',
-      5_000,
-      async () => skip(100),
+      () => gateway.connections === 0,
+      () => skip(100),
     );
   });
 
@@ -102,12 +101,12 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
       server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
     });
     client.send(headers(1, POST, 0) + frame(FRAMES.data, 0, 1, 'half'));
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     skip(1_000);
     assert.equal(await client.status(1), 408);
     assert.equal((await event(0)).error, 'request_timeout');
     client.send(get(3));
-    await until(() => gateway.inFlight === 1, 'the next request');
+    await eventually('the next request', () => gateway.inFlight === 1);
   });
 
   test('the rest of a request that was answered may arrive for 30 seconds', async (t) => {
@@ -129,7 +128,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     for (let sent = 0; sent < 3_000_000; sent += 131_072) {
       const updates = client.ofType(FRAMES.windowUpdate, 1).length;
       client.send(part.repeat(8));
-      await until(() => client.ofType(FRAMES.windowUpdate, 1).length > updates, 'a larger window');
+      await eventually(
+        'a larger window',
+        () => client.ofType(FRAMES.windowUpdate, 1).length > updates,
+      );
     }
     client.send(frame(FRAMES.data, END_STREAM, 1) + frame(FRAMES.ping, 0, 0, '12345678'));
     await client.frame(FRAMES.ping);
@@ -151,18 +153,16 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
     });
     const client = await RawHttp2Client.connect(t, port);
     client.send(headers(1, POST, 0));
-    await until(
-      () => upstream.sockets.size === 1,
+    await repeatUntil(
       'the request upstream',
-      5_000,
-      async () => clock.advance(50),
+      () => upstream.sockets.size === 1,
+      () => clock.advance(50),
     );
     const begin = clock.monotonic();
-    await until(
-      () => client.ofType(FRAMES.headers, 1).length > 0,
+    await repeatUntil(
       'the response',
-      5_000,
-      async () => {
+      () => client.ofType(FRAMES.headers, 1).length > 0,
+      () => {
         client.send(frame(FRAMES.data, 0, 1, 'x'));
         clock.advance(1_000);
       },
@@ -194,16 +194,16 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
       server: { streamIdleTimeoutMs: 100 },
     });
     client.send(get(1));
-    await until(
+    await eventually(
+      'all',
       () =>
         client.ofType(FRAMES.data, 1).reduce((sum, { payload }) => sum + payload.length, 0) ===
         65_535,
-      'all',
     );
     skip(1_000);
     await client.resetError(1);
     assert.equal((await event(0)).error, 'stream_idle');
-    await until(() => upstream.sockets.size === 0, 'the end of the upstream connection');
+    await eventually('the end of the upstream connection', () => upstream.sockets.size === 0);
   });
 
   test('a response at the end of which the window is closed is aborted, too', async (t) => {
@@ -213,12 +213,11 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
       server: { streamIdleTimeoutMs: 100 },
     });
     client.send(get(1));
-    await until(() => client.ofType(FRAMES.data, 1).length >= 4, 'the window');
-    await until(
-      () => client.ofType(FRAMES.reset, 1).length === 1,
+    await eventually('the window', () => client.ofType(FRAMES.data, 1).length >= 4);
+    await repeatUntil(
       'the reset',
-      5_000,
-      async () => skip(10),
+      () => client.ofType(FRAMES.reset, 1).length === 1,
+      () => skip(10),
     );
     assert.equal((await event(0)).error, 'stream_idle');
   });
@@ -251,7 +250,7 @@ describe('a graceful shutdown', () => {
     assert.deepEqual([client.failed, gateway.connections], [false, 1]);
 
     skip(30_000);
-    await until(() => gateway.connections === 0, 'the end');
+    await eventually('the end', () => gateway.connections === 0);
   });
 
   test('announces the end, serves requests in transit, and names the last one', async (t) => {
@@ -263,7 +262,7 @@ describe('a graceful shutdown', () => {
     });
     const client = await RawHttp2Client.connect(t, gateway.port);
     client.send(get(1));
-    await until(() => waiting.length === 1, 'the first request');
+    await eventually('the first request', () => waiting.length === 1);
     const drained = gateway.gateway.drain(2_000);
     const first = await client.frame(FRAMES.goaway);
     assert.deepEqual(
@@ -271,7 +270,7 @@ describe('a graceful shutdown', () => {
       [2 ** 31 - 1, NO_ERROR],
     );
     client.send(get(3));
-    await until(() => waiting.length === 2, 'the second request');
+    await eventually('the second request', () => waiting.length === 2);
     for (const response of waiting) response.end('done');
     assert.equal(await client.goawayError(), NO_ERROR);
     assert.deepEqual([await client.status(1), await client.status(3)], [200, 200]);
@@ -301,7 +300,7 @@ describe('a shutdown after downloads', () => {
     /** Reads until the client has `totalBytes`, or the connection ends. No virtual time passes. */
     function readUpTo(totalBytes: number): Promise<void> {
       const isDone = () => client.text.length >= totalBytes || client.ended || client.failed;
-      return until(isDone, 'more of the response', undefined, async () => {
+      return repeatUntil('more of the response', isDone, () => {
         clock.advance(0);
         if (!isDone()) client.socket.read();
       });
@@ -312,7 +311,7 @@ describe('a shutdown after downloads', () => {
       const drained = gateway.drain(25_000);
       clock.advance(ms);
       try {
-        await until(() => gateway.connections === 0, 'the end of the connection', 5_000);
+        await eventually('the end of the connection', () => gateway.connections === 0);
       } finally {
         clock.advance(30_000);
       }

@@ -19,8 +19,9 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const SETTINGS = frame(FRAMES.settings, 0, 0);
@@ -76,9 +77,9 @@ test('aborted requests do not affect others on the same upstream connection', as
     trustedProxies: ['127.0.0.1'],
   });
   const first = exchange(t, port, GET.replace('/', '/slow'));
-  await until(() => slow.length === 1, 'the request');
+  await eventually('the request', () => slow.length === 1);
   await abortRequests(t, port, 3_000);
-  await until(() => events.length >= 3_000, 'the aborted requests');
+  await eventually('the aborted requests', () => events.length >= 3_000);
   slow[0]?.end();
   assert.equal((await first).status, 200);
 });
@@ -95,7 +96,7 @@ test('requests use another connection if the upstream does not read those before
   assert.equal((await exchange(t, port, GET)).status, 200);
   const [first] = upstream.sockets;
   const ping = async (): Promise<void> => void first?.write(PING, 'latin1');
-  await until(() => first?.destroyed === true, 'the end of the first connection', 5_000, ping);
+  await repeatUntil('the end of the first connection', () => first?.destroyed === true, ping);
 });
 
 test('a few large requests do not pile up on a connection that is not read', async (t) => {
@@ -110,9 +111,9 @@ test('a few large requests do not pile up on a connection that is not read', asy
   for (let count = 0; count < 90 && upstream.sockets.size < 2; count++) {
     const client = await RawClient.open(t, port);
     client.send(`GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(250_000)}\r\n\r\n`);
-    await until(() => gateway.inFlight === 1, 'the request');
+    await eventually('the request', () => gateway.inFlight === 1);
     client.socket.destroy();
-    await until(() => gateway.inFlight === 0, 'its end');
+    await eventually('its end', () => gateway.inFlight === 0);
   }
   assert.equal(upstream.sockets.size, 2);
 });
@@ -130,7 +131,7 @@ test('informational responses are dropped while the client does not read them', 
   const client = await RawClient.open(t, port);
   client.socket.pause();
   client.send(GET);
-  await until(() => hasReplied, 'the reply');
+  await eventually('the reply', () => hasReplied);
   client.socket.resume();
   for (const socket of upstream.sockets) socket.write(OK, 'latin1');
   await client.until((text) => text.includes('200 OK'), 'the final response');
@@ -168,8 +169,8 @@ describe('an HTTP/2 upstream that floods its connection is disconnected', {
       });
       const client = await RawClient.open(t, port);
       client.send(GET);
-      await until(() => upstream.sockets.size === 1, 'the connection');
-      await until(() => upstream.sockets.size === 0, 'its end');
+      await eventually('the connection', () => upstream.sockets.size === 1);
+      await eventually('its end', () => upstream.sockets.size === 0);
       await client.until((text) => /^HTTP\/1.1 (200|502)/.test(text));
       assert.equal((await exchange(t, port, GET)).status, 200, 'others are served');
     });

@@ -11,7 +11,8 @@ import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { limitSet, startProxy, until } from '../../support/instances/proxy.ts';
+import { limitSet, startProxy } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GRPC = 'application/grpc';
 const FLOW_CONTROL_ERROR = 3;
@@ -58,7 +59,7 @@ describe('an upload of 2 MB completes on the same connection as', () => {
       healthy.on('response', (fields) => {
         status = fields[':status'];
       });
-      await until(() => status !== undefined, 'the response');
+      await eventually('the response', () => status !== undefined);
       assert.equal(status, 200);
     });
   }
@@ -111,7 +112,7 @@ describe('the memory of stalled gRPC uploads', () => {
     assert.equal(isReopened(), false);
 
     for (const other of others) other.socket.destroy();
-    await until(isReopened, 'the window to reopen');
+    await eventually('the window to reopen', isReopened);
   });
 
   test('stays within the limit for all clients, which lose only their largest calls', async (t) => {

@@ -30,11 +30,11 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 let files: Certificates;
 let ca: string;
@@ -250,7 +250,7 @@ describe('a TLS listener', () => {
     silent?.socket.destroy();
     invalid?.send('\x16\x03\x01\x00\x05hello');
     await invalid?.closed();
-    await until(() => gateway.connections === 0, 'the end of all connections');
+    await eventually('the end of all connections', () => gateway.connections === 0);
     assert.deepEqual(closed, ['tls']);
   });
 
@@ -420,7 +420,7 @@ describe('a TLS listener', () => {
     assert.equal(gateway.connections, 8);
 
     clock.advance(1_000);
-    await until(() => gateway.connections <= 4, 'closed connections');
+    await eventually('closed connections', () => gateway.connections <= 4);
     assert.ok(closed.includes('memory'));
   });
 
@@ -447,7 +447,7 @@ describe('a TLS listener', () => {
       const wire = new Duplex({ read() {}, write: (chunk, _, done) => raw.write(chunk, done) });
       connect({ socket: wire }).on('error', () => {});
     }
-    await until(() => closed.includes('memory'), 'an eviction');
+    await eventually('an eviction', () => closed.includes('memory'));
     visitor.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
     assert.match(await visitor.closed(), /^HTTP\/1\.1 200 /);
   });
@@ -482,7 +482,7 @@ describe('a TLS listener', () => {
     client.send(
       'POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n',
     );
-    await until(() => isForwarded, 'the request');
+    await eventually('the request', () => isForwarded);
     held = [];
     const records = Array.from({ length: 3_000 }, (_, i) =>
       String(i % 7).repeat(i % 1_000 === 0 ? 3_000 : 1),
@@ -588,14 +588,14 @@ describe('after the handshake, a TLS listener', () => {
     const { port, gateway, closed } = await startCounting(t);
     const client = await openRecordWriter(t, port);
     client.raw.write('This is not a record.');
-    await until(() => gateway.connections === 0, 'the end of the connection');
+    await eventually('the end of the connection', () => gateway.connections === 0);
     assert.deepEqual(closed, ['tls']);
   });
 
   it('does not count a reset as a failure of TLS', async (t) => {
     const { port, gateway, closed } = await startCounting(t);
     (await openRecordWriter(t, port)).raw.resetAndDestroy();
-    await until(() => gateway.connections === 0, 'the end of the connection');
+    await eventually('the end of the connection', () => gateway.connections === 0);
     assert.deepEqual(closed, []);
   });
 
@@ -611,7 +611,7 @@ describe('after the handshake, a TLS listener', () => {
       let isRenegotiated = false;
       socket.on('error', () => {}).resume();
       socket.renegotiate({}, (error) => (isRenegotiated = error === null));
-      await until(() => gateway.connections === 0, 'the end of the connection');
+      await eventually('the end of the connection', () => gateway.connections === 0);
       assert.deepEqual(closed, ['tls']);
       assert.equal(isRenegotiated, false);
     });
@@ -620,7 +620,7 @@ describe('after the handshake, a TLS listener', () => {
       const { port, gateway, closed } = await startCounting(t, await twoCertificates());
       const writer = await openRecordWriter(t, port, client);
       for (let i = 0; i < 200; i++) writer.updateKeys();
-      await until(() => gateway.connections === 0, 'the end of the connection');
+      await eventually('the end of the connection', () => gateway.connections === 0);
       assert.deepEqual(closed, ['tls']);
     });
   }
@@ -638,7 +638,7 @@ describe('after the handshake, a TLS listener', () => {
 
     holdsIteration = true;
     for (const flooder of flooders) for (let i = 0; i < 200; i++) flooder.updateKeys();
-    await until(() => closed.length > 0, 'the first flood');
+    await eventually('the first flood', () => closed.length > 0);
     neighbor.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     // The gateway has looked at all earlier input by the time that it answers a new connection.
     const later = await RawClient.open(t, port);
@@ -648,8 +648,8 @@ describe('after the handshake, a TLS listener', () => {
 
     holdsIteration = false;
     for (const task of heldTasks) task();
-    await until(() => closed.length === flooders.length, 'the other floods');
-    await until(() => neighbor.received().startsWith('HTTP/1.1 200 '), 'the response');
+    await eventually('the other floods', () => closed.length === flooders.length);
+    await eventually('the response', () => neighbor.received().startsWith('HTTP/1.1 200 '));
   });
 
   it('serves a long upload whose client updates its keys once a second', async (t) => {
@@ -666,10 +666,10 @@ describe('after the handshake, a TLS listener', () => {
     for (let sent = 1; sent <= pieces; sent++) {
       client.updateKeys();
       client.write(piece);
-      await until(() => uploaded === sent * piece.length, 'the piece');
+      await eventually('the piece', () => uploaded === sent * piece.length);
       if (sent < pieces) skip(1_000);
     }
-    await until(() => client.received().startsWith('HTTP/1.1 200 '), 'the response');
+    await eventually('the response', () => client.received().startsWith('HTTP/1.1 200 '));
     assert.deepEqual(closed, []);
   });
 });

@@ -15,9 +15,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** A decision whose meter changes the response to upper case, and the events that it got. */
 function metered(bodies: (string | undefined)[] = [undefined]): {
@@ -89,10 +89,10 @@ test('settling knows whether the server may still process the request', async (t
     const gateway = await startProxy(t, { servers: [origin], limits: limitSet(() => decision) });
     const client = await RawClient.open(t, gateway.port);
     client.send(GET);
-    if (origin === silent.origin) await until(() => silent.sockets.size > 0, 'the request');
-    else await until(() => client.text !== '', 'a response');
+    if (origin === silent.origin) await eventually('the request', () => silent.sockets.size > 0);
+    else await eventually('a response', () => client.text !== '');
     client.socket.destroy();
-    await until(() => events.at(-1)?.startsWith('settle') === true, 'the end');
+    await eventually('the end', () => events.at(-1)?.startsWith('settle') === true);
     assert.deepEqual(events, expected);
   }
 });

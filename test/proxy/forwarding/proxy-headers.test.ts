@@ -15,9 +15,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
@@ -266,7 +266,7 @@ describe('edge cases of HTTP', () => {
       [same.status, values(same.fields, 'content-length'), values(same.fields, 'etag'), same.body],
       [304, ['50'], ['y'], ''],
     );
-    await until(() => events.length === 4, 'four events');
+    await eventually('four events', () => events.length === 4);
     // None of them waited for a body until the client disconnected.
     assert.deepEqual(
       events.map(({ error }) => error),
@@ -557,7 +557,7 @@ describe('edge cases of HTTP', () => {
     );
     const text = await client.until((all) => all.includes('</3>'));
     assert.match(text, /<\/1>.*<\/2>.*<\/3>/s);
-    await until(() => events.length === 3, 'three events');
+    await eventually('three events', () => events.length === 3);
     assert.ok(events.every((event) => event.outcome === 'allowed'));
   });
 
@@ -581,7 +581,7 @@ describe('edge cases of HTTP', () => {
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
       client.socket.destroy();
     }
-    await until(() => events.length === cases.length, 'one event each');
+    await eventually('one event each', () => events.length === cases.length);
     assert.ok(events.every((event) => event.outcome === 'error' && event.route === ''));
     const logged = events.map(({ method, path }) => `${method} ${path}`);
     assert.deepEqual(

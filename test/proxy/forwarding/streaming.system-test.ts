@@ -7,7 +7,8 @@ import { request as httpRequest } from 'node:http';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { startProxy, startUpstream, until } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const MIB = 1_048_576;
 const BIG = 128 * MIB;
@@ -74,7 +75,7 @@ test('a body of 128 MiB passes in either direction in constant memory', async (t
   // Client, instance and upstream share this process. 64 MiB is half a body, and above what they
   // may buffer.
   assert.ok(most < 64 * MIB, `grew by ${Math.round(most / MIB)} MiB`);
-  await until(() => events.length === 5, 'five events');
+  await eventually('five events', () => events.length === 5);
   assert.deepEqual(
     events.map((event) => Math.max(event.bytesIn, event.bytesOut)),
     [SMALL, BIG, BIG, BIG, BIG],

@@ -20,9 +20,9 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const UPGRADE = 'GET /chat HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n';
 const SWITCHED =
@@ -71,11 +71,11 @@ describe('upgrades', { concurrency: true }, () => {
     const origin = await startWebSockets(t);
     const { port, event } = await startProxy(t, { servers: [origin] });
     const { socket, messages } = await connect(port, '/chat?x=1');
-    await until(() => messages.length === 1, 'the greeting');
+    await eventually('the greeting', () => messages.length === 1);
     assert.equal(String(messages[0]), 'hello /chat?x=1 for 127.0.0.1');
     const sizes = [1, 1_000, 200_000, 5_000_000];
     for (const size of sizes) socket.send(Buffer.alloc(size, size % 251));
-    await until(() => messages.length === 1 + sizes.length, 'the echoes', 10_000);
+    await eventually('the echoes', () => messages.length === 1 + sizes.length);
     assert.deepEqual(
       messages.slice(1).map((message) => message.length),
       sizes,
@@ -99,7 +99,7 @@ describe('upgrades', { concurrency: true }, () => {
     ];
     for (const [i, end] of ends.entries()) {
       const { socket, messages } = await connect(port, '/chat');
-      await until(() => messages.length === 1, 'the greeting');
+      await eventually('the greeting', () => messages.length === 1);
       end(socket);
       const { status, outcome, error } = await event(i);
       assert.deepEqual(
@@ -148,7 +148,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.match(response.body, /^early from upstream;/);
     assert.match(heads[0] ?? '', /\r\nUpgrade: foo\r\n/i);
     raw.socket.end();
-    await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
+    await eventually('the upstream connection to close', () => upstream.sockets.size === 0);
   });
 
   test('a tunnel that the upstream closes ends for the client after its last byte', async (t) => {
@@ -182,7 +182,7 @@ describe('upgrades', { concurrency: true }, () => {
     upstream.push(null);
     const listener = await startRawUpstream(t, () => {});
     const raw = await RawClient.open(t, Number(new URL(listener.origin).port));
-    await until(() => listener.sockets.size === 1, 'the connection');
+    await eventually('the connection', () => listener.sockets.size === 1);
     const [client = assert.fail()] = listener.sockets;
     const context = { memory: { added: () => {} } } as never;
     let isClosed = false;
@@ -191,12 +191,12 @@ describe('upgrades', { concurrency: true }, () => {
 
     await raw.closed();
     raw.socket.end('last');
-    await until(() => client.readableEnded, 'the end of the client');
+    await eventually('the end of the client', () => client.readableEnded);
     // Only an open connection is subject to timeouts and to the limit on memory.
     assert.deepEqual([client.destroyed, upstream.destroyed], [false, false]);
 
     acceptWrite?.();
-    await until(() => isClosed && client.destroyed, 'the tunnel to close');
+    await eventually('the tunnel to close', () => isClosed && client.destroyed);
     assert.equal(received, 'last');
   });
 
@@ -209,7 +209,7 @@ describe('upgrades', { concurrency: true }, () => {
     raw.send(UPGRADE);
     await raw.until((text) => text.includes('101'));
     raw.socket.resetAndDestroy();
-    await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
+    await eventually('the upstream connection to close', () => upstream.sockets.size === 0);
     assert.equal((await event(0)).status, 101);
   });
 
@@ -300,7 +300,7 @@ describe('upgrades', { concurrency: true }, () => {
       const { port } = await startProxy(t, { servers: [upstream.origin], clock });
       const client = await RawClient.open(t, port);
       client.send(UPGRADE.replace('GET', method));
-      await until(() => ending !== undefined, 'the end of the upstream connection');
+      await eventually('the end of the upstream connection', () => ending !== undefined);
       assert.equal(ending, 'close');
     });
   }
@@ -332,15 +332,14 @@ describe('upgrades', { concurrency: true }, () => {
     raw.socket.pause();
     raw.send(UPGRADE);
     let last = -1;
-    await until(
+    await eventually(
+      'the upstream to be held back',
       () => {
         const still = written > 0 && written === last;
         last = written;
         return still;
       },
-      'the upstream to be held back',
-      10_000,
-      () => new Promise((resolve) => setTimeout(resolve, 150)),
+      { every: 150 },
     );
     assert.ok(written < 40_000_000, `${written} bytes`);
   });
@@ -370,7 +369,7 @@ describe('upgrades', { concurrency: true }, () => {
         raw.socket.write(flood);
       } else raw.socket.pause();
 
-      await until(() => closed.includes('memory'), 'the eviction');
+      await eventually('the eviction', () => closed.includes('memory'));
     });
   }
 
@@ -402,7 +401,7 @@ describe('upgrades', { concurrency: true }, () => {
 
     heldTasks = [];
     flooder.socket.write(Buffer.alloc(32_000_000));
-    await until(() => closed.includes('memory'), 'the eviction');
+    await eventually('the eviction', () => closed.includes('memory'));
     neighbor.send('ping');
     server.write('pong');
     // The gateway has looked at all earlier input by the time that it answers a new connection.
@@ -412,7 +411,10 @@ describe('upgrades', { concurrency: true }, () => {
 
     for (const task of heldTasks) task();
     heldTasks = undefined;
-    await until(() => server.readableLength > 0 && neighbor.text.endsWith('pong'), 'the messages');
+    await eventually(
+      'the messages',
+      () => server.readableLength > 0 && neighbor.text.endsWith('pong'),
+    );
   });
 
   test('an idle tunnel is closed after the timeout', async (t) => {

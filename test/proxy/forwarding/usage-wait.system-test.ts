@@ -25,7 +25,6 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -131,7 +130,7 @@ async function start(t: TestContext, options: Options = {}) {
     admin,
     post: { ...post, body: JSON.stringify(STREAMED_CALL) },
     /** Waits until the instance has noticed that a client has disconnected. */
-    noticed: () => until(() => hasClientLeft, 'a closed connection'),
+    noticed: () => eventually('a closed connection', () => hasClientLeft),
     /** Waits for the first line of the access log with an error. */
     logged: (error = 'client_aborted') =>
       eventually(`${error} is logged`, () => logLines(app).find((line) => line['error'] === error)),
@@ -175,9 +174,9 @@ async function startWaiting(t: TestContext, options: GatewayOptions) {
     const before = received;
     const client = await RawClient.open(t, running.port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
-    await until(() => received > before, 'the request');
+    await eventually('the request', () => received > before);
     client.socket.destroy();
-    await until(() => running.gateway.connections === 0, 'the disconnect');
+    await eventually('the disconnect', () => running.gateway.connections === 0);
   };
   return { ...running, leaveRequest, received: () => received };
 }
@@ -210,7 +209,7 @@ for (const http2 of [false, true]) {
         const setup = await start(t, { upstream });
         const { call, body } = await leaveStream(setup, isCompressed);
         body.write(ENDING);
-        await until(() => call.isClosed, 'the call is canceled');
+        await eventually('the call is canceled', () => call.isClosed);
         await assertChargedExactly(setup);
       });
     }
@@ -342,7 +341,7 @@ describe('the call is canceled', () => {
   it('after usageTimeout, although the server keeps sending', async (t) => {
     const setup = await start(t, { upstream: { usageTimeout: '200ms' } });
     const { call, body } = await leaveStream(setup);
-    await until(() => call.isClosed || !body.write(WORD), 'the call is canceled');
+    await eventually('the call is canceled', () => call.isClosed || !body.write(WORD));
     await setup.logged();
   });
 
@@ -355,7 +354,7 @@ describe('the call is canceled', () => {
   for (const [name, options] of Object.entries(cases)) {
     it(`at once ${name}`, async (t) => {
       const { call } = await leaveStream(await start(t, options));
-      await until(() => call.isClosed, 'the call is canceled');
+      await eventually('the call is canceled', () => call.isClosed);
     });
   }
 
@@ -368,7 +367,7 @@ describe('the call is canceled', () => {
       await leaveRequest();
       if (events.length > 0) break;
     }
-    await until(() => events.length > 0, 'an eviction');
+    await eventually('an eviction', () => events.length > 0);
     assert.ok(gateway.inFlight > 0);
     // No client loses a response.
     assert.equal(await gateway.drain(0), true);
@@ -385,7 +384,7 @@ describe('the usage is not lost', () => {
     });
     await leaveRequest();
     for (let i = 0; i < 50; i++) await RawClient.open(t, port);
-    await until(() => closed.includes('memory'), 'an eviction');
+    await eventually('an eviction', () => closed.includes('memory'));
     assert.equal(events.length, 0);
   });
 
@@ -411,7 +410,7 @@ describe('the usage is not lost', () => {
     while (events.length === 0) {
       const before = measurements;
       skip(1_000);
-      await until(() => measurements > before, 'a measurement');
+      await eventually('a measurement', () => measurements > before);
       steps++;
     }
     assert.ok(steps >= 7, `the wait was evicted in step ${steps}`);

@@ -24,14 +24,8 @@ import {
   RawHttp2Client,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import {
-  DENIED,
-  limitSet,
-  RawClient,
-  route,
-  startProxy,
-  until,
-} from '../../support/instances/proxy.ts';
+import { DENIED, limitSet, RawClient, route, startProxy } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';
 type IncomingRequest = http.IncomingMessage | http2.Http2ServerRequest;
@@ -242,7 +236,7 @@ async function checkRequests(
       for (const request of [...sent, LAST_REQUEST]) {
         events.length = 0;
         const client = await send(t, port, clientVersion, request);
-        await until(() => events.length > 0, 'the end of the request');
+        await eventually('the end of the request', () => events.length > 0);
         client.socket.destroy();
       }
 

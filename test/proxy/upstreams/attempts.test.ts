@@ -14,10 +14,10 @@ import {
   startRawUpstream,
   startUpstream,
   stoppedClock,
-  until,
   values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -51,7 +51,7 @@ describe('upstream failures', () => {
     const response = await exchange(t, port, GET);
     assert.equal(response.status, 504);
     assert.equal((await event(0)).error, 'upstream_timeout');
-    await until(() => upstream.sockets.size === 0, 'the upstream connection to close');
+    await eventually('the upstream connection to close', () => upstream.sockets.size === 0);
   });
 
   test('a slow upload does not count as a slow upstream', async (t) => {
@@ -251,7 +251,7 @@ describe('upstream failures', () => {
     assert.equal((await exchange(t, port, POST)).status, 200);
     assert.ok(timer);
     for (let elapsedMs = timer.ms; elapsedMs < 2_000; elapsedMs += timer.ms) timer.run();
-    await until(() => isClosed, 'the end of the idle connection');
+    await eventually('the end of the idle connection', () => isClosed);
   });
 
   test('a request is not retried once its response has begun', async (t) => {
@@ -412,7 +412,7 @@ describe('upstream failures', () => {
     const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (let i = 0; i < 3; i++) {
       assert.equal((await exchange(t, port, GET)).body, 'ok');
-      await until(() => upstream.sockets.size === 0, 'the connection to be closed');
+      await eventually('the connection to be closed', () => upstream.sockets.size === 0);
     }
   });
 
@@ -428,7 +428,10 @@ describe('upstream failures', () => {
       );
       const { port } = await startProxy(t, { servers: [upstream.origin] });
       assert.equal((await exchange(t, port, GET)).status, Number(head.slice(0, 3)));
-      await until(() => upstream.sockets.size === 0, `the connection to be closed after ${head}`);
+      await eventually(
+        `the connection to be closed after ${head}`,
+        () => upstream.sockets.size === 0,
+      );
     }
   });
 
@@ -437,7 +440,7 @@ describe('upstream failures', () => {
     const { port } = await startProxy(t, { servers: [upstream.origin] });
     await exchange(t, port, GET);
     for (const socket of upstream.sockets) socket.write(`${KEPT}Content-Length: 6\r\n\r\npoison`);
-    await until(() => upstream.sockets.size === 0, 'the connection to be dropped');
+    await eventually('the connection to be dropped', () => upstream.sockets.size === 0);
     assert.equal((await exchange(t, port, GET)).body, 'ok');
   });
 

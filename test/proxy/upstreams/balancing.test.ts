@@ -21,8 +21,8 @@ import {
   startUpstream,
   stoppedClock,
   UPSTREAM,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
@@ -95,7 +95,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     const send = async (client: string): Promise<string> => answerer(await open(client, '/'));
     const hold = async (client: string, fields = '') => {
       const raw = await open(client, '/held', fields);
-      await until(() => held.length > 0, 'the request');
+      await eventually('the request', () => held.length > 0);
       const request = held.pop();
       assert.ok(request);
       return { ...request, raw };
@@ -104,7 +104,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     const sendBehind = async (blocker: ServerResponse, fields = ''): Promise<string> => {
       const before = gateway.unanswered().length;
       const raw = await open(OTHER, '/', fields);
-      await until(() => gateway.unanswered().length > before, 'the waiting request');
+      await eventually('the waiting request', () => gateway.unanswered().length > before);
       blocker.end();
       return answerer(raw);
     };
@@ -117,7 +117,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     for (let i = 0; i < 4; i++) assert.equal(await send(OTHER), full.name === 'a' ? 'b' : 'a');
 
     full.response.end();
-    await until(() => gateway.inFlight === 0, 'the end of the request');
+    await eventually('the end of the request', () => gateway.inFlight === 0);
     assert.deepEqual([await send(OTHER), await send(OTHER)].sort(), ['a', 'b']);
   });
 
@@ -196,7 +196,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     const giveUp = async (): Promise<void> => {
       const { raw, response } = await hold(CLIENT);
       raw.socket.destroy();
-      await until(() => response.destroyed, 'the end of the request');
+      await eventually('the end of the request', () => response.destroyed);
     };
     await giveUp();
     clock.advance(31_000);

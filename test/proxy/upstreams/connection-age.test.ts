@@ -11,8 +11,8 @@ import {
   startProxy,
   startUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -67,14 +67,14 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
     const stream = client.chat().on('data', () => {});
     streams.push(stream);
     stream.write(`stream ${i}`);
-    await until(() => peers.has(`stream ${i}`), 'the message');
+    await eventually('the message', () => peers.has(`stream ${i}`));
     const [reachAge = assert.fail()] = ages;
     reachAge();
-    if (i === 0) await until(() => !ages.has(reachAge), 'the replacement');
+    if (i === 0) await eventually('the replacement', () => !ages.has(reachAge));
   }
   assert.equal(new Set(peers.values()).size, 2);
   for (const [i, stream] of streams.entries()) stream.write(`again ${i}`);
-  await until(() => peers.size === 12, 'all streams to continue');
+  await eventually('all streams to continue', () => peers.size === 12);
   for (const stream of streams) stream.end();
   await Promise.all(streams.map((stream) => once(stream, 'end')));
 });

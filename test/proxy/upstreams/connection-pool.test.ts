@@ -12,8 +12,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
+import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 /** Clients are identified by the address that a trusted proxy forwards. */
 const PROXY: GatewayOptions = {
@@ -53,12 +54,12 @@ describe('connections to a server', { concurrency: true }, () => {
     });
     const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     const greedy = await open(t, port, request(GREEDY, '/stream'));
-    await until(() => streams === 5, 'the streams');
+    await eventually('the streams', () => streams === 5);
     await assertServed(t, port, OTHER);
     // The client's other requests do not wait for long.
-    await until(
-      () => greedy.filter(({ text }) => text.includes('upstream_client_limit')).length === 15,
+    await eventually(
       'the errors',
+      () => greedy.filter(({ text }) => text.includes('upstream_client_limit')).length === 15,
     );
     assert.equal(streams, 5);
   });
@@ -82,13 +83,13 @@ describe('connections to a server', { concurrency: true }, () => {
     );
     const count = (text: string): number =>
       greedy.filter((client) => client.text.includes(text)).length;
-    await until(
-      () => count('HTTP/1.1 101') === 5 && count('upstream_client_limit') === 15,
+    await eventually(
       'the responses',
+      () => count('HTTP/1.1 101') === 5 && count('upstream_client_limit') === 15,
     );
     await assertServed(t, port, OTHER);
     for (const client of greedy) client.socket.destroy();
-    await until(() => upstream.sockets.size <= 1, 'the connections to close');
+    await eventually('the connections to close', () => upstream.sockets.size <= 1);
     await assertServed(t, port, GREEDY);
   });
 
@@ -96,7 +97,7 @@ describe('connections to a server', { concurrency: true }, () => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
     const { port, gateway } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Content-Length: 65536', 'x'));
-    await until(() => gateway.inFlight === 20, 'the uploads');
+    await eventually('the uploads', () => gateway.inFlight === 20);
     assert.equal(upstream.sockets.size, 0);
     await assertServed(t, port, GREEDY);
     await assertServed(t, port, OTHER);
@@ -108,7 +109,7 @@ describe('connections to a server', { concurrency: true }, () => {
     });
     const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Transfer-Encoding: chunked', '1\r\nx\r\n'));
-    await until(() => upstream.sockets.size === 5, 'the uploads');
+    await eventually('the uploads', () => upstream.sockets.size === 5);
     await assertServed(t, port, OTHER);
   });
 
@@ -152,15 +153,14 @@ describe('connections to a server', { concurrency: true }, () => {
       upstream: { maxConnections: 1, connectTimeoutMs: 5_000 },
     });
     await open(t, port, request(GREEDY));
-    await until(() => gateway.inFlight === 20, 'the requests of the first client');
+    await eventually('the requests of the first client', () => gateway.inFlight === 20);
     const other = await RawClient.open(t, port);
     other.send(request(OTHER));
-    await until(() => gateway.inFlight === 21, 'the request of the second client');
-    await until(
-      () => events.length === 21,
+    await eventually('the request of the second client', () => gateway.inFlight === 21);
+    await repeatUntil(
       'all responses',
-      5_000,
-      async () => void held.shift()?.end('ok'),
+      () => events.length === 21,
+      () => void held.shift()?.end('ok'),
     );
     // One was already in progress, and the first client's next request was first in the queue.
     assert.equal(seen.indexOf(OTHER), 2);
@@ -174,7 +174,7 @@ describe('connections to a server', { concurrency: true }, () => {
     });
     const first = await RawClient.open(t, port);
     first.send(request(OTHER));
-    await until(() => upstream.sockets.size === 1, 'the first request');
+    await eventually('the first request', () => upstream.sockets.size === 1);
     assert.equal((await exchange(t, port, request(OTHER))).status, 503);
     assert.equal((await event(0)).error, 'upstream_overloaded');
     assert.equal(parseResponse(first.text).status, 0);

@@ -27,7 +27,8 @@ import {
   PREFACE,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { RawClient, startProxy, startRawUpstream, until } from '../../support/instances/proxy.ts';
+import { RawClient, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 /** In random responses: the path of the request, without the slash. */
 const TOKEN = '<token>_';
@@ -330,7 +331,7 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
       });
       await Promise.all(checks);
       // Otherwise the late rest of a response could not be distinguished from the next response.
-      await until(() => gateway.inFlight === 0 && sending === 0, 'the end of all responses');
+      await eventually('the end of all responses', () => gateway.inFlight === 0 && sending === 0);
       await read();
       scripts.clear();
     },
@@ -554,7 +555,7 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
         assert.deepEqual([received.body, isEnded], [body, true], details);
     });
     await Promise.all(checks);
-    await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of all requests');
+    await eventually('the end of all requests', () => gateway.inFlight === 0 && sockets.size === 0);
     await read();
   });
   await fc.assert(property, parameters);
@@ -647,7 +648,7 @@ export async function fuzzFloods(
           ? PREFACE + frame(FRAMES.settings, 0, 0) + get(1)
           : 'GET / HTTP/1.1\r\nHost: h\r\n\r\n',
       );
-      await until(() => sent > 0, 'the request');
+      await eventually('the request', () => sent > 0);
       const end = performance.now() + 2_000;
       while (gateway.inFlight === 1 && sent < FLOOD_BYTES && performance.now() < end)
         await sleep(10);
@@ -657,7 +658,10 @@ export async function fuzzFloods(
       // A flood that outlived a failure would also fail the runs that shrink it.
       client.socket.destroy();
       for (const socket of sockets) socket.destroy();
-      await until(() => gateway.inFlight === 0 && sockets.size === 0, 'the end of the request');
+      await eventually(
+        'the end of the request',
+        () => gateway.inFlight === 0 && sockets.size === 0,
+      );
       await read();
       assert.ok(grown < MAX_GROWTH, details);
     },

@@ -18,8 +18,8 @@ import {
   startUpstream,
   stoppedClock,
   UPSTREAM,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
 
@@ -70,7 +70,7 @@ async function startSite(t: TestContext) {
   async function finish(action: () => unknown): Promise<void> {
     const before = events.length;
     await action();
-    await until(() => events.length > before, 'the end of a request');
+    await eventually('the end of a request', () => events.length > before);
   }
 
   return {
@@ -87,7 +87,7 @@ async function startSite(t: TestContext) {
       const before = arrived;
       const client = await RawClient.open(t, port);
       client.send(request);
-      await until(() => arrived > before, 'the request');
+      await eventually('the request', () => arrived > before);
       return client;
     },
     /** Adds the upstream `spare`, which an alternative route can use. */
@@ -99,7 +99,7 @@ async function startSite(t: TestContext) {
     async allow(outcome: Outcome = UNLIMITED): Promise<void> {
       const before = arrived;
       decided.resolve(outcome);
-      await until(() => arrived > before, 'the forwarded request');
+      await eventually('the forwarded request', () => arrived > before);
     },
   };
 }

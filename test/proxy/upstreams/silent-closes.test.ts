@@ -11,8 +11,8 @@ import {
   startProxy,
   startRawUpstream,
   stoppedClock,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -68,7 +68,7 @@ async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
     /** Closes the connections of the server, and waits until the gateway has closed them, too. */
     async closeIdle(): Promise<void> {
       for (const socket of upstream.sockets) socket.end();
-      await until(() => upstream.sockets.size === 0, 'the end of the idle connections');
+      await eventually('the end of the idle connections', () => upstream.sockets.size === 0);
     },
   };
 }

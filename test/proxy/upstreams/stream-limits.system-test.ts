@@ -16,8 +16,8 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const UPGRADE = 'Connection: Upgrade\r\nUpgrade: websocket\r\n';
 const SWITCHING = `HTTP/1.1 101 Switching Protocols\r\n${UPGRADE}\r\n`;
@@ -113,12 +113,12 @@ for (const kind of [WEBSOCKET, EVENT_STREAM]) {
       const { error, upstreamError } = await event(0);
       assert.equal(error, 'too_many_streams');
       assert.match(upstreamError?.hint ?? '', /server\.maxStreams /);
-      await until(() => upstream.sockets.size === 2, 'the refused stream to close');
+      await eventually('the refused stream to close', () => upstream.sockets.size === 2);
       assert.equal((await ask(PAGE, 3)).status, 200);
 
       first.raw.socket.destroy();
       await event(2);
-      await until(() => upstream.sockets.size <= 2, 'the first stream to close');
+      await eventually('the first stream to close', () => upstream.sockets.size <= 2);
       assert.equal((await ask(kind, 3)).status, kind.status);
     });
 
@@ -200,7 +200,7 @@ test('WebSockets share maxConnections with the HTTP/2 connections to a server', 
   assert.equal((await ask(PAGE, 1)).status, 200);
   for (const client of [1, 2]) assert.equal((await ask(WEBSOCKET, client)).status, 101);
   assert.equal((await ask(PAGE, 3)).status, 503);
-  await until(() => sockets.size === 2, 'the idle HTTP/2 connection to close');
+  await eventually('the idle HTTP/2 connection to close', () => sockets.size === 2);
 });
 
 test('a WebSocket skips an HTTP/2 server that has free streams, but no connection', async (t) => {
@@ -211,7 +211,7 @@ test('a WebSocket skips an HTTP/2 server that has free streams, but no connectio
   gateway.apply(snapshot({ ...settings, servers: [first.origin, second.origin] }));
   assert.equal((await ask(EVENT_STREAM, 1)).status, 200);
   assert.equal((await ask(PAGE, 2)).status, 200);
-  await until(() => gateway.inFlight === 1, 'the end of the page');
+  await eventually('the end of the page', () => gateway.inFlight === 1);
 
   // The server with the event stream is next.
   assert.equal((await ask(WEBSOCKET, 3)).status, 101);

@@ -11,8 +11,8 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  until,
 } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -68,7 +68,7 @@ describe('a failed request is logged with cause, server and hint', () => {
     const upstream = { maxConnections: 1, connectTimeoutMs: 100 };
     const { port, event } = await startProxy(t, { servers: [origin], upstream });
     (await RawClient.open(t, port)).send(GET);
-    await until(() => sockets.size === 1, 'the first request to take the connection');
+    await eventually('the first request to take the connection', () => sockets.size === 1);
     assert.equal((await exchange(t, port, GET)).status, 503);
     const { upstreamError } = await event(0);
     assert.match(

@@ -46,10 +46,14 @@ export async function connectTo(seed: Address, tls?: { ca: string; servername?: 
     return { count: await connection.run(COUNT, [key], [], (node) => route.push(node)), route };
   };
   const refreshUntil = (what: string, condition: () => boolean | Promise<boolean>) =>
-    eventually(what, () => {
-      clock.advance(REFRESH_MS / 4);
-      return condition();
-    });
+    eventually(
+      what,
+      () => {
+        clock.advance(REFRESH_MS / 4);
+        return condition();
+      },
+      { every: 20 },
+    );
   /** Returns whether the calls for all of these keys succeed. */
   const serves = async (...keys: string[]) =>
     (await Promise.allSettled(keys.map(count))).every(({ status }) => status === 'fulfilled');

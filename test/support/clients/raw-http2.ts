@@ -4,7 +4,8 @@ import { Buffer } from 'node:buffer';
 import type { TestContext } from 'node:test';
 import type { HeaderField } from '../../../src/http/http2/hpack.ts';
 import { HpackDecoder } from '../../../src/http/http2/hpack.ts';
-import { RawClient, until } from '../instances/proxy.ts';
+import { RawClient } from '../instances/proxy.ts';
+import { eventually } from '../time/eventually.ts';
 
 export const FRAMES = {
   data: 0,
@@ -117,11 +118,11 @@ export class RawHttp2Client extends RawClient {
 
   /** Waits for the first frame of a type. */
   async frame(type: number, stream?: number): Promise<Frame> {
-    await until(
-      () => this.ofType(type, stream).length > 0,
+    await eventually(
       () =>
         `frame ${type} on stream ${stream}; ` +
         `got ${this.frames.map((each) => `${each.type}/${each.stream}`)}`,
+      () => this.ofType(type, stream).length > 0,
     );
     const [first] = this.ofType(type, stream);
     assert.ok(first);

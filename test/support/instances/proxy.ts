@@ -30,6 +30,7 @@ import type { DescribedRequest } from '../../../src/request/normalized-request.t
 import { fieldsOf } from '../../../src/request/normalized-request.ts';
 import { trusting } from '../inputs/address-files.ts';
 import { errorLogOf } from '../stand-ins/error-log.ts';
+import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
 export const SERVER: ServerConfig = {
@@ -193,7 +194,7 @@ export async function startProxy(t: TestContext, options: GatewayOptions): Promi
     events,
     snapshot: snapshotOf,
     event: async (index) => {
-      await until(() => events.length > index, `event ${index}`);
+      await eventually(`event ${index}`, () => events.length > index);
       const event = events[index];
       assert.ok(event);
       return event;
@@ -320,17 +321,17 @@ export class RawClient {
   }
   /** Waits until the received text meets the condition. */
   async until(done: (text: string) => boolean, what = 'a response'): Promise<string> {
-    await until(
-      () => done(this.text),
+    await eventually(
       () => `${what}; got: ${JSON.stringify(this.text)}`,
+      () => done(this.text),
     );
     return this.text;
   }
   /** Waits until the peer has closed the connection. */
   async closed(): Promise<string> {
-    await until(
-      () => this.ended || this.failed || this.socket.destroyed,
+    await eventually(
       () => `the end; got: ${JSON.stringify(this.text)}`,
+      () => this.ended || this.failed || this.socket.destroyed,
     );
     return this.text;
   }
@@ -351,9 +352,9 @@ export async function exchange(
 ): Promise<RawResponse> {
   const client = await RawClient.open(t, port);
   client.send(request);
-  await until(
-    () => isWhole(client.text, request.startsWith('HEAD')) || client.ended || client.failed,
+  await eventually(
     () => `a response; got: ${JSON.stringify(client.text)}`,
+    () => isWhole(client.text, request.startsWith('HEAD')) || client.ended || client.failed,
   );
   client.socket.destroy();
   return parseResponse(client.text);
@@ -421,30 +422,6 @@ export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
     now += ms;
   };
   return { clock, skip };
-}
-
-const POLL_MS = 3;
-
-/**
- * Waits for a condition, which it checks every few milliseconds. `nudge` runs before each check.
- *
- * `timeoutMs` counts only the planned pauses between checks, so a busy machine gets as many checks
- * and nudges as an idle one. In real time, the wait ends after {@link PATIENCE_MS}.
- */
-export async function until(
-  condition: () => boolean,
-  what: string | (() => string),
-  timeoutMs = PATIENCE_MS,
-  nudge?: () => Promise<void>,
-): Promise<void> {
-  const end = Date.now() + PATIENCE_MS;
-  for (let pausedMs = 0; ; pausedMs += POLL_MS) {
-    await nudge?.();
-    if (condition()) return;
-    if (pausedMs > timeoutMs || Date.now() > end)
-      assert.fail(`timeout while waiting for ${typeof what === 'string' ? what : what()}`);
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-  }
 }
 
 async function listening(server: Server | NetServer): Promise<void> {

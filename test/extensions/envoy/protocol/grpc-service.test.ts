@@ -27,8 +27,9 @@ import {
 } from '../../../support/clients/raw-http2.ts';
 import type { KeyPair } from '../../../support/inputs/certificates.ts';
 import { createCertificates } from '../../../support/inputs/certificates.ts';
-import { RawClient, startProxy, stoppedClock, until } from '../../../support/instances/proxy.ts';
+import { RawClient, startProxy, stoppedClock } from '../../../support/instances/proxy.ts';
 import { withoutLinux } from '../../../support/machine/machine.ts';
+import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 
 const PATH = '/test.Echo/Unary';
@@ -170,9 +171,9 @@ describe('a gRPC service', { concurrency: true }, () => {
       const stream = 1 + 2 * i;
       client.send(call(stream, [message('')]) + frame(FRAMES.reset, 0, stream, uint32(8)));
     }
-    await until(
-      () => calls === 5_000,
+    await eventually(
       () => `5,000 calls; got ${calls}`,
+      () => calls === 5_000,
     );
     assert.equal(client.ended, false);
   });
@@ -211,7 +212,7 @@ describe('a gRPC service', { concurrency: true }, () => {
     await client.frame(FRAMES.data, 1);
     // Established connections of the service, by their timer: 2 is that of keepalive.
     const row = new RegExp(`:${port.toString(16).toUpperCase().padStart(4, '0')} \\S+ 01 \\S+ 02:`);
-    await until(() => row.test(readFileSync('/proc/net/tcp', 'utf8')), 'keepalive');
+    await eventually('keepalive', () => row.test(readFileSync('/proc/net/tcp', 'utf8')));
   });
 });
 
