@@ -157,17 +157,6 @@ export async function runSluice(
   return { code: child.exitCode, stdout: output.stdout, stderr: output.stderr };
 }
 
-/** Runs `npm run -s lab -- …` until it exits. */
-export function runLab(
-  args: readonly string[],
-  options: Pick<GatewayOptions, 'env'> = {},
-): Promise<CommandResult> {
-  return runSluice(args, {
-    ...options,
-    program: [process.execPath, join(ROOT, 'tools/lab/main.ts')],
-  });
-}
-
 function spawnSluice(
   args: readonly string[],
   options: Pick<GatewayOptions, 'env' | 'cwd' | 'program' | 'netns' | 'memory'>,

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
-import { runLab } from '../../../test/support/instances/gateway-process.ts';
+import { runLab } from '../run-lab.ts';
 
 /** The test file's folder for inputs and outputs of the lab. */
 export const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-log-'));

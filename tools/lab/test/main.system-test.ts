@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { runLab } from '../../../test/support/instances/gateway-process.ts';
+import { runLab } from '../run-lab.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { Measures, Run } from '../simulate.ts';
 import { folder, SHARINGS, startLab } from './start-lab.ts';

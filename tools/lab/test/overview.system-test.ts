@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { runLab } from '../../../test/support/instances/gateway-process.ts';
 import { calculateMessages } from '../calculation.ts';
+import { runLab } from '../run-lab.ts';
 import { simulate } from '../simulate.ts';
 
 const BRIEFLY = ['--runs', '1', '--duration', '300ms'];

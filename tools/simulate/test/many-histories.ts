@@ -4,8 +4,8 @@ import { execFile } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
-import { SCENARIO_NAMES } from '../support/simulator/scenarios.ts';
+import { chosenSeed, randomRuns } from '../../../test/support/inputs/random-runs.ts';
+import { SCENARIO_NAMES } from '../../../test/support/simulator/scenarios.ts';
 
 /** The number of seeds for each part. A seed takes about a second of CPU time. */
 const SEEDS = randomRuns(2_000);

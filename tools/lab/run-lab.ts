@@ -1,0 +1,17 @@
+import { join } from 'node:path';
+import type {
+  CommandResult,
+  GatewayOptions,
+} from '../../test/support/instances/gateway-process.ts';
+import { runSluice } from '../../test/support/instances/gateway-process.ts';
+
+/** Runs `npm run -s lab -- …` until it exits. */
+export function runLab(
+  args: readonly string[],
+  options: Pick<GatewayOptions, 'env'> = {},
+): Promise<CommandResult> {
+  return runSluice(args, {
+    ...options,
+    program: [process.execPath, join(import.meta.dirname, 'main.ts')],
+  });
+}
