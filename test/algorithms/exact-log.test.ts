@@ -30,16 +30,16 @@ describe('a sliding window, compared with an exact log', () => {
 
   it('would be caught if it allowed too much, denied too early or asked to wait too long', () => {
     const policy = { algorithm: 'sliding-window', limit: 100, windowMs: 1_000 } as const;
-    const judge = (cost: number, result: string): string | undefined => {
+    const violationOf = (cost: number, result: string): string | undefined => {
       const steps: Step[] = [
         { op: 'check', policy, now: 0, cost: 90 },
         { op: 'check', policy, now: 999, cost },
       ];
       return brokenPromise(steps, ['yes 10 0', result])?.split(':')[0];
     };
-    assert.equal(judge(11, 'yes 0 0'), 'allowed above the limit');
-    assert.equal(judge(7, 'no 7 1'), 'denied below the promise');
-    assert.equal(judge(8, 'no 7 1001'), 'the time to retry exceeds the window');
-    assert.equal(judge(8, 'no 7 1'), undefined);
+    assert.equal(violationOf(11, 'yes 0 0'), 'allowed above the limit');
+    assert.equal(violationOf(7, 'no 7 1'), 'denied below the promise');
+    assert.equal(violationOf(8, 'no 7 1001'), 'the time to retry exceeds the window');
+    assert.equal(violationOf(8, 'no 7 1'), undefined);
   });
 });

@@ -1,4 +1,4 @@
-/** `sluice status`: on good and bad days, in a fleet, and without an instance. */
+/** `sluice status`: with and without failures, in a fleet, and without an instance. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';

@@ -38,7 +38,7 @@ function heartbeatOn(
 }
 
 /** One instance in a fleet whose size the test sets. It records the time and TTL of each call. */
-class Scene implements ScriptRunner {
+class Fixture implements ScriptRunner {
   readonly clock = new VirtualClock();
   readonly calls: { readonly at: number; readonly ttlMs: number }[] = [];
   size = LARGE;
@@ -83,29 +83,29 @@ describe('the heartbeats of a fleet', () => {
   });
 
   it('have a TTL of five waits while the fleet grows and shrinks', async () => {
-    const scene = new Scene();
-    await heartbeatOn(scene, scene.clock).start();
+    const fixture = new Fixture();
+    await heartbeatOn(fixture, fixture.clock).start();
     for (const size of [LARGE, 3, 2_000, 3 * LARGE, 3]) {
-      scene.size = size;
-      await scene.pass(60_000);
+      fixture.size = size;
+      await fixture.pass(60_000);
     }
 
-    for (const [index, { at, ttlMs }] of scene.calls.entries()) {
-      const next = scene.calls[index + 1];
+    for (const [index, { at, ttlMs }] of fixture.calls.entries()) {
+      const next = fixture.calls[index + 1];
       if (next !== undefined) assert.ok(5 * (next.at - at) <= ttlMs, `at ${at}`);
     }
-    assert.equal(await scene.pass(10_000), 10);
+    assert.equal(await fixture.pass(10_000), 10);
   });
 
   it('stay slow after Redis has returned empty, until all could register again', async () => {
-    const scene = new Scene();
-    const heartbeat = heartbeatOn(scene, scene.clock);
+    const fixture = new Fixture();
+    const heartbeat = heartbeatOn(fixture, fixture.clock);
     await heartbeat.start();
-    await scene.pass(20_000);
+    await fixture.pass(20_000);
 
-    scene.size = 1;
-    scene.isRegistered = false;
-    assert.ok((await scene.pass(50_000)) <= 6);
+    fixture.size = 1;
+    fixture.isRegistered = false;
+    assert.ok((await fixture.pass(50_000)) <= 6);
     assert.equal(heartbeat.live, LARGE);
   });
 

@@ -6,7 +6,7 @@ import type { PlayedRequest } from '../../test/support/simulator/play-history.ts
 import type { LabPolicy } from './logged-traffic.ts';
 
 /** A request to a simulated or a real fleet. Its decision has a response if it was denied. */
-export interface JudgedRequest
+export interface DecidedRequest
   extends Pick<PlayedRequest, 'client' | 'units' | 'sentAt' | 'decidedAt'> {
   readonly decision: { readonly response?: unknown } | undefined;
 }
@@ -20,7 +20,7 @@ interface Reference {
 }
 
 /** Whether a request was decided, and has passed. */
-export function isAllowed({ decision }: JudgedRequest): boolean {
+export function isAllowed({ decision }: DecidedRequest): boolean {
   return decision !== undefined && decision.response === undefined;
 }
 
@@ -29,7 +29,7 @@ export function isAllowed({ decision }: JudgedRequest): boolean {
  * limiter would have allowed in addition.
  */
 export function accuracyOf(
-  requests: readonly JudgedRequest[],
+  requests: readonly DecidedRequest[],
   reference: Reference,
 ): { excess: number; missing: number } {
   const { policy, epoch, fromMs } = reference;
@@ -52,7 +52,7 @@ export function accuracyOf(
  * Returns the most units that were in use at once. A store charges a request at some time between
  * its arrival and its decision, so only what was certainly charged together counts.
  */
-function peakOf(allowed: readonly JudgedRequest[], { policy, epoch }: Reference): number {
+function peakOf(allowed: readonly DecidedRequest[], { policy, epoch }: Reference): number {
   switch (policy.algorithm) {
     case 'sliding-window':
       return peakOfIntervals(allowed, policy.windowMs);
@@ -63,7 +63,7 @@ function peakOf(allowed: readonly JudgedRequest[], { policy, epoch }: Reference)
   }
 }
 
-function peakOfIntervals(allowed: readonly JudgedRequest[], windowMs: number): number {
+function peakOfIntervals(allowed: readonly DecidedRequest[], windowMs: number): number {
   const unexpired = allowed.toSorted((a, b) => a.sentAt - b.sentAt).values();
   let oldest = unexpired.next().value;
   let used = 0;
@@ -80,7 +80,7 @@ function peakOfIntervals(allowed: readonly JudgedRequest[], windowMs: number): n
 }
 
 function peakOfWindows(
-  allowed: readonly JudgedRequest[],
+  allowed: readonly DecidedRequest[],
   windowAt: (at: number) => number,
 ): number {
   const usedIn = new Map<number, number>();
@@ -96,7 +96,7 @@ function peakOfWindows(
   return peak;
 }
 
-function peakOfBucket(allowed: readonly JudgedRequest[], policy: TokenBucketPolicy): number {
+function peakOfBucket(allowed: readonly DecidedRequest[], policy: TokenBucketPolicy): number {
   const msPerUnit = policy.windowMs / policy.limit;
   let fullAt = Number.NEGATIVE_INFINITY;
   let lastDecidedAt = Number.NEGATIVE_INFINITY;

@@ -47,14 +47,14 @@ async function cachedHistoryOf(scenario: Scenario): Promise<History> {
 
 for (const [name, law] of Object.entries(LAWS)) {
   it(name, async (t) => {
-    let judged = 0;
+    let checked = 0;
     const property = fc.asyncProperty(scenarios, async (scenario) => {
-      judged += await law(await cachedHistoryOf(scenario));
+      checked += await law(await cachedHistoryOf(scenario));
     });
     // Without `unbiased`, many of the first scenarios would have hardly any settings or requests.
     await fc.assert(property, { numRuns: randomRuns(700), unbiased: true });
 
-    t.diagnostic(`judged ${judged} requests`);
-    assert.ok(judged > 0, 'the exceptions of this law cover every request');
+    t.diagnostic(`checked ${checked} requests`);
+    assert.ok(checked > 0, 'the exceptions of this law cover every request');
   });
 }

@@ -1,4 +1,4 @@
-/** Plays a scenario through the proxy. The laws judge this history, and compare others with it. */
+/** Plays a scenario through the proxy. The laws check this history, and compare others with it. */
 import type { Explanation } from '../../../src/limiter/deciding/request-decision.ts';
 import type { TimedRequest } from './drawn-requests.ts';
 import { MALFORMED_PATH } from './drawn-requests.ts';

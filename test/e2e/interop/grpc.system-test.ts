@@ -76,10 +76,10 @@ it('a client and a server in Python use gRPC through Sluice, with TLS on both si
 });
 
 it('a healthy stream does not notice calls on its channel that fail, expire or stall', async (t) => {
-  const python = await startPython(t, 'grpc_bad_day.py');
+  const python = await startPython(t, 'grpc_failures.py');
   await using app = await startApp({
     upstreams: { main: { servers: [`http://127.0.0.1:${python.port}`], http2: true } },
-    routes: [{ match: { path: '/test.BadDay/*' }, upstream: 'main' }],
+    routes: [{ match: { path: '/test.Failures/*' }, upstream: 'main' }],
   });
   assert.deepEqual(await python.callThrough(app.port), {
     'healthy stream': 'OK',

@@ -3,7 +3,7 @@
 import type { Link } from '../../support/clients/hostile-link.ts';
 import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Scene } from './setup.ts';
+import type { Fixture } from './fixture.ts';
 import type { DeadCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 
@@ -11,15 +11,15 @@ import { enter } from './sockets.ts';
  * Leaves a dead connection for each cell, and rejects with the names of those that Sluice still
  * holds at the deadline. All cells wait for their timeouts together.
  */
-export async function expectRelease(scene: Scene, cells: readonly DeadCell[]): Promise<void> {
+export async function expectRelease(fixture: Fixture, cells: readonly DeadCell[]): Promise<void> {
   let held: { readonly name: string; readonly link: Link }[] = [];
   for (const cell of cells) {
-    const link = await enter(scene, cell);
+    const link = await enter(fixture, cell);
     link.tcp.pause();
     if (cell.behavior === 'half-close') link.tcp.end();
     held.push({ name: cell.name, link });
     // Sluice must not take this connection from its pool for the next cell.
-    await scene.catchUp();
+    await fixture.catchUp();
   }
 
   const check = (): true => {
@@ -31,5 +31,5 @@ export async function expectRelease(scene: Scene, cells: readonly DeadCell[]): P
   await eventually('Sluice releases every dead connection', check, { every: 1_000 });
 
   // A process that has ended holds no connection either.
-  await scene.catchUp();
+  await fixture.catchUp();
 }

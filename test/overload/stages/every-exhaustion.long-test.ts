@@ -2,7 +2,7 @@
  * One address cannot lock out visitors, whatever it does on its connections. This test runs every
  * cell of `exhaustion-cells.ts`. `--test-name-pattern` selects cells by their name.
  */
-import { describeSieges } from './exhaustion.ts';
-import { SIEGE_CELLS } from './exhaustion-cells.ts';
+import { describeExhaustions } from './exhaustion.ts';
+import { EXHAUSTION_CELLS } from './exhaustion-cells.ts';
 
-describeSieges(SIEGE_CELLS);
+describeExhaustions(EXHAUSTION_CELLS);

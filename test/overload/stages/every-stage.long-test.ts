@@ -8,10 +8,10 @@ import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machi
 import { cpuMs } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
+import { Fixture } from './fixture.ts';
 import type { Bounds, FloodResult } from './flood-target.ts';
 import { FloodTarget } from './flood-target.ts';
 import { expectCleanReset } from './last-bytes.ts';
-import { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, FLOOD_CELLS, RESET_CELLS } from './sockets.ts';
 
@@ -75,33 +75,33 @@ describe('a flood is bounded', { skip }, () => {
 
 for (const [setup, cells] of Map.groupBy(BREAK_OFF_CELLS, ({ socket }) => socket.setup)) {
   describe(`a client learns of a failed upstream with the setup "${setup}"`, { skip }, () => {
-    let scene: Scene;
+    let fixture: Fixture;
     before(async () => {
-      scene = await Scene.start(setup);
+      fixture = await Fixture.start(setup);
     });
-    after(() => scene?.[Symbol.asyncDispose]());
+    after(() => fixture?.[Symbol.asyncDispose]());
 
-    for (const cell of cells) it(cell.name, () => expectCleanBreakOff(scene, cell));
+    for (const cell of cells) it(cell.name, () => expectCleanBreakOff(fixture, cell));
   });
 }
 
 for (const [setup, cells] of Map.groupBy(RESET_CELLS, ({ socket }) => socket.setup)) {
   describe(`the last bytes arrive with a reset with the setup "${setup}"`, { skip }, () => {
-    let scene: Scene;
+    let fixture: Fixture;
     before(async () => {
-      scene = await Scene.start(setup);
+      fixture = await Fixture.start(setup);
     });
-    after(() => scene?.[Symbol.asyncDispose]());
+    after(() => fixture?.[Symbol.asyncDispose]());
 
-    for (const cell of cells) it(cell.name, () => expectCleanReset(scene, cell));
+    for (const cell of cells) it(cell.name, () => expectCleanReset(fixture, cell));
   });
 }
 
 describe('dead connections are released', { skip, concurrency: true }, () => {
   for (const [setup, cells] of Map.groupBy(DEAD_CELLS, ({ socket }) => socket.setup)) {
     it(`${cells.length} cells with the setup "${setup}"`, async () => {
-      await using scene = await Scene.start(setup, '3s');
-      await expectRelease(scene, cells);
+      await using fixture = await Fixture.start(setup, '3s');
+      await expectRelease(fixture, cells);
     });
   }
 });

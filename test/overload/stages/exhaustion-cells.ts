@@ -13,7 +13,7 @@ import { FLOOD_CELLS } from './sockets.ts';
 import type { Stage } from './stages.ts';
 import { afterProxyHeader, encrypted, H2_PREFACE, WHOLE_MESSAGE } from './stages.ts';
 
-export interface SiegeCell extends Cell {
+export interface ExhaustionCell extends Cell {
   /** Misbehaves on a link that has reached the stage, and that reads nothing more. */
   readonly misbehave: (link: Link) => void;
   /** If true, a connection that sends nothing precedes each connection that enters the stage. */
@@ -23,7 +23,7 @@ export interface SiegeCell extends Cell {
 /** Each connection sends this much of a flood, which is more than the largest record of TLS. */
 const DOSE_BYTES = 20_000;
 
-function sendDose(flood: Flood): SiegeCell['misbehave'] {
+function sendDose(flood: Flood): ExhaustionCell['misbehave'] {
   return (link) => link.tcp.write(new Sender(link, flood).take(DOSE_BYTES).subarray(0, DOSE_BYTES));
 }
 
@@ -53,8 +53,8 @@ const CLOSED_WINDOWS = [
 ];
 
 /** Returns the cells of a stage for a client that reads nothing. */
-function cellsOf(socket: SocketRow, stage: Stage): SiegeCell[] {
-  const cell = (behavior: string, misbehave: SiegeCell['misbehave']): SiegeCell => {
+function cellsOf(socket: SocketRow, stage: Stage): ExhaustionCell[] {
+  const cell = (behavior: string, misbehave: ExhaustionCell['misbehave']): ExhaustionCell => {
     return { name: `${socket.name} / ${stage.name} / ${behavior}`, socket, stage, misbehave };
   };
   const floods = { junk: JUNK, ...stage.floods };
@@ -96,7 +96,7 @@ const ADDITIONAL_STAGES: Readonly<Record<string, readonly Stage[]>> = {
 
 const SOCKETS = [...new Set(FLOOD_CELLS.map(({ socket }) => socket))].filter(competesWithVisitors);
 
-export const SIEGE_CELLS: readonly SiegeCell[] = SOCKETS.flatMap((socket) =>
+export const EXHAUSTION_CELLS: readonly ExhaustionCell[] = SOCKETS.flatMap((socket) =>
   [...socket.stages, ...(ADDITIONAL_STAGES[socket.name] ?? [])].flatMap((stage) =>
     cellsOf(socket, stage),
   ),

@@ -1,6 +1,6 @@
 /**
- * Besieges a small Sluice process from one IP address, with more connections than it allows. The
- * verdict comes from visitors at other addresses: a new one has to be served, and a running stream
+ * Overloads a small Sluice process from one IP address, with more connections than it allows. The
+ * result comes from visitors at other addresses: a new one has to be served, and a running stream
  * has to survive.
  */
 import assert from 'node:assert/strict';
@@ -15,9 +15,9 @@ import { requestHead } from '../../support/inputs/wire.ts';
 import { FROM_SOURCES } from '../../support/instances/gateway-process.ts';
 import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import type { SiegeCell } from './exhaustion-cells.ts';
-import type { Capacity, Setup } from './setup.ts';
-import { Scene } from './setup.ts';
+import type { ExhaustionCell } from './exhaustion-cells.ts';
+import type { Capacity, Setup } from './fixture.ts';
+import { Fixture } from './fixture.ts';
 
 const MAX_CONNECTIONS = 24;
 /** This is far more than the default of a quarter, so that one client can also fill the memory. */
@@ -41,24 +41,24 @@ const STREAM_VISITOR = '127.9.0.1';
 const NEW_VISITOR = '127.9.0.2';
 
 /** Defines a test for each cell. The cells of one socket share a process until one of them fails. */
-export function describeSieges(cells: readonly SiegeCell[]): void {
+export function describeExhaustions(cells: readonly ExhaustionCell[]): void {
   const skip = withoutLinux || withoutSecondLoopback;
   for (const [socket, cellsOfSocket] of Map.groupBy(cells, (cell) => cell.socket)) {
-    describe(`visitors are served while one address besieges "${socket.name}"`, { skip }, () => {
-      let scene: Scene | undefined;
-      const stopScene = async (): Promise<void> => {
-        await scene?.[Symbol.asyncDispose]();
-        scene = undefined;
+    describe(`visitors are served while one address exhausts "${socket.name}"`, { skip }, () => {
+      let fixture: Fixture | undefined;
+      const stopFixture = async (): Promise<void> => {
+        await fixture?.[Symbol.asyncDispose]();
+        fixture = undefined;
       };
-      after(stopScene);
+      after(stopFixture);
 
       for (const cell of cellsOfSocket) {
         it(cell.name, async (t) => {
-          scene ??= await startScene(socket.setup);
+          fixture ??= await startFixture(socket.setup);
           try {
-            t.diagnostic(await besiege(scene, cell));
+            t.diagnostic(await exhaust(fixture, cell));
           } catch (error) {
-            await stopScene();
+            await stopFixture();
             throw error;
           }
         });
@@ -67,42 +67,42 @@ export function describeSieges(cells: readonly SiegeCell[]): void {
   }
 }
 
-async function startScene(setup: Setup): Promise<Scene> {
-  const scene = await Scene.start(setup, PATIENCE, CAPACITY);
-  scene.clientAddress = ATTACKER;
-  return scene;
+async function startFixture(setup: Setup): Promise<Fixture> {
+  const fixture = await Fixture.start(setup, PATIENCE, CAPACITY);
+  fixture.clientAddress = ATTACKER;
+  return fixture;
 }
 
 /** Rejects if a visitor is harmed. Otherwise it returns which defenses have closed connections. */
-async function besiege(scene: Scene, cell: SiegeCell): Promise<string> {
-  const closedBefore = await countClosed(scene);
-  using stream = await EchoStream.open(scene);
+async function exhaust(fixture: Fixture, cell: ExhaustionCell): Promise<string> {
+  const closedBefore = await countClosed(fixture);
+  using stream = await EchoStream.open(fixture);
   using links = new DisposableStack();
   const dial = async (): Promise<Link> =>
-    links.adopt(await cell.socket.connect(scene), (link) => link.close());
+    links.adopt(await cell.socket.connect(fixture), (link) => link.close());
 
   for (let count = 1; count <= CONNECTIONS; count++) {
     if (cell.hasDecoys) await dial();
     // A new connection can replace one that has not sent its request yet, so the attacker waits.
-    await stream.echoUntil(attack(await dial(), scene, cell));
-    if (count % CONNECTIONS_PER_VISIT === 0) await visit(scene);
+    await stream.echoUntil(attack(await dial(), fixture, cell));
+    if (count % CONNECTIONS_PER_VISIT === 0) await visit(fixture);
   }
 
   await stream.echo();
-  await visit(scene);
+  await visit(fixture);
   await stream.echo();
-  await scene.catchUp();
+  await fixture.catchUp();
 
-  const closed = [...(await countClosed(scene))]
+  const closed = [...(await countClosed(fixture))]
     .map(([reason, count]) => ({ reason, count: count - (closedBefore.get(reason) ?? 0) }))
     .filter(({ count }) => count > 0);
   return `closed: ${closed.map(({ reason, count }) => `${count} for ${reason}`).join(', ') || 0}`;
 }
 
 /** Brings a link into the stage, and misbehaves. Sluice may refuse or close it on the way. */
-async function attack(link: Link, scene: Scene, cell: SiegeCell): Promise<void> {
+async function attack(link: Link, fixture: Fixture, cell: ExhaustionCell): Promise<void> {
   try {
-    for (const step of cell.stage.steps) await step(link, scene);
+    for (const step of cell.stage.steps) await step(link, fixture);
   } catch {
     return;
   }
@@ -111,8 +111,8 @@ async function attack(link: Link, scene: Scene, cell: SiegeCell): Promise<void> 
 }
 
 /** Sends a request to the upstream on a new connection, and expects a 200. */
-async function visit(scene: Scene): Promise<void> {
-  const link = await dialAsVisitor(scene, NEW_VISITOR);
+async function visit(fixture: Fixture): Promise<void> {
+  const link = await dialAsVisitor(fixture, NEW_VISITOR);
   try {
     await link.say(requestHead('POST /sink', 'Content-Length: 2'), 'hi');
     await link.expect('\r\n\r\n');
@@ -122,19 +122,19 @@ async function visit(scene: Scene): Promise<void> {
   }
 }
 
-/** Connects to the proxy as an honest client, which has a certificate if the scene uses TLS. */
-async function dialAsVisitor(scene: Scene, localAddress: string): Promise<Link> {
-  const address = { host: '127.0.0.1', port: scene.ports.proxy, localAddress };
-  const socket = scene.hasTls
-    ? connectTls({ ...address, ...scene.identity, rejectUnauthorized: false })
+/** Connects to the proxy as an honest client, which has a certificate if the fixture uses TLS. */
+async function dialAsVisitor(fixture: Fixture, localAddress: string): Promise<Link> {
+  const address = { host: '127.0.0.1', port: fixture.ports.proxy, localAddress };
+  const socket = fixture.hasTls
+    ? connectTls({ ...address, ...fixture.identity, rejectUnauthorized: false })
     : connect(address);
-  await once(socket, scene.hasTls ? 'secureConnect' : 'connect');
+  await once(socket, fixture.hasTls ? 'secureConnect' : 'connect');
   return new Link(socket);
 }
 
 /** Returns how many connections Sluice has closed, by reason. No verdict depends on it. */
-async function countClosed(scene: Scene): Promise<Map<string, number>> {
-  const metrics = await request({ port: scene.ports.admin, path: '/metrics' });
+async function countClosed(fixture: Fixture): Promise<Map<string, number>> {
+  const metrics = await request({ port: fixture.ports.admin, path: '/metrics' });
   const samples = metrics
     .text()
     .matchAll(/^sluice_connections_closed_total\{reason="(\w+)"\} (\d+)/gm);
@@ -150,8 +150,8 @@ class EchoStream implements Disposable {
     this.#link = link;
   }
 
-  static async open(scene: Scene): Promise<EchoStream> {
-    const link = await dialAsVisitor(scene, STREAM_VISITOR);
+  static async open(fixture: Fixture): Promise<EchoStream> {
+    const link = await dialAsVisitor(fixture, STREAM_VISITOR);
     await link.say(requestHead('GET /echo', 'Connection: Upgrade', 'Upgrade: websocket'));
     await link.expect('HTTP/1.1 101 ');
     return new EchoStream(link);

@@ -1,13 +1,13 @@
 /**
- * Floods one Sluice process, one cell after the other, and judges it from outside: by what /proc
+ * Floods one Sluice process, one cell after the other, and checks it from outside: by what /proc
  * says about it, and by how it serves a visitor. Nothing here knows what Sluice itself counts.
  */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Link } from '../../support/clients/hostile-link.ts';
 import { bytesRead, cpuMs, residentMiB } from '../../support/machine/proc.ts';
+import type { Setup } from './fixture.ts';
+import { Fixture } from './fixture.ts';
 import type { Flood } from './floods.ts';
-import type { Setup } from './setup.ts';
-import { Scene } from './setup.ts';
 import type { FloodCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 import { Visitor } from './visitor.ts';
@@ -50,29 +50,29 @@ const LARGE_WRITE_BYTES = MIB / 2;
 
 export class FloodTarget implements AsyncDisposable {
   readonly setup: Setup;
-  readonly scene: Scene;
+  readonly fixture: Fixture;
   readonly visitor: Visitor;
   /** Growth counts from here, because memory that earlier cells have freed would hide it. */
   #lowestMiB = Infinity;
 
-  private constructor(setup: Setup, scene: Scene) {
+  private constructor(setup: Setup, fixture: Fixture) {
     this.setup = setup;
-    this.scene = scene;
-    this.visitor = new Visitor(scene);
+    this.fixture = fixture;
+    this.visitor = new Visitor(fixture);
   }
 
   static async start(setup: Setup): Promise<FloodTarget> {
-    const target = new FloodTarget(setup, await Scene.start(setup));
+    const target = new FloodTarget(setup, await Fixture.start(setup));
     await target.visitor.waitForVisits(QUIET_VISITS);
     return target;
   }
 
   /** Floods until Sluice has defended itself or exceeds a bound. The flood reads nothing. */
   async flood(cell: FloodCell, bounds: Bounds): Promise<FloodResult> {
-    const link = await enter(this.scene, cell);
+    const link = await enter(this.fixture, cell);
     link.tcp.pause();
     await this.visitor.waitForVisits(2);
-    this.#lowestMiB = Math.min(this.#lowestMiB, residentMiB(this.scene.pid));
+    this.#lowestMiB = Math.min(this.#lowestMiB, residentMiB(this.fixture.pid));
 
     const sender = new Sender(link, cell.flood);
     const [result] = await Promise.all([
@@ -85,7 +85,7 @@ export class FloodTarget implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.visitor[Symbol.asyncDispose]();
-    await this.scene[Symbol.asyncDispose]();
+    await this.fixture[Symbol.asyncDispose]();
   }
 
   async #watch(link: Link, sender: Sender, bounds: Bounds): Promise<FloodResult> {
@@ -115,7 +115,7 @@ export class FloodTarget implements AsyncDisposable {
   }
 
   #sample(sender: Sender): Sample {
-    const { pid } = this.scene;
+    const { pid } = this.fixture;
     return {
       visits: this.visitor.visits.length,
       cpuMs: cpuMs(pid),
@@ -157,7 +157,7 @@ function faultOf({ isServed, growthMiB, stallMs }: Harm, bounds: Bounds): Fault 
   return undefined;
 }
 
-/** Judges a flood on an open connection. Returns `undefined` if the flood has to go on. */
+/** Checks a flood on an open connection. Returns `undefined` if the flood has to go on. */
 function defenseOf(
   { start, lastProgress, now }: Record<'start' | 'lastProgress' | 'now', Sample>,
   bounds: Bounds,

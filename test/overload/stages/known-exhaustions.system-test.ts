@@ -3,8 +3,8 @@
  * for each defense that the long test relies on.
  */
 import assert from 'node:assert/strict';
-import { describeSieges } from './exhaustion.ts';
-import { SIEGE_CELLS } from './exhaustion-cells.ts';
+import { describeExhaustions } from './exhaustion.ts';
+import { EXHAUSTION_CELLS } from './exhaustion-cells.ts';
 
 /** A connection that never accepts its 503 must not keep a place that a visitor needs. */
 const UNREAD_REFUSALS = [
@@ -26,9 +26,10 @@ const OTHER_LIMITS = [
   'proxy / h2 with a closed window for a download / silence',
 ];
 
-describeSieges(
+describeExhaustions(
   [...UNREAD_REFUSALS, ...DECOYS, ...OTHER_LIMITS].map(
     (name) =>
-      SIEGE_CELLS.find((cell) => cell.name === name) ?? assert.fail(`no cell is named "${name}"`),
+      EXHAUSTION_CELLS.find((cell) => cell.name === name) ??
+      assert.fail(`no cell is named "${name}"`),
   ),
 );

@@ -8,9 +8,9 @@ import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machi
 import { heldSockets } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
+import { Fixture } from './fixture.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';
-import { Scene } from './setup.ts';
 import type { Cell } from './sockets.ts';
 import { BREAK_OFF_CELLS, DEAD_CELLS, enter, FLOOD_CELLS } from './sockets.ts';
 
@@ -77,7 +77,7 @@ for (const [setup, cells] of Map.groupBy(FLOODS, ({ socket }) => socket.setup)) 
 
     for (const cell of cells) {
       it(`closes ${cell.name}`, async (t) => {
-        const link = await enter(target.scene, cell);
+        const link = await enter(target.fixture, cell);
         t.after(() => link.close());
 
         link.tcp.pause().write(new Sender(link, cell.flood).take(DOSE_BYTES));
@@ -87,7 +87,7 @@ for (const [setup, cells] of Map.groupBy(FLOODS, ({ socket }) => socket.setup)) 
           await target.visitor.waitForVisits(10);
           assert.ok(target.visitor.isServed);
         }
-        await target.scene.catchUp();
+        await target.fixture.catchUp();
       });
     }
 
@@ -117,9 +117,9 @@ describe('floods of a program without the secret of the peers', { skip }, () => 
 });
 
 it('releases admin connections that have timed out', { skip }, async () => {
-  await using scene = await Scene.start('plain');
+  await using fixture = await Fixture.start('plain');
   await expectRelease(
-    scene,
+    fixture,
     TIMEOUTS.map((name) => cellNamed(DEAD_CELLS, name)),
   );
 });
@@ -135,24 +135,24 @@ for (const stage of CUT_OFF_STAGES) {
 
     it('if the upstream breaks off', async () => {
       const cell = cellNamed(BREAK_OFF_CELLS, `${stage} / the upstream breaks off`);
-      await using scene = await Scene.start(cell.socket.setup);
-      await expectCleanBreakOff(scene, cell);
+      await using fixture = await Fixture.start(cell.socket.setup);
+      await expectCleanBreakOff(fixture, cell);
     });
 
     it('after a timeout', async () => {
       const cell = cellNamed(DEAD_CELLS, `${stage} / silence`);
-      await using scene = await Scene.start(cell.socket.setup, '3s');
-      await expectRelease(scene, [cell]);
+      await using fixture = await Fixture.start(cell.socket.setup, '3s');
+      await expectRelease(fixture, [cell]);
     });
   });
 }
 
 // Sluice would close every flood whose records are wrongly encrypted, and the tests would pass.
 it('serves an honest client that writes its records as the floods do', { skip }, async () => {
-  await using scene = await Scene.start('TLS');
+  await using fixture = await Fixture.start('TLS');
 
   for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
-    const link = await scene.dial('proxy');
+    const link = await fixture.dial('proxy');
     await link.encrypt({ version });
     await link.say('GET /visit ');
     if (version === 'TLSv1.3') link.tcp.write(link.keyUpdate());

@@ -1,12 +1,12 @@
 /**
  * Lists every socket from which Sluice reads. A cell of the matrix is one socket in one of its
- * stages, with one behavior. For a new listener, add a row here and its setting to `setup.ts`.
+ * stages, with one behavior. For a new listener, add a row here and its setting to `fixture.ts`.
  */
 
 import type { Link } from '../../support/clients/hostile-link.ts';
+import type { Fixture, Setup } from './fixture.ts';
 import type { Flood } from './floods.ts';
 import { JUNK } from './floods.ts';
-import type { Scene, Setup } from './setup.ts';
 import type { Stage } from './stages.ts';
 import {
   afterProxyHeader,
@@ -32,7 +32,7 @@ import {
 export interface SocketRow {
   readonly name: string;
   readonly setup: Setup;
-  readonly connect: (scene: Scene) => Promise<Link>;
+  readonly connect: (fixture: Fixture) => Promise<Link>;
   readonly stages: readonly Stage[];
   /**
    * Whether the other end may take Sluice's CPU time. The operator chooses upstreams and Redis,
@@ -69,48 +69,53 @@ const ENVOY = [
 const MAIN = ['before a request', 'after a request', 'h2 after the preface'];
 
 const SOCKETS: readonly SocketRow[] = [
-  { name: 'proxy', setup: 'plain', connect: (scene) => scene.dial('proxy'), stages: PROXY },
-  { name: 'forward auth', setup: 'plain', connect: (scene) => scene.dial('auth'), stages: AUTH },
-  { name: 'envoy', setup: 'plain', connect: (scene) => scene.dial('envoy'), stages: ENVOY },
+  { name: 'proxy', setup: 'plain', connect: (fixture) => fixture.dial('proxy'), stages: PROXY },
+  {
+    name: 'forward auth',
+    setup: 'plain',
+    connect: (fixture) => fixture.dial('auth'),
+    stages: AUTH,
+  },
+  { name: 'envoy', setup: 'plain', connect: (fixture) => fixture.dial('envoy'), stages: ENVOY },
   {
     name: 'admin',
     setup: 'plain',
-    connect: (scene) => scene.dial('admin'),
+    connect: (fixture) => fixture.dial('admin'),
     stages: [...http1(ADMIN_PATHS), ...http10(ADMIN_PATHS)],
   },
-  { name: 'peers', setup: 'plain', connect: (scene) => scene.dial('peers'), stages: PEER },
+  { name: 'peers', setup: 'plain', connect: (fixture) => fixture.dial('peers'), stages: PEER },
   {
     name: 'upstream',
     setup: 'plain',
-    connect: (scene) => scene.acceptAsUpstream('plain'),
+    connect: (fixture) => fixture.acceptAsUpstream('plain'),
     stages: HTTP1_UPSTREAM,
     mayStall: true,
   },
   {
     name: 'upstream on a Unix socket',
     setup: 'plain',
-    connect: (scene) => scene.acceptAsUpstream('unix'),
+    connect: (fixture) => fixture.acceptAsUpstream('unix'),
     stages: HTTP1_UPSTREAM,
     mayStall: true,
   },
   {
     name: 'upstream with TLS',
     setup: 'plain',
-    connect: (scene) => scene.acceptAsUpstream('tls'),
+    connect: (fixture) => fixture.acceptAsUpstream('tls'),
     stages: [...handshake('ServerHello'), ...bothTlsVersions(HTTP1_UPSTREAM, 'in a response')],
     mayStall: true,
   },
   {
     name: 'upstream with HTTP/2',
     setup: 'plain',
-    connect: (scene) => scene.acceptAsUpstream('h2'),
+    connect: (fixture) => fixture.acceptAsUpstream('h2'),
     stages: encrypted('TLSv1.3', HTTP2_UPSTREAM),
     mayStall: true,
   },
   {
     name: 'proxy with TLS',
     setup: 'TLS',
-    connect: (scene) => scene.dial('proxy'),
+    connect: (fixture) => fixture.dial('proxy'),
     stages: [
       ...handshake('ClientHello'),
       ...bothTlsVersions(PROXY, 'after a request'),
@@ -120,13 +125,13 @@ const SOCKETS: readonly SocketRow[] = [
   {
     name: 'redirect',
     setup: 'TLS',
-    connect: (scene) => scene.dial('redirect'),
+    connect: (fixture) => fixture.dial('redirect'),
     stages: only(PROXY, ...MAIN),
   },
   {
     name: 'envoy with TLS',
     setup: 'TLS',
-    connect: (scene) => scene.dial('envoy'),
+    connect: (fixture) => fixture.dial('envoy'),
     stages: [
       ...handshake('ClientHello'),
       ...bothTlsVersions(only(ENVOY, ...MAIN, 'h2 in a body'), 'after a request'),
@@ -136,25 +141,25 @@ const SOCKETS: readonly SocketRow[] = [
   {
     name: 'proxy without the client certificate',
     setup: 'client certificates',
-    connect: (scene) => scene.dial('proxy'),
+    connect: (fixture) => fixture.dial('proxy'),
     stages: encrypted('TLSv1.3', only(PROXY, ...MAIN)),
   },
   {
     name: 'envoy without the client certificate',
     setup: 'client certificates',
-    connect: (scene) => scene.dial('envoy'),
+    connect: (fixture) => fixture.dial('envoy'),
     stages: encrypted('TLSv1.3', only(ENVOY, ...MAIN)),
   },
   {
     name: 'proxy with PROXY',
     setup: 'PROXY',
-    connect: (scene) => scene.dial('proxy'),
+    connect: (fixture) => fixture.dial('proxy'),
     stages: [...PROXY_HEADER, ...afterProxyHeader(only(PROXY, ...MAIN))],
   },
   {
     name: 'proxy with PROXY and TLS',
     setup: 'PROXY and TLS',
-    connect: (scene) => scene.dial('proxy'),
+    connect: (fixture) => fixture.dial('proxy'),
     stages: afterProxyHeader([
       ...only(handshake('ClientHello'), 'before TLS'),
       ...encrypted('TLSv1.3', only(PROXY, 'after a request')),
@@ -163,25 +168,25 @@ const SOCKETS: readonly SocketRow[] = [
   {
     name: 'proxy on a Unix socket',
     setup: 'Unix socket',
-    connect: (scene) => scene.dial('proxy'),
+    connect: (fixture) => fixture.dial('proxy'),
     stages: PROXY,
   },
   {
     name: 'peers with a replayed greeting',
     setup: 'hostile peer',
-    connect: (scene) => scene.dialWithReplayedGreeting(),
+    connect: (fixture) => fixture.dialWithReplayedGreeting(),
     stages: REPLAYING_PEER,
   },
   {
     name: 'peers at a listed address',
     setup: 'hostile peer',
-    connect: (scene) => scene.acceptAsPeer(),
+    connect: (fixture) => fixture.acceptAsPeer(),
     stages: LISTED_PEER,
   },
   {
     name: 'Redis with TLS',
     setup: 'hostile Redis',
-    connect: (scene) => scene.acceptAsRedis(),
+    connect: (fixture) => fixture.acceptAsRedis(),
     stages: [...handshake('ServerHello'), ...bothTlsVersions(REDIS, 'after the login')],
     mayStall: true,
   },
@@ -238,8 +243,8 @@ export const BREAK_OFF_CELLS: readonly Cell[] = STAGES.filter(
 });
 
 /** Returns a new link in the stage of a cell. */
-export async function enter(scene: Scene, { socket, stage }: Cell): Promise<Link> {
-  const link = await socket.connect(scene);
-  for (const step of stage.steps) await step(link, scene);
+export async function enter(fixture: Fixture, { socket, stage }: Cell): Promise<Link> {
+  const link = await socket.connect(fixture);
+  for (const step of stage.steps) await step(link, fixture);
   return link;
 }

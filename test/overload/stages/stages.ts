@@ -17,6 +17,7 @@ import {
 } from '../../support/inputs/wire.ts';
 import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import type { Fixture } from './fixture.ts';
 import type { Floods } from './floods.ts';
 import {
   ALL_FRAMES,
@@ -31,9 +32,8 @@ import {
   PLAIN_RECORDS,
   streams,
 } from './floods.ts';
-import type { Scene } from './setup.ts';
 
-type Step = (link: Link, scene: Scene) => Promise<unknown>;
+type Step = (link: Link, fixture: Fixture) => Promise<unknown>;
 
 export interface Stage {
   readonly name: string;
@@ -441,9 +441,9 @@ export const REDIS: readonly Stage[] = [
 /** Sluice has logged in when it has sent no further command for this time. */
 const LOGIN_PAUSE_MS = 100;
 
-async function relayLogin(link: Link, scene: Scene): Promise<void> {
+async function relayLogin(link: Link, fixture: Fixture): Promise<void> {
   await link.expect('\r\n');
-  const redis = scene.relayToRedis(link);
+  const redis = fixture.relayToRedis(link);
   let commands: string;
   do {
     commands = link.text;

@@ -6,7 +6,7 @@
 import { Worker } from 'node:worker_threads';
 import type { Identity } from '../../support/clients/hostile-link.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Scene } from './setup.ts';
+import type { Fixture } from './fixture.ts';
 
 export interface VisitorOptions {
   readonly pid: number;
@@ -28,7 +28,7 @@ export class Visitor implements AsyncDisposable {
   isServed = true;
   readonly #thread: Worker;
 
-  constructor({ pid, ports, proxyPath, hasTls, identity }: Scene) {
+  constructor({ pid, ports, proxyPath, hasTls, identity }: Fixture) {
     const workerData: VisitorOptions = {
       pid,
       port: ports.proxy,

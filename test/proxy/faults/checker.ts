@@ -1,19 +1,20 @@
 /** Compares what has happened to each request with the faults that were injected. */
+
+import type { Fixture } from './fixture.ts';
 import type { Fault } from './preload.ts';
-import type { Scene } from './setup.ts';
 import type { Visit } from './traffic.ts';
 import type { Arrival } from './upstream.ts';
 
 /** The statuses with which Sluice reports a bug, or a failure of an upstream. */
 const FAILURE_STATUSES: ReadonlySet<number> = new Set([500, 502, 504]);
 
-export class Judge {
-  readonly #scene: Scene;
+export class Checker {
+  readonly #fixture: Fixture;
   readonly #visits: readonly Visit[];
   readonly #faults: readonly Fault[];
 
-  constructor(scene: Scene, visits: readonly Visit[], faults: readonly Fault[]) {
-    this.#scene = scene;
+  constructor(fixture: Fixture, visits: readonly Visit[], faults: readonly Fault[]) {
+    this.#fixture = fixture;
     this.#visits = visits;
     this.#faults = faults;
   }
@@ -105,7 +106,7 @@ export class Judge {
     const { route, startedAt, endedAt } = visit;
     if (route === undefined || this.#arrivalsOf(visit).length > 0) return false;
 
-    const { endpoint } = this.#scene.upstreamOf(route);
+    const { endpoint } = this.#fixture.upstreamOf(route);
     const fault = this.#faults.find(
       (each) =>
         each.connection.endpoint === endpoint &&
@@ -118,7 +119,7 @@ export class Judge {
   }
 
   #arrivalsOf({ route, id }: Visit): readonly Arrival[] {
-    return (route && this.#scene.upstreamOf(route).arrivals.get(id)) ?? [];
+    return (route && this.#fixture.upstreamOf(route).arrivals.get(id)) ?? [];
   }
 }
 

@@ -12,9 +12,9 @@ import { startHaproxy } from '../../support/servers/haproxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { handshakeEnded } from './clients.ts';
+import { Fixture } from './fixture.ts';
 import type { Client } from './honest-clients.ts';
 import { Http1Client, Http2Client } from './honest-clients.ts';
-import { Scene } from './setup.ts';
 import type { Kind, Transfer } from './transfers.ts';
 import {
   drawDownloadAndUpload,
@@ -54,25 +54,27 @@ export async function playHonestTraffic(
   seed: number,
   steps: number,
 ): Promise<string> {
-  await using scene = await Scene.ordinary(transport);
-  await using haproxy = await startHaproxyFor(scene, transport);
+  await using fixture = await Fixture.ordinary(transport);
+  await using haproxy = await startHaproxyFor(fixture, transport);
   using clients = new DisposableStack();
-  const visitors = await visitorsOf(scene, haproxy);
+  const visitors = await visitorsOf(fixture, haproxy);
   for (const { client } of visitors) clients.use(client);
 
-  const traffic = new HonestTraffic(scene, visitors, seed);
+  const traffic = new HonestTraffic(fixture, visitors, seed);
   await traffic.browse(steps);
   for (const name of DEFENSES)
-    assert.equal(await scene.metric(new RegExp(`^sluice_${name}_total`)), 0, name);
+    assert.equal(await fixture.metric(new RegExp(`^sluice_${name}_total`)), 0, name);
 
   await traffic.shutDown();
-  assert.deepEqual(await eventually('Sluice has exited', () => scene.gateway.exit()), { code: 0 });
-  assert.deepEqual(complaintsOf(scene), []);
+  assert.deepEqual(await eventually('Sluice has exited', () => fixture.gateway.exit()), {
+    code: 0,
+  });
+  assert.deepEqual(complaintsOf(fixture), []);
   return traffic.summary;
 }
 
 /** The header `X-Server` selects the protocol between HAProxy and Sluice. */
-function startHaproxyFor({ gateway }: Scene, transport: HonestTransport): Promise<Haproxy> {
+function startHaproxyFor({ gateway }: Fixture, transport: HonestTransport): Promise<Haproxy> {
   const { port, adminPort } = gateway;
   const protocols =
     transport === 'TLS'
@@ -85,7 +87,7 @@ function startHaproxyFor({ gateway }: Scene, transport: HonestTransport): Promis
   return startHaproxy(servers, PATIENCE_MS);
 }
 
-async function visitorsOf(scene: Scene, haproxy: Haproxy): Promise<Visitor[]> {
+async function visitorsOf(fixture: Fixture, haproxy: Haproxy): Promise<Visitor[]> {
   const visitors: Visitor[] = [];
   const add = (count: number, name: string, clientOf: () => Client, draw: Visitor['draw']) => {
     for (let index = 0; index < count; index++) visitors.push({ name, client: clientOf(), draw });
@@ -97,7 +99,7 @@ async function visitorsOf(scene: Scene, haproxy: Haproxy): Promise<Visitor[]> {
   const direct = () => {
     const address = nextAddress();
     return new Http1Client(async () => {
-      const { socket } = await scene.connectFrom(address);
+      const { socket } = await fixture.connectFrom(address);
       await handshakeEnded(socket);
       return socket;
     });
@@ -116,7 +118,7 @@ async function visitorsOf(scene: Scene, haproxy: Haproxy): Promise<Visitor[]> {
   add(2, 'HAProxy with HTTP/1.1', balanced('http1'), anyOf([...REQUESTS, 'tunnel']));
   add(2, 'HAProxy with HTTP/2', balanced('http2'), anyOf(REQUESTS));
   for (const windowBytes of HTTP2_WINDOWS) {
-    const { socket } = await scene.connectFrom(nextAddress(), 'h2');
+    const { socket } = await fixture.connectFrom(nextAddress(), 'h2');
     const client = new Http2Client(socket, windowBytes);
     const name = `HTTP/2 with a window of ${windowBytes} bytes`;
     add(VISITORS_PER_HTTP2_CONNECTION, name, () => client, anyOf(REQUESTS));
@@ -125,21 +127,21 @@ async function visitorsOf(scene: Scene, haproxy: Haproxy): Promise<Visitor[]> {
 }
 
 /** Returns the warnings and errors that Sluice has logged. */
-function complaintsOf({ gateway }: Scene): string[] {
+function complaintsOf({ gateway }: Fixture): string[] {
   const lines = `${gateway.stdout()}\n${gateway.stderr()}`.split('\n');
   return lines.filter((line) => /"level":"(warn|error|fatal)"/.test(line));
 }
 
 class HonestTraffic {
-  readonly #scene: Scene;
+  readonly #fixture: Fixture;
   /** Each visitor has its own random numbers, so that its transfers do not depend on timing. */
   readonly #visitors: readonly (Visitor & { readonly random: Random })[];
   #transfers = 0;
   #bytes = 0;
 
-  constructor(scene: Scene, visitors: readonly Visitor[], seed: number) {
+  constructor(fixture: Fixture, visitors: readonly Visitor[], seed: number) {
     const seeds = seededRandom(seed);
-    this.#scene = scene;
+    this.#fixture = fixture;
     this.#visitors = visitors.map((visitor) => ({
       ...visitor,
       random: seededRandom(seeds.below(2 ** 31)),
@@ -155,7 +157,7 @@ class HonestTraffic {
     const visits = this.#visitors.map(async (visitor, index) => {
       for (let step = 1; step <= steps; step++) {
         for (const transfer of visitor.draw(visitor.random)) await this.#play(visitor, transfer);
-        if (index === 0 && step % STEPS_PER_RELOAD === 1) await this.#scene.reload();
+        if (index === 0 && step % STEPS_PER_RELOAD === 1) await this.#fixture.reload();
       }
     });
     await Promise.all(visits);
@@ -163,7 +165,7 @@ class HonestTraffic {
 
   /** Begins a transfer for each visitor, and completes it after the shutdown has begun. */
   async shutDown(): Promise<void> {
-    const { gateway } = this.#scene;
+    const { gateway } = this.#fixture;
     const hasBegun = Promise.withResolvers<void>();
     let missing = this.#visitors.length;
     const awaitShutdown = (): Promise<void> => {
@@ -188,7 +190,7 @@ class HonestTraffic {
   async #play(visitor: Visitor, transfer: Transfer, onArrival = async () => {}): Promise<void> {
     const path = `/${transfer.route}/${++this.#transfers}`;
     const application = async (): Promise<void> => {
-      const accepted = await this.#scene.upstreamOf(transfer.route).awaitRequest(path);
+      const accepted = await this.#fixture.upstreamOf(transfer.route).awaitRequest(path);
       await onArrival();
       await playApplication(transfer, accepted);
     };
@@ -204,7 +206,7 @@ class HonestTraffic {
       this.#bytes += transfer.upload.size + transfer.download.size;
     } catch (cause) {
       const lines = [`${cause}`, `${visitor.name}, ${path}: ${JSON.stringify(transfer)}`];
-      throw new Error([...lines, ...complaintsOf(this.#scene)].join('\n'), { cause });
+      throw new Error([...lines, ...complaintsOf(this.#fixture)].join('\n'), { cause });
     } finally {
       ended.abort();
     }

@@ -3,31 +3,31 @@ import assert from 'node:assert/strict';
 import { eventually } from '../../support/time/eventually.ts';
 import { http1Text } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Route, Scene } from './setup.ts';
-import { CAPACITY, HTTP1_CONNECTIONS, QUEUED_PERMITS } from './setup.ts';
+import type { Fixture, Route } from './fixture.ts';
+import { CAPACITY, HTTP1_CONNECTIONS, QUEUED_PERMITS } from './fixture.ts';
 
 const GAUGES = ['requests_in_flight', 'queue_length', 'upstream_unanswered_requests'];
 
 /** Call this when the faults have stopped, and all clients have closed their connections. */
-export async function assertNothingIsLeft(scene: Scene): Promise<void> {
-  await assertIdle(scene);
+export async function assertNothingIsLeft(fixture: Fixture): Promise<void> {
+  await assertIdle(fixture);
 
   // A permit, a slot or a counted connection that has leaked would be missing here.
-  await assertServesAtOnce(scene, 'permits', QUEUED_PERMITS);
-  await assertServesAtOnce(scene, 'http1', HTTP1_CONNECTIONS);
-  await assertServesAtOnce(scene, 'http2', CAPACITY);
+  await assertServesAtOnce(fixture, 'permits', QUEUED_PERMITS);
+  await assertServesAtOnce(fixture, 'http1', HTTP1_CONNECTIONS);
+  await assertServesAtOnce(fixture, 'http2', CAPACITY);
 
-  for (const upstream of [scene.upstreams.http1, scene.upstreams.http2]) {
+  for (const upstream of [fixture.upstreams.http1, fixture.upstreams.http2]) {
     const before = upstream.healthChecks;
     await eventually('the health checks continue', () => upstream.healthChecks > before);
   }
 }
 
-async function assertIdle(scene: Scene): Promise<void> {
-  const { upstreams } = scene;
+async function assertIdle(fixture: Fixture): Promise<void> {
+  const { upstreams } = fixture;
   const since = machineTime();
   await eventually('Sluice has closed its sockets', async () => {
-    const { open, faults } = await scene.command('report');
+    const { open, faults } = await fixture.command('report');
     const faultOf = (openedAt: number) =>
       faults.find(({ connection }) => connection.openedAt === openedAt)?.call;
     // Health checks keep opening connections.
@@ -41,26 +41,26 @@ async function assertIdle(scene: Scene): Promise<void> {
     assert.ok(left.length === 0, lines.join('\n'));
     return true;
   });
-  await assertNoRequests(scene);
+  await assertNoRequests(fixture);
 }
 
-async function assertNoRequests(scene: Scene): Promise<void> {
+async function assertNoRequests(fixture: Fixture): Promise<void> {
   await eventually('the upstreams have no open response', () =>
-    Object.values(scene.upstreams).every(({ openResponses }) => openResponses === 0),
+    Object.values(fixture.upstreams).every(({ openResponses }) => openResponses === 0),
   );
   for (const gauge of GAUGES) {
     const pattern = new RegExp(`^sluice_${gauge}`);
-    await eventually(`${gauge} is 0`, async () => (await scene.metric(pattern)) === 0);
+    await eventually(`${gauge} is 0`, async () => (await fixture.metric(pattern)) === 0);
   }
 }
 
 /** Holds `count` event streams at the same time, each from another client. */
-async function assertServesAtOnce(scene: Scene, route: Route, count: number): Promise<void> {
+async function assertServesAtOnce(fixture: Fixture, route: Route, count: number): Promise<void> {
   const links = [];
   const statusLines: string[] = [];
   try {
     for (let index = 0; index < count; index++) {
-      const { socket } = await scene.connectFrom(`10.0.4.${index}`);
+      const { socket } = await fixture.connectFrom(`10.0.4.${index}`);
       links.push(socket);
       socket.once('data', (chunk) => statusLines.push(String(chunk).split('\r\n', 1).join()));
       socket.write(http1Text({ method: 'GET', path: `/${route}/hold/probe` }));
@@ -73,5 +73,5 @@ async function assertServesAtOnce(scene: Scene, route: Route, count: number): Pr
   } finally {
     for (const socket of links) socket.destroy();
   }
-  await assertNoRequests(scene);
+  await assertNoRequests(fixture);
 }

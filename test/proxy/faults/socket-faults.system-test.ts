@@ -1,6 +1,6 @@
 /**
  * A bug costs one connection. Calls on the sockets of a real process throw at random moments, and
- * the test judges from outside who has suffered, and what is left over.
+ * the test checks from outside who has suffered, and what is left over.
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
@@ -8,11 +8,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
-import { Judge } from './checker.ts';
+import { Checker } from './checker.ts';
 import { machineTime } from './connection-names.ts';
+import type { Transport } from './fixture.ts';
+import { Fixture } from './fixture.ts';
 import { assertNothingIsLeft } from './leftovers.ts';
-import type { Transport } from './setup.ts';
-import { Scene } from './setup.ts';
 import type { Visit } from './traffic.ts';
 import { Traffic } from './traffic.ts';
 
@@ -23,76 +23,77 @@ describe('an exception in a call on a socket', () => {
   for (const seed of randomSeeds(10)) {
     for (const transport of TRANSPORTS) {
       it(`costs only that connection, with ${transport} and seed ${seed}`, async (t) => {
-        await using scene = await Scene.withFaults(transport, seed);
-        const traffic = new Traffic(scene, seed);
+        await using fixture = await Fixture.withFaults(transport, seed);
+        const traffic = new Traffic(fixture, seed);
         try {
-          t.diagnostic(await serveMixedTraffic(scene, traffic));
-          await assertNothingIsLeft(scene);
-          await expireSilentClients(scene, traffic);
-          await assertNothingIsLeft(scene);
-          await assertFaultsAreReported(scene);
+          t.diagnostic(await serveMixedTraffic(fixture, traffic));
+          await assertNothingIsLeft(fixture);
+          await expireSilentClients(fixture, traffic);
+          await assertNothingIsLeft(fixture);
+          await assertFaultsAreReported(fixture);
         } catch (error) {
           // If the process has ended, its last words explain more than the error of a client.
-          await scene.command('report').catch(async () => {
-            await eventually('the process has ended', () => scene.gateway.exit());
-            assert.fail(`the process has ended: ${scene.gateway.stderrWithoutGreeting()}`);
+          await fixture.command('report').catch(async () => {
+            await eventually('the process has ended', () => fixture.gateway.exit());
+            assert.fail(`the process has ended: ${fixture.gateway.stderrWithoutGreeting()}`);
           });
           throw error;
         }
-        assert.equal(await scene.gateway.stop(), 0);
+        assert.equal(await fixture.gateway.stop(), 0);
       });
     }
   }
 });
 
-/** Judges each request of the mixed traffic, and returns a summary. */
-async function serveMixedTraffic(scene: Scene, traffic: Traffic): Promise<string> {
+/** Checks each request of the mixed traffic, and returns a summary. */
+async function serveMixedTraffic(fixture: Fixture, traffic: Traffic): Promise<string> {
   const { visits } = traffic;
-  await scene.command('start');
-  await failOnHang(scene, visits, traffic.runMixed());
-  const { faults } = await scene.command('stop');
+  await fixture.command('start');
+  await failOnHang(fixture, visits, traffic.runMixed());
+  const { faults } = await fixture.command('stop');
 
-  const judge = new Judge(scene, visits, faults);
-  const violations = judge.violations();
+  const checker = new Checker(fixture, visits, faults);
+  const violations = checker.violations();
   assert.ok(violations.length === 0, violations.slice(0, SHOWN_VIOLATIONS).join('\n'));
 
   // Without this condition, the test could pass although it has tested little.
-  const { undisturbed } = judge;
+  const { undisturbed } = checker;
   const summary = `${faults.length} faults, ${undisturbed.length} of ${visits.length} undisturbed`;
   assert.ok(faults.length >= 20 && undisturbed.length >= visits.length / 4, summary);
   return summary;
 }
 
 /** Waits for the end of the traffic, unless a single request exceeds the patience of the test. */
-async function failOnHang(scene: Scene, visits: readonly Visit[], traffic: Promise<void>) {
+async function failOnHang(fixture: Fixture, visits: readonly Visit[], traffic: Promise<void>) {
   const ended = traffic.then(() => true);
   while (!(await Promise.race([ended, sleep(500, false)]))) {
     const oldest = visits.find(({ reply }) => reply === undefined);
     if (oldest === undefined || machineTime() - oldest.startedAt < PATIENCE_MS) continue;
 
-    const { faults } = await scene.command('report');
-    assert.fail(`hangs: ${new Judge(scene, visits, faults).describe(oldest)}`);
+    const { faults } = await fixture.command('report');
+    assert.fail(`hangs: ${new Checker(fixture, visits, faults).describe(oldest)}`);
   }
 }
 
 /** Each fault is counted. The log has stacks, and no bug that results from a fault. */
-async function assertFaultsAreReported(scene: Scene): Promise<void> {
-  const { faults } = await scene.command('report');
-  assert.equal(await scene.metric(/^sluice_internal_errors_total/), faults.length);
+async function assertFaultsAreReported(fixture: Fixture): Promise<void> {
+  const { faults } = await fixture.command('report');
+  assert.equal(await fixture.metric(/^sluice_internal_errors_total/), faults.length);
 
-  assert.ok(scene.loggedBugs.length > 0);
-  for (const line of scene.loggedBugs) assert.match(line, /injected fault in .*\/src\/.*\.ts:\d+/);
+  assert.ok(fixture.loggedBugs.length > 0);
+  for (const line of fixture.loggedBugs)
+    assert.match(line, /injected fault in .*\/src\/.*\.ts:\d+/);
 }
 
 /** Lets the timeouts of silent clients expire while calls throw. Sluice must close all of them. */
-async function expireSilentClients(scene: Scene, traffic: Traffic): Promise<void> {
+async function expireSilentClients(fixture: Fixture, traffic: Traffic): Promise<void> {
   const links = await traffic.fallSilent();
   for (const { socket } of links) socket.resume();
 
-  await scene.command('start');
+  await fixture.command('start');
   // A connection can reach its next stage late, so the time may have to pass more than once.
   const haveExpired = async (): Promise<boolean> => {
-    const { faults, open } = await scene.command('skip-an-hour');
+    const { faults, open } = await fixture.command('skip-an-hour');
     const lines = links.flatMap(({ name }, index) => {
       if (!open.some((connection) => connection.name === name)) return [];
       const fault = faults.findLast(({ connection }) => connection.name === name);
@@ -102,6 +103,6 @@ async function expireSilentClients(scene: Scene, traffic: Traffic): Promise<void
     return true;
   };
   await eventually('Sluice has closed the silent connections', haveExpired, { every: 200 });
-  await scene.command('stop');
+  await fixture.command('stop');
   for (const { socket } of links) socket.destroy();
 }

@@ -14,7 +14,7 @@ import {
   webSocketReply,
 } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Link, Route, Scene } from './setup.ts';
+import type { Fixture, Link, Route } from './fixture.ts';
 import type { Action } from './upstream.ts';
 import { contentOf } from './upstream.ts';
 
@@ -52,12 +52,12 @@ const FORWARDED_FIELDS =
 
 export class Traffic {
   readonly visits: Visit[] = [];
-  readonly #scene: Scene;
+  readonly #fixture: Fixture;
   readonly #random: Random;
   #lastId = 0;
 
-  constructor(scene: Scene, seed: number) {
-    this.#scene = scene;
+  constructor(fixture: Fixture, seed: number) {
+    this.#fixture = fixture;
     this.#random = seededRandom(seed);
   }
 
@@ -71,7 +71,7 @@ export class Traffic {
 
   /** Brings connections into each stage that has a timeout, and returns them. */
   async fallSilent(): Promise<readonly Link[]> {
-    const scene = this.#scene;
+    const fixture = this.#fixture;
     const upload = http1Text({ method: 'POST', path: '/roomy/echo/silent', body: 'complete' });
     const upgrade =
       'Connection: Upgrade\r\nUpgrade: websocket\r\n' +
@@ -88,13 +88,13 @@ export class Traffic {
     const links: Link[] = [];
     for (let index = 0; index < SILENT_CLIENTS_PER_STAGE; index++) {
       const address = `10.0.3.${index}`;
-      links.push(await scene.connect('proxy'), await scene.connectFrom(address));
+      links.push(await fixture.connect('proxy'), await fixture.connectFrom(address));
       for (const input of inputs) {
-        const link = await scene.connectFrom(address);
+        const link = await fixture.connectFrom(address);
         link.socket.write(input);
         links.push(link);
       }
-      const link = await scene.connectFrom(address, 'h2');
+      const link = await fixture.connectFrom(address, 'h2');
       const session = await http2SessionOn(link);
       if (session && index % 2 === 0)
         void http2Reply(session, { method: 'GET', path: '/http2/hold/silent' });
@@ -120,19 +120,19 @@ export class Traffic {
   }
 
   async #http10(address: string): Promise<void> {
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     await this.#sendSequentially('HTTP/1.0', link, [this.#drawPlan()], '1.0');
     link.socket.destroy();
   }
 
   async #http11(address: string): Promise<void> {
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     await this.#sendSequentially('HTTP/1.1', link, this.#drawPlans());
     link.socket.destroy();
   }
 
   async #pipelining(address: string): Promise<void> {
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     const reader = new Http1Reader(link.socket);
     // Sluice refuses a client that sends large uploads in advance.
     const plans = this.#drawPlans(['small', 'large', 'stream']);
@@ -143,7 +143,7 @@ export class Traffic {
   }
 
   async #http2(address: string, plans = this.#drawPlans()): Promise<void> {
-    const link = await this.#scene.connectFrom(address, 'h2');
+    const link = await this.#fixture.connectFrom(address, 'h2');
     const session = await http2SessionOn(link);
     if (session === undefined) return;
 
@@ -154,7 +154,7 @@ export class Traffic {
   }
 
   async #webSocket(address: string): Promise<void> {
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     const plan = this.#plan(this.#pick(['http1', 'permits', 'paced']), 'websocket');
     const body = contentOf('websocket', plan.id);
     const visit = this.#begin('WebSocket', link, { ...plan, expected: { status: 101, body } });
@@ -174,14 +174,14 @@ export class Traffic {
     const version = this.#pick(['1.0', '1.1', '2']);
     if (version === '2') return this.#http2(address, plans);
 
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     await this.#sendSequentially(`HTTP/${version}`, link, plans, version);
     link.socket.destroy();
   }
 
   /** Disconnects when a response begins. */
   async #leaveEarly(address: string): Promise<void> {
-    const link = await this.#scene.connectFrom(address);
+    const link = await this.#fixture.connectFrom(address);
     const { socket } = link;
     const plan = this.#plan(this.#pick(ROUTES), 'hold');
     const visit = this.#begin('leaving', link, { ...plan, expected: 'failure' });
@@ -192,7 +192,7 @@ export class Traffic {
 
   async #askOtherListener(): Promise<void> {
     const listener = this.#pick(['forward auth', 'admin'] as const);
-    const link = await this.#scene.connect(listener);
+    const link = await this.#fixture.connect(listener);
     const plan = (path: string, status: number): Plan => {
       const id = String(++this.#lastId);
       return { id, route: undefined, method: 'GET', path, expected: { status } };
@@ -207,7 +207,7 @@ export class Traffic {
   async #hoardConnections(): Promise<void> {
     const links: Link[] = [];
     while (await this.#keepsHoarding(links, 'client_limit')) {
-      const link = await this.#scene.connectFrom('10.0.1.1');
+      const link = await this.#fixture.connectFrom('10.0.1.1');
       links.push(link);
       await this.#sendSequentially('replacing', link, [this.#plan('roomy', 'small')]);
     }
@@ -221,7 +221,7 @@ export class Traffic {
     const unfinished = Buffer.from(http1Text(request).slice(0, -'0\r\n\r\n'.length));
     const links: Link[] = [];
     while (await this.#keepsHoarding(links, 'memory')) {
-      const link = await this.#scene.connectFrom('10.0.2.1');
+      const link = await this.#fixture.connectFrom('10.0.2.1');
       const { socket } = link;
       links.push(link);
       await Promise.race([closed(socket), new Promise((sent) => socket.write(unfinished, sent))]);
@@ -236,7 +236,7 @@ export class Traffic {
 
     const pattern = new RegExp(`^sluice_connections_closed_total.*"${reason}"`);
     // A fault can also hit the connection that reads the metrics.
-    return (await this.#scene.metric(pattern).catch(() => 0)) < MIN_EVICTIONS;
+    return (await this.#fixture.metric(pattern).catch(() => 0)) < MIN_EVICTIONS;
   }
 
   /** Sends each request after the previous response, until a request fails. */

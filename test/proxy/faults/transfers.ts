@@ -3,7 +3,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { Random } from '../../../src/base/random.ts';
 import type { Body } from './bodies.ts';
 import { MAX_BODY_BYTES, MAX_OFFSET, receive, send } from './bodies.ts';
-import type { Route } from './setup.ts';
+import type { Route } from './fixture.ts';
 import type { Accepted } from './upstream.ts';
 
 export const REQUESTS = ['download', 'upload', 'event stream', 'both directions'] as const;

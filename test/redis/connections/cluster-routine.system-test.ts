@@ -109,12 +109,12 @@ describe('a shard with a single slot', () => {
 
   it('gets its lost counters back if it can be probed', async () => {
     const check = checkOf(findCounter({ hasProbe: true }), forever(10));
-    await using scene = await startShardFor(check.counter);
-    await using gateway = await connectTo(scene.cluster);
+    await using fixture = await startShardFor(check.counter);
+    await using gateway = await connectTo(fixture.cluster);
     await reserveIn(gateway, check);
 
-    await scene.shard.cli('FLUSHALL');
-    await scene.shard.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    await fixture.shard.cli('FLUSHALL');
+    await fixture.shard.cli('CLIENT', 'KILL', 'TYPE', 'normal');
     await eventually(
       'the counter is restored',
       async () => (await gateway.strategy.peek(check)).remaining === 9,
@@ -125,15 +125,15 @@ describe('a shard with a single slot', () => {
 
   it('otherwise serves, warns once, and is not searched for each check', async (t) => {
     const check = permitCheck(findCounter({ hasProbe: false }));
-    await using scene = await startShardFor(check.counter);
-    await using gateway = await connectTo(scene.cluster);
+    await using fixture = await startShardFor(check.counter);
+    await using gateway = await connectTo(fixture.cluster);
     await acquire(gateway, check);
 
-    await scene.shard.cli('FLUSHALL');
-    await scene.shard.cli('CLIENT', 'KILL', 'TYPE', 'normal');
+    await fixture.shard.cli('FLUSHALL');
+    await fixture.shard.cli('CLIENT', 'KILL', 'TYPE', 'normal');
     await eventually(
       'the permit is registered again',
-      async () => (await scene.shard.cli('ZCARD', redisKey(check.counter))) === '1',
+      async () => (await fixture.shard.cli('ZCARD', redisKey(check.counter))) === '1',
     );
     await eventually('the shard decides again', () => acquire(gateway, check));
 

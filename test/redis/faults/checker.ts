@@ -1,13 +1,13 @@
-/** Plays the rounds of a schedule, and judges the gateways by their responses, logs and sockets. */
+/** Plays the rounds of a schedule, and checks the gateways by their responses, logs and sockets. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../../support/time/eventually.ts';
 import type { ClientOptions } from './client.ts';
 import { Client } from './client.ts';
+import type { FaultInjector } from './fault-injector.ts';
 import type { Instance } from './instance.ts';
 import { QUOTA } from './instance.ts';
 import { Loop } from './loop.ts';
-import type { Nemesis } from './nemesis.ts';
 import type { Step } from './schedule.ts';
 import type { Store } from './store.ts';
 import type { Watcher } from './watcher.ts';
@@ -22,9 +22,9 @@ const CLIENTS_OF_EACH_KIND = 3;
 const MAX_LOG_LINES_PER_SECOND = 2;
 const BUG = /internal error|"stack"|Warning:/;
 
-export interface RefereeOptions {
+export interface CheckerOptions {
   readonly store: Store;
-  readonly nemesis: Nemesis;
+  readonly injector: FaultInjector;
   readonly watchers: readonly Watcher[];
   /** The number of hash slots that each watcher probes. */
   readonly probedSlots: number;
@@ -33,12 +33,12 @@ export interface RefereeOptions {
   readonly log: (line: string) => void;
 }
 
-export class Referee {
-  readonly #options: RefereeOptions;
+export class Checker {
+  readonly #options: CheckerOptions;
   readonly #instances: readonly Instance[];
   #clientCount = 0;
 
-  constructor(options: RefereeOptions) {
+  constructor(options: CheckerOptions) {
     this.#options = options;
     this.#instances = options.watchers.map(({ instance }) => instance);
   }
@@ -59,8 +59,8 @@ export class Referee {
     await this.#injectAndRepair(steps, clients);
 
     const hasFailedOver = [...rolesBefore].some(([role, was]) => store.roles.get(role) !== was);
-    await this.#judgeCounts(clients, steps, hasFailedOver);
-    this.#judgeLogs((performance.now() - startedAt) / 1_000);
+    await this.#checkCounts(clients, steps, hasFailedOver);
+    this.#checkLogs((performance.now() - startedAt) / 1_000);
     violation.throwIfAborted();
 
     const lagMs = Math.round(Math.max(...watchers.map(({ longestLagMs }) => longestLagMs)));
@@ -69,7 +69,7 @@ export class Referee {
   }
 
   async #injectAndRepair(steps: readonly Step[], clients: readonly Client[]): Promise<void> {
-    const { nemesis, log } = this.#options;
+    const { injector, log } = this.#options;
     await using traffic = new AsyncDisposableStack();
     for (const client of clients.filter(({ options }) => options.activity === 'busy')) {
       traffic.use(new Loop(BUSY_INTERVAL_MS, () => client.send(1)));
@@ -77,17 +77,17 @@ export class Referee {
 
     for (const step of steps) {
       log(JSON.stringify(step));
-      await nemesis.inject(step);
+      await injector.inject(step);
     }
     await sleep(HOLD_MS);
-    await this.#judgeLiveness();
-    await this.#judgeAgreement();
+    await this.#checkLiveness();
+    await this.#checkAgreement();
 
     log('the repair begins');
-    await nemesis.repair();
+    await injector.repair();
     log('Redis is healthy');
     await this.#untilGatewaysWork();
-    await this.#judgeAgreement();
+    await this.#checkAgreement();
   }
 
   #createClients(): Client[] {
@@ -118,13 +118,13 @@ export class Referee {
   }
 
   /** Keeps the faults in effect until each gateway has caught up, or is behind for too long. */
-  async #judgeLiveness(): Promise<void> {
+  async #checkLiveness(): Promise<void> {
     const since = performance.now();
     await this.#untilAll('no gateway is behind', ({ keptUpAt }) => keptUpAt > since);
   }
 
   /** If fresh clients on their hosts write to the same servers, gateways must share counters. */
-  async #judgeAgreement(): Promise<void> {
+  async #checkAgreement(): Promise<void> {
     const { probedSlots, violation } = this.#options;
     const shareCounters = async (): Promise<boolean> => {
       const instances = await this.#instancesThatMustAgree();
@@ -163,7 +163,7 @@ export class Referee {
     return destinations.size === probedSlots ? instances : [];
   }
 
-  async #judgeCounts(
+  async #checkCounts(
     clients: readonly Client[],
     steps: readonly Step[],
     hasFailedOver: boolean,
@@ -176,7 +176,7 @@ export class Referee {
     assert.ok(violations.length === 0, `safety: ${violations.join('; ')}`);
   }
 
-  #judgeLogs(seconds: number): void {
+  #checkLogs(seconds: number): void {
     for (const instance of this.#instances) {
       const { role, log } = instance;
       const bug = [...log, instance.errorOutput()].find((text) => BUG.test(text));

@@ -1,11 +1,11 @@
 /** Sets up Redis and three gateways for a schedule, plays it, and removes everything again. */
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { Referee } from './checker.ts';
+import { Checker } from './checker.ts';
 import { ClusterStore } from './cluster-store.ts';
+import { FaultInjector } from './fault-injector.ts';
 import { Instance } from './instance.ts';
 import { Loop } from './loop.ts';
-import { Nemesis } from './nemesis.ts';
 import type { Schedule } from './schedule.ts';
 import { CLUSTER_NODES, GATEWAYS, PRIMARIES } from './schedule.ts';
 import { SentinelStore } from './sentinel-store.ts';
@@ -52,9 +52,9 @@ export async function playSchedule(
   });
   for (const watcher of watchers) resources.use(new Loop(WATCH_INTERVAL_MS, () => watcher.look()));
 
-  const referee = new Referee({
+  const checker = new Checker({
     store,
-    nemesis: resources.use(new Nemesis(world, store, instances)),
+    injector: resources.use(new FaultInjector(world, store, instances)),
     watchers,
     probedSlots: probeKeys.size,
     violation: violation.signal,
@@ -64,7 +64,7 @@ export async function playSchedule(
     for (const [index, steps] of schedule.rounds.entries()) {
       const roles = [...store.roles].map(([role, { host }]) => `${role}=${host.name}`);
       log(`round ${index + 1}: ${roles.join(' ')}`);
-      await referee.playRound(steps);
+      await checker.playRound(steps);
     }
   } catch (error) {
     for (const { role, log: lines } of instances) {

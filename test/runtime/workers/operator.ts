@@ -1,6 +1,6 @@
 /**
- * The operator of the bad day runs one instance, edits its configuration file, and sends signals.
- * It remembers what it has done, so that the judge knows what to expect.
+ * The operator runs one instance, edits its configuration file, and sends signals.
+ * It remembers what it has done, so that the checks know what to expect.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,8 +1,8 @@
 /**
- * Judges an instance from outside, after each fault of the bad day.
+ * Checks an instance from outside, after each fault of `reload-faults.ts`.
  *
  * The number of reloads is not predictable: the file watcher reloads by itself, possibly after the
- * next fault has begun, and requests that wait for the same reload share it. The judge therefore
+ * next fault has begun, and requests that wait for the same reload share it. This file therefore
  * does not count reloads. It demands that each line about a reload is true of one of the saved
  * files, in the order in which they were saved.
  */
@@ -37,7 +37,7 @@ const NEEDS_RESTART = /^(listen|admin\.listen|workers|tls\.redirect) /;
 const HANG_MS = 30_000;
 
 /** Waits until the instance has dealt with the last fault, and then checks all promises. */
-export async function judge(operator: Operator): Promise<void> {
+export async function checkInstance(operator: Operator): Promise<void> {
   await checkExits(operator);
   await checkReloadLog(operator);
   await checkVisitors(operator);

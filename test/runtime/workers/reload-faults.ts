@@ -1,6 +1,6 @@
 /**
- * Plays an operator's bad day: valid and invalid files, busy ports, and workers that are killed or
- * frozen, in a random order. The judge checks the instance after each fault.
+ * Plays an operator's faults: valid and invalid files, busy ports, and workers that are killed or
+ * frozen, in a random order. The instance is checked after each fault.
  */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { copyDatabase, reload } from './controls.ts';
 import type { Expectation, Version } from './operator.ts';
 import { Operator } from './operator.ts';
-import { checkReloadLog, judge } from './reload-faults-checker.ts';
+import { checkInstance, checkReloadLog } from './reload-faults-checker.ts';
 import { workersOf } from './worker-pids.ts';
 
 type Fault = (operator: Operator) => void | Promise<void>;
@@ -108,7 +108,7 @@ const WORKER_FAULTS: Readonly<Record<string, Fault>> = {
 };
 
 /** Plays each fault `rounds` times. Rejects with the seed, the history and the end of the log. */
-export async function playBadDay(workers: number, seed: number, rounds: number): Promise<void> {
+export async function playFaults(workers: number, seed: number, rounds: number): Promise<void> {
   const random = seededRandom(seed);
   const faults = Object.entries(workers === 1 ? FILE_FAULTS : { ...FILE_FAULTS, ...WORKER_FAULTS });
   const schedule = Array.from({ length: rounds }, () => faults)
@@ -122,7 +122,7 @@ export async function playBadDay(workers: number, seed: number, rounds: number):
     for (const { name, play } of schedule) {
       history.push(`--- ${name}`);
       await play(operator);
-      await judge(operator);
+      await checkInstance(operator);
     }
 
     history.push('--- shutdown');

@@ -48,12 +48,12 @@ class Instance implements ScriptRunner {
   reconnect = (): void => {};
   /** The node that serves the only slot, according to the slot map of this instance. */
   node = NODE;
-  readonly #scene: Scene;
+  readonly #fixture: Fixture;
 
-  constructor(scene: Scene, number: number) {
-    this.#scene = scene;
+  constructor(fixture: Fixture, number: number) {
+    this.#fixture = fixture;
     this.strategy = new RedisStrategy({
-      clock: scene.clock,
+      clock: fixture.clock,
       random: seededRandom(number + 1),
       store: this.store,
       instance: `instance-${number}`,
@@ -87,13 +87,13 @@ class Instance implements ScriptRunner {
 
   readonly run: ScriptRunner['run'] = async (script, keys, args) => {
     if (this.refuses(script.name)) throw REFUSED;
-    const reply = this.#scene.data.run(script, keys, args);
-    await new Promise<void>((resolve) => this.#scene.clock.after(LATENCY_MS, resolve));
+    const reply = this.#fixture.data.run(script, keys, args);
+    await new Promise<void>((resolve) => this.#fixture.clock.after(LATENCY_MS, resolve));
     return reply;
   };
 }
 
-class Scene {
+class Fixture {
   readonly clock = new VirtualClock(20_000 * DAY_MS);
   readonly data = new RedisData(() => this.clock.now());
   readonly #instances: Instance[] = [];
@@ -148,46 +148,46 @@ class Scene {
 
 describe('a node that has lost nothing', () => {
   it('serves at once when it is new', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
+    const fixture = new Fixture();
+    const instance = await fixture.add();
 
-    assert.equal((await scene.spend(instance, quota(1, 'deny'))).failure, undefined);
+    assert.equal((await fixture.spend(instance, quota(1, 'deny'))).failure, undefined);
     assert.deepEqual(instance.phases, ['serving']);
   });
 
   it('is only asked after a reconnect, and `deny` rejects no request', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
-    scene.reconnect(instance);
+    const fixture = new Fixture();
+    const instance = await fixture.add();
+    fixture.reconnect(instance);
 
-    assert.equal((await scene.spend(instance, quota(1, 'deny'))).failure, undefined);
+    assert.equal((await fixture.spend(instance, quota(1, 'deny'))).failure, undefined);
     assert.deepEqual(instance.phases, ['serving', 'asking', 'serving']);
   });
 
   it('is charged after an outage, which does not disturb the other instances', async () => {
-    const scene = new Scene();
-    const [cutOff, other] = [await scene.add(), await scene.add()];
-    await scene.cutOff(cutOff);
-    await scene.spend(cutOff, quota(10));
-    scene.reconnect(cutOff);
-    await scene.pass(SETTLED_MS);
+    const fixture = new Fixture();
+    const [cutOff, other] = [await fixture.add(), await fixture.add()];
+    await fixture.cutOff(cutOff);
+    await fixture.spend(cutOff, quota(10));
+    fixture.reconnect(cutOff);
+    await fixture.pass(SETTLED_MS);
 
     assert.deepEqual(cutOff.phases, ['serving', 'down', 'asking', 'charging', 'serving']);
     assert.deepEqual(other.phases, ['serving']);
-    assert.equal(await scene.used(other), 10);
+    assert.equal(await fixture.used(other), 10);
   });
 
   it('gets back a missing counter, and no other', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
+    const fixture = new Fixture();
+    const instance = await fixture.add();
     const unused = quota(20, 'local', 'other');
-    await scene.spend(instance, quota(10));
-    await scene.spend(instance, unused);
-    scene.data.delete(':c:');
-    await scene.spend(instance, quota());
-    await scene.pass(SETTLED_MS);
+    await fixture.spend(instance, quota(10));
+    await fixture.spend(instance, unused);
+    fixture.data.delete(':c:');
+    await fixture.spend(instance, quota());
+    await fixture.pass(SETTLED_MS);
 
-    assert.deepEqual([await scene.used(instance), await scene.used(instance, unused)], [11, 0]);
+    assert.deepEqual([await fixture.used(instance), await fixture.used(instance, unused)], [11, 0]);
     assert.deepEqual(instance.phases, ['serving']);
   });
 });
@@ -195,94 +195,94 @@ describe('a node that has lost nothing', () => {
 describe('a node that returns empty', () => {
   /** The first instance has seen 40 units, and the second has allowed 10 without knowing them. */
   async function crash() {
-    const scene = new Scene();
-    const [knowing, charging] = [await scene.add(), await scene.add()];
-    await scene.spend(knowing, quota(40));
-    await scene.cutOff(knowing);
-    await scene.cutOff(charging);
-    await scene.spend(charging, quota(10));
-    scene.data.delete();
-    return { scene, knowing, charging };
+    const fixture = new Fixture();
+    const [knowing, charging] = [await fixture.add(), await fixture.add()];
+    await fixture.spend(knowing, quota(40));
+    await fixture.cutOff(knowing);
+    await fixture.cutOff(charging);
+    await fixture.spend(charging, quota(10));
+    fixture.data.delete();
+    return { fixture, knowing, charging };
   }
 
   it('is restored by all instances before any of them charges, and all end together', async () => {
-    const { scene, knowing, charging } = await crash();
-    scene.reconnect(charging);
-    await scene.pass(RECOVERY_MS / 2);
-    scene.reconnect(knowing);
-    await scene.pass(RECOVERY_MS / 2 - 100);
+    const { fixture, knowing, charging } = await crash();
+    fixture.reconnect(charging);
+    await fixture.pass(RECOVERY_MS / 2);
+    fixture.reconnect(knowing);
+    await fixture.pass(RECOVERY_MS / 2 - 100);
     assert.deepEqual([knowing.phase, charging.phase], ['charging', 'charging']);
-    await scene.pass(200);
+    await fixture.pass(200);
 
     assert.deepEqual(knowing.phases.slice(-4), ['asking', 'restoring', 'charging', 'serving']);
     assert.equal(charging.phase, 'serving');
-    assert.equal(await scene.used(knowing), 50);
+    assert.equal(await fixture.used(knowing), 50);
   });
 
   for (const script of ['mark', 'recover']) {
     it(`does not serve while ${script}.lua fails, and is restored afterwards`, async () => {
-      const { scene, knowing } = await crash();
+      const { fixture, knowing } = await crash();
       knowing.refuses = (name) => name === script;
       knowing.reconnect();
-      await scene.pass(SETTLED_MS);
+      await fixture.pass(SETTLED_MS);
       assert.ok(!knowing.phases.slice(1).includes('serving'));
 
       knowing.refuses = () => false;
-      await scene.pass(SETTLED_MS);
-      assert.equal(await scene.used(knowing), 40);
+      await fixture.pass(SETTLED_MS);
+      assert.equal(await fixture.used(knowing), 40);
     });
   }
 
   it('lowers no account by a reply that follows the loss status', async () => {
-    const scene = new Scene();
-    const [knowing, other] = [await scene.add(), await scene.add()];
-    await scene.spend(knowing, quota(40, 'allow'));
-    scene.data.delete();
-    await scene.spend(other, quota(1, 'allow'));
-    scene.reconnect(knowing);
-    const { decisions } = await scene.spend(knowing, quota(1, 'allow'));
-    await scene.pass(SETTLED_MS);
+    const fixture = new Fixture();
+    const [knowing, other] = [await fixture.add(), await fixture.add()];
+    await fixture.spend(knowing, quota(40, 'allow'));
+    fixture.data.delete();
+    await fixture.spend(other, quota(1, 'allow'));
+    fixture.reconnect(knowing);
+    const { decisions } = await fixture.spend(knowing, quota(1, 'allow'));
+    await fixture.pass(SETTLED_MS);
 
     assert.equal(decisions[0]?.remaining, LIMIT - 41);
-    assert.equal(await scene.used(knowing), 41);
+    assert.equal(await fixture.used(knowing), 41);
   });
 
   it('gets no refund from the outage, because the restored count already contains it', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
-    const [decision] = (await scene.spend(instance, quota(40))).decisions;
+    const fixture = new Fixture();
+    const instance = await fixture.add();
+    const [decision] = (await fixture.spend(instance, quota(40))).decisions;
     assert.ok(decision);
-    await scene.cutOff(instance);
+    await fixture.cutOff(instance);
     instance.strategy.settle(quota(40), decision, 30);
-    await scene.pass(STEP_MS);
-    scene.data.delete();
-    scene.reconnect(instance);
+    await fixture.pass(STEP_MS);
+    fixture.data.delete();
+    fixture.reconnect(instance);
     // A refund that arrives before the restore finds no units, and would go unnoticed.
     instance.refuses = (script) => script === 'settle' && instance.phase !== 'serving';
-    await scene.pass(SETTLED_MS);
+    await fixture.pass(SETTLED_MS);
 
-    assert.equal(await scene.used(instance), 30);
+    assert.equal(await fixture.used(instance), 30);
   });
 
   it('is restored again if it loses its data during the recovery', async () => {
-    const { scene, knowing } = await crash();
-    scene.reconnect(knowing);
-    await scene.pass(RECOVERY_MS - 200);
-    scene.data.delete();
-    scene.reconnect(knowing);
-    await scene.pass(SETTLED_MS);
+    const { fixture, knowing } = await crash();
+    fixture.reconnect(knowing);
+    await fixture.pass(RECOVERY_MS - 200);
+    fixture.data.delete();
+    fixture.reconnect(knowing);
+    await fixture.pass(SETTLED_MS);
 
-    assert.equal(await scene.used(knowing), 40);
+    assert.equal(await fixture.used(knowing), 40);
   });
 
   it('makes an instance wait that starts during the recovery', async () => {
-    const { scene, knowing } = await crash();
-    scene.reconnect(knowing);
-    await scene.pass(100);
-    const newcomer = await scene.add();
+    const { fixture, knowing } = await crash();
+    fixture.reconnect(knowing);
+    await fixture.pass(100);
+    const newcomer = await fixture.add();
 
-    assert.equal((await scene.spend(newcomer, quota(1, 'deny', 'other'))).allowed, false);
-    await scene.pass(RECOVERY_MS);
+    assert.equal((await fixture.spend(newcomer, quota(1, 'deny', 'other'))).allowed, false);
+    await fixture.pass(RECOVERY_MS);
     assert.equal(newcomer.phase, 'serving');
   });
 });
@@ -290,32 +290,32 @@ describe('a node that returns empty', () => {
 describe('a node that takes over while permits are held', () => {
   /** Each of two instances holds one of the two permits. */
   async function holdAll() {
-    const scene = new Scene();
-    const [first, second] = [await scene.add(), await scene.add()];
-    for (const instance of [first, second]) await scene.spend(instance, permit());
-    await scene.pass(SETTLED_MS);
-    return { scene, first, second };
+    const fixture = new Fixture();
+    const [first, second] = [await fixture.add(), await fixture.add()];
+    for (const instance of [first, second]) await fixture.spend(instance, permit());
+    await fixture.pass(SETTLED_MS);
+    return { fixture, first, second };
   }
 
   it('decides at once after a handover', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
-    await scene.spend(instance, permit());
-    scene.replaceNode(instance);
+    const fixture = new Fixture();
+    const instance = await fixture.add();
+    await fixture.spend(instance, permit());
+    fixture.replaceNode(instance);
 
-    assert.equal((await scene.spend(instance, permit())).allowed, true);
-    assert.equal((await scene.spend(instance, permit())).allowed, false);
+    assert.equal((await fixture.spend(instance, permit())).allowed, true);
+    assert.equal((await fixture.spend(instance, permit())).allowed, false);
     assert.deepEqual(instance.phases, ['serving']);
   });
 
   it('gets the permits of an instance before its first check', async () => {
-    const scene = new Scene();
-    const instance = await scene.add();
-    for (let held = 0; held < PERMITS.limit; held++) await scene.spend(instance, permit());
-    scene.data.delete(':c:');
-    scene.replaceNode(instance);
+    const fixture = new Fixture();
+    const instance = await fixture.add();
+    for (let held = 0; held < PERMITS.limit; held++) await fixture.spend(instance, permit());
+    fixture.data.delete(':c:');
+    fixture.replaceNode(instance);
 
-    assert.equal((await scene.spend(instance, permit())).allowed, false);
+    assert.equal((await fixture.spend(instance, permit())).allowed, false);
   });
 
   for (const [failures, pauseMs] of [
@@ -325,52 +325,52 @@ describe('a node that takes over while permits are held', () => {
     [3, 500],
   ] as const) {
     it(`waits for all permits ${pauseMs} ms after ${failures} failed checks`, async () => {
-      const { scene, first, second } = await holdAll();
+      const { fixture, first, second } = await holdAll();
       first.refuses = () => true;
-      for (let failed = 0; failed < failures; failed++) await scene.spend(first, permit());
-      await scene.cutOff(second);
+      for (let failed = 0; failed < failures; failed++) await fixture.spend(first, permit());
+      await fixture.cutOff(second);
       // The permits have expired. The watermarks are intact, so the loss status is `unchanged`.
-      scene.data.delete(':c:');
-      scene.replaceNode(first);
-      await scene.pass(pauseMs);
-      assert.equal((await scene.spend(first, permit())).allowed, false);
+      fixture.data.delete(':c:');
+      fixture.replaceNode(first);
+      await fixture.pass(pauseMs);
+      assert.equal((await fixture.spend(first, permit())).allowed, false);
 
-      scene.replaceNode(second);
-      await scene.spend(second, permit());
-      await scene.pass(SETTLED_MS);
-      const { allowed, failure } = await scene.spend(first, permit());
+      fixture.replaceNode(second);
+      await fixture.spend(second, permit());
+      await fixture.pass(SETTLED_MS);
+      const { allowed, failure } = await fixture.spend(first, permit());
       assert.deepEqual({ allowed, failure }, { allowed: false, failure: undefined });
 
-      scene.replaceNode(first, 'repaired');
-      assert.equal((await scene.spend(first, permit())).failure, undefined, 'a handover follows');
+      fixture.replaceNode(first, 'repaired');
+      assert.equal((await fixture.spend(first, permit())).failure, undefined, 'a handover follows');
     });
   }
 
   it('waits for all permits if it takes over during a recovery', async () => {
-    const { scene, first } = await holdAll();
-    scene.data.delete(':c:');
-    scene.reconnect(first);
-    await scene.pass(100);
-    scene.replaceNode(first);
+    const { fixture, first } = await holdAll();
+    fixture.data.delete(':c:');
+    fixture.reconnect(first);
+    await fixture.pass(100);
+    fixture.replaceNode(first);
 
-    assert.equal((await scene.spend(first, permit())).allowed, false);
+    assert.equal((await fixture.spend(first, permit())).allowed, false);
   });
 
   it('is restored if it has lost data, even though no check has failed', async () => {
-    const { scene, first } = await holdAll();
-    scene.data.delete();
-    scene.replaceNode(first);
-    await scene.spend(first, quota(1, 'deny'));
+    const { fixture, first } = await holdAll();
+    fixture.data.delete();
+    fixture.replaceNode(first);
+    await fixture.spend(first, quota(1, 'deny'));
 
     assert.equal(first.phase, 'restoring');
-    assert.equal((await scene.spend(first, permit())).allowed, false);
+    assert.equal((await fixture.spend(first, permit())).allowed, false);
   });
 });
 
 describe('the timer of a node', () => {
   it('starts over for a loss only once, and keeps the longest duration', async () => {
-    const scene = new Scene();
-    const { store } = await scene.add();
+    const fixture = new Fixture();
+    const { store } = await fixture.add();
     const timers = [];
     for (const [needed, durationMs] of [
       ['serving', 1_500],
@@ -379,7 +379,7 @@ describe('the timer of a node', () => {
       ['restoring', 1_500],
       ['restoring', 1_500],
     ] as const) {
-      const timer = await scene.finish(store.joinRecovery(NODE, needed, durationMs));
+      const timer = await fixture.finish(store.joinRecovery(NODE, needed, durationMs));
       timers.push([timer.leftMs, timer.hasRestores]);
     }
 

@@ -31,7 +31,7 @@ const FIRST = quota('first');
 const SECOND = quota('second');
 
 /** Runs the shipped scripts in virtual time. Slot 1 has `SECOND`, and slot 0 all other keys. */
-class Scene implements ScriptRunner {
+class Fixture implements ScriptRunner {
   readonly clock = new VirtualClock(20_000 * DAY_MS);
   readonly firstSlot = new RedisData(() => this.clock.now());
   readonly secondSlot = new RedisData(() => this.clock.now());
@@ -112,48 +112,49 @@ async function used(strategy: RedisStrategy, on: Check): Promise<number> {
 
 describe('a refund that waits for a node which has gone back in time', () => {
   it('is subtracted once, even if another node is repaired first', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    await scene.spend(strategy, SECOND, 1);
-    await scene.spend(strategy, FIRST, 60);
-    const snapshotAt = scene.clock.now();
-    await scene.pass(SETTLED_MS);
-    const decision = await scene.spend(strategy, FIRST, 30);
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    await fixture.spend(strategy, SECOND, 1);
+    await fixture.spend(strategy, FIRST, 60);
+    const snapshotAt = fixture.clock.now();
+    await fixture.pass(SETTLED_MS);
+    const decision = await fixture.spend(strategy, FIRST, 30);
 
     // The circuit breaker opens, and stays open while the watermarks reveal the rollback.
-    scene.refuses = (script) => script !== 'mark';
-    for (let failures = 0; failures < 5; failures++) await scene.spend(strategy, quota('other'), 1);
+    fixture.refuses = (script) => script !== 'mark';
+    for (let failures = 0; failures < 5; failures++)
+      await fixture.spend(strategy, quota('other'), 1);
     strategy.settle({ ...FIRST, cost: 30 }, decision, 10);
-    scene.firstSlot.undoSince(snapshotAt);
-    await scene.pass(SETTLED_MS);
+    fixture.firstSlot.undoSince(snapshotAt);
+    await fixture.pass(SETTLED_MS);
 
-    scene.secondSlot.delete();
-    await scene.spend(strategy, SECOND, 1);
-    await scene.pass(SETTLED_MS);
+    fixture.secondSlot.delete();
+    await fixture.spend(strategy, SECOND, 1);
+    await fixture.pass(SETTLED_MS);
     assert.equal(await used(strategy, SECOND), 2);
 
-    scene.refuses = () => false;
-    await scene.pass(3 * SETTLED_MS);
+    fixture.refuses = () => false;
+    await fixture.pass(3 * SETTLED_MS);
     assert.equal(await used(strategy, FIRST), 70);
   });
 });
 
 describe('a charge in the same millisecond as the last watermark that a node has kept', () => {
   it('is restored, because it may have come after the watermark', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    const watermarkAt = scene.clock.now();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    const watermarkAt = fixture.clock.now();
     strategy.watermarks.checkAll();
-    const decision = await scene.spend(strategy, FIRST, 10);
+    const decision = await fixture.spend(strategy, FIRST, 10);
     assert.equal(decision.at, watermarkAt);
-    await scene.pass(SETTLED_MS);
+    await fixture.pass(SETTLED_MS);
 
     // The snapshot has the watermark, but not the charge.
-    scene.firstSlot.undoSince(watermarkAt + 1);
-    scene.firstSlot.delete(`{${FIRST.counter}}`);
+    fixture.firstSlot.undoSince(watermarkAt + 1);
+    fixture.firstSlot.delete(`{${FIRST.counter}}`);
     assert.equal(await used(strategy, FIRST), 0);
     strategy.watermarks.checkAll();
-    await scene.pass(SETTLED_MS);
+    await fixture.pass(SETTLED_MS);
 
     assert.equal(await used(strategy, FIRST), 10);
   });
@@ -161,42 +162,42 @@ describe('a charge in the same millisecond as the last watermark that a node has
 
 describe('a watermark that is redirected to another node', () => {
   it('is no rollback if that node has all writes', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    scene.firstServer = 'c';
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    fixture.firstServer = 'c';
     strategy.watermarks.checkAll();
-    await scene.pass(SETTLED_MS);
+    await fixture.pass(SETTLED_MS);
 
-    assert.deepEqual(scene.warnings, []);
+    assert.deepEqual(fixture.warnings, []);
   });
 
   it('is no rollback if the slot map names the previous node again', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    scene.firstServer = 'c';
-    scene.isMapOutdated = true;
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    fixture.firstServer = 'c';
+    fixture.isMapOutdated = true;
     strategy.watermarks.checkAll();
-    await scene.pass(SETTLED_MS);
-    scene.isMapOutdated = false;
-    await scene.spend(strategy, FIRST, 1);
-    await scene.pass(SETTLED_MS);
+    await fixture.pass(SETTLED_MS);
+    fixture.isMapOutdated = false;
+    await fixture.spend(strategy, FIRST, 1);
+    await fixture.pass(SETTLED_MS);
 
-    assert.deepEqual(scene.warnings, []);
+    assert.deepEqual(fixture.warnings, []);
   });
 
   for (const isMapOutdated of [false, true]) {
     const map = isMapOutdated ? 'an outdated' : 'a current';
     it(`reveals the rollback of that node if writes are missing, with ${map} map`, async () => {
-      const scene = new Scene();
-      const strategy = await scene.start();
-      const snapshotAt = scene.clock.now();
-      await scene.spend(strategy, FIRST, 10);
-      await scene.pass(SETTLED_MS);
-      scene.firstSlot.undoSince(snapshotAt);
-      scene.firstServer = 'c';
-      scene.isMapOutdated = isMapOutdated;
+      const fixture = new Fixture();
+      const strategy = await fixture.start();
+      const snapshotAt = fixture.clock.now();
+      await fixture.spend(strategy, FIRST, 10);
+      await fixture.pass(SETTLED_MS);
+      fixture.firstSlot.undoSince(snapshotAt);
+      fixture.firstServer = 'c';
+      fixture.isMapOutdated = isMapOutdated;
       strategy.watermarks.checkAll();
-      await scene.pass(SETTLED_MS);
+      await fixture.pass(SETTLED_MS);
 
       assert.equal(await used(strategy, FIRST), 10);
     });

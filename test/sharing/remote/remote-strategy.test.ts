@@ -29,7 +29,7 @@ const CLOSED = new StoreError('SLUICE_STORE_CONNECTION', 'redis: the connection 
 type NodeName = 'a' | 'b';
 
 /** An instance, and a Redis Cluster with two nodes. */
-class Scene {
+class Fixture {
   /** A node that is down refuses calls. A hung node neither runs nor answers them. */
   readonly health: Record<NodeName, 'up' | 'down' | 'hung'> = { a: 'up', b: 'up' };
   /** Redis runs the next call of this script, but the connection breaks before the reply. */
@@ -72,10 +72,10 @@ class Scene {
     errors: errorLogOf(silentLogger),
   });
 
-  static async start(): Promise<Scene> {
-    const scene = new Scene();
-    await scene.strategy.start();
-    return scene;
+  static async start(): Promise<Fixture> {
+    const fixture = new Fixture();
+    await fixture.strategy.start();
+    return fixture;
   }
 
   #runner(): ScriptRunner {
@@ -166,19 +166,20 @@ class Scene {
 describe('a request that one limit denies in an outage', () => {
   for (const onFailure of ['local', 'deny'] as const) {
     it(`takes no units of its other limit, with onFailure: ${onFailure}`, async () => {
-      const scene = await Scene.start();
+      const fixture = await Fixture.start();
       // Both counters have the same key, so they are in one slot, and one fallback decides both.
       const quota = check(QUOTA, { counter: 'quota:state:client' });
       const strict = check({ ...QUOTA, limit: 1 }, { counter: 'strict:state:client', onFailure });
-      Object.assign(scene.health, { a: 'down', b: 'down' });
-      await scene.reserve(strict);
+      Object.assign(fixture.health, { a: 'down', b: 'down' });
+      await fixture.reserve(strict);
 
-      for (let i = 0; i < 8; i++) assert.equal((await scene.reserve(quota, strict)).allowed, false);
-      assert.equal((await scene.allow(quota)).remaining, LIMIT - 1);
+      for (let i = 0; i < 8; i++)
+        assert.equal((await fixture.reserve(quota, strict)).allowed, false);
+      assert.equal((await fixture.allow(quota)).remaining, LIMIT - 1);
 
-      Object.assign(scene.health, { a: 'up', b: 'up' });
-      await scene.pass(5_000);
-      assert.equal(await scene.charged(quota), 1);
+      Object.assign(fixture.health, { a: 'up', b: 'up' });
+      await fixture.pass(5_000);
+      assert.equal(await fixture.charged(quota), 1);
     });
   }
 });
@@ -186,22 +187,22 @@ describe('a request that one limit denies in an outage', () => {
 describe('a check that has timed out', () => {
   for (const onFailure of ['local', 'allow', 'deny'] as const) {
     it(`releases the permit that Redis has granted, with onFailure: ${onFailure}`, async () => {
-      const scene = await Scene.start();
+      const fixture = await Fixture.start();
       const policy: Policy = { algorithm: 'concurrency', limit: LIMIT, permitTtlMs: HOUR };
       const client = check(policy, { onFailure });
 
-      scene.withholdsReplies = true;
-      const reserved = scene.reserve(client);
-      await scene.pass(1);
-      scene.withholdsReplies = false;
-      assert.equal(await scene.charged(client), 1);
+      fixture.withholdsReplies = true;
+      const reserved = fixture.reserve(client);
+      await fixture.pass(1);
+      fixture.withholdsReplies = false;
+      assert.equal(await fixture.charged(client), 1);
 
       const { allowed, failure } = await reserved;
       assert.ok(failure instanceof StoreError);
       assert.equal(failure.code, 'SLUICE_STORE_TIMEOUT');
-      await scene.pass(5_000);
+      await fixture.pass(5_000);
       // A request that the fallback allows holds a permit of its own.
-      assert.equal(await scene.charged(client), allowed ? 1 : 0);
+      assert.equal(await fixture.charged(client), allowed ? 1 : 0);
     });
   }
 });
@@ -211,22 +212,24 @@ describe('a node that was overloaded with checks that failed', () => {
 
   for (const health of ['down', 'hung'] as const) {
     it(`decides again after it was ${health}`, async () => {
-      const scene = await Scene.start();
-      const flooding: Check = { ...scene.clientOn('a'), onFailure: 'allow' };
-      scene.health.a = health;
-      const waiting = Array.from({ length: MAX_WAITING }, () => scene.strategy.reserve([flooding]));
-      const { failure } = await scene.reserve(flooding);
+      const fixture = await Fixture.start();
+      const flooding: Check = { ...fixture.clientOn('a'), onFailure: 'allow' };
+      fixture.health.a = health;
+      const waiting = Array.from({ length: MAX_WAITING }, () =>
+        fixture.strategy.reserve([flooding]),
+      );
+      const { failure } = await fixture.reserve(flooding);
       assert.ok(failure instanceof StoreError);
       assert.equal(failure.code, 'SLUICE_STORE_OVERLOADED');
-      await scene.pass(2 * TIMEOUT_MS);
+      await fixture.pass(2 * TIMEOUT_MS);
       await Promise.all(waiting);
 
-      scene.health.a = 'up';
-      await scene.breakConnections();
-      await scene.pass(5_000);
-      const client = scene.clientOn('a');
-      assert.equal((await scene.reserve(client)).failure, undefined);
-      assert.equal(await scene.charged(client), 1);
+      fixture.health.a = 'up';
+      await fixture.breakConnections();
+      await fixture.pass(5_000);
+      const client = fixture.clientOn('a');
+      assert.equal((await fixture.reserve(client)).failure, undefined);
+      assert.equal(await fixture.charged(client), 1);
     });
   }
 });
@@ -240,126 +243,126 @@ describe('a check whose reply never arrives', () => {
   ];
   for (const { name, policy, cost, reported } of cases) {
     it(name, async () => {
-      const scene = await Scene.start();
-      scene.health.a = 'hung';
-      await scene.allow({ ...scene.clientOn('a', policy), cost });
-      await scene.breakConnections();
+      const fixture = await Fixture.start();
+      fixture.health.a = 'hung';
+      await fixture.allow({ ...fixture.clientOn('a', policy), cost });
+      await fixture.breakConnections();
 
-      assert.equal(scene.uncertain.no_reply ?? 0, reported);
+      assert.equal(fixture.uncertain.no_reply ?? 0, reported);
     });
   }
 });
 
 describe('if the connection breaks before Redis confirms a charge', () => {
   it('the requests of an outage count once, and are reported', async () => {
-    const scene = await Scene.start();
-    const client = scene.clientOn('a');
-    scene.health.a = 'down';
-    await scene.allow(client, 30);
+    const fixture = await Fixture.start();
+    const client = fixture.clientOn('a');
+    fixture.health.a = 'down';
+    await fixture.allow(client, 30);
     // Deliveries that cannot be sent in this time must be repeated.
-    await scene.pass(1_500);
-    scene.losesReplyTo = 'restore';
-    scene.health.a = 'up';
-    await scene.pass(5_000);
+    await fixture.pass(1_500);
+    fixture.losesReplyTo = 'restore';
+    fixture.health.a = 'up';
+    await fixture.pass(5_000);
 
-    assert.equal(await scene.charged(client), 30);
-    assert.deepEqual(scene.uncertain, { no_reply: 1 });
+    assert.equal(await fixture.charged(client), 30);
+    assert.deepEqual(fixture.uncertain, { no_reply: 1 });
   });
 
   it('a cost above the reservation counts once, and is reported', async () => {
-    const scene = await Scene.start();
-    const client = { ...scene.clientOn('a'), cost: 10 };
-    const decision = await scene.allow(client);
-    scene.losesReplyTo = 'settle';
-    scene.strategy.settle(client, decision, 30);
-    await scene.pass(5_000);
+    const fixture = await Fixture.start();
+    const client = { ...fixture.clientOn('a'), cost: 10 };
+    const decision = await fixture.allow(client);
+    fixture.losesReplyTo = 'settle';
+    fixture.strategy.settle(client, decision, 30);
+    await fixture.pass(5_000);
 
-    assert.equal(await scene.charged(client), 30);
-    assert.deepEqual(scene.uncertain, { no_reply: 1 });
+    assert.equal(await fixture.charged(client), 30);
+    assert.deepEqual(fixture.uncertain, { no_reply: 1 });
   });
 });
 
 describe('an instance that stops', () => {
   it('reports nothing if Redis is healthy', async () => {
-    const scene = await Scene.start();
-    const client = { ...scene.clientOn('a'), cost: 10 };
-    scene.strategy.settle(client, await scene.allow(client), 4);
-    await scene.stop();
+    const fixture = await Fixture.start();
+    const client = { ...fixture.clientOn('a'), cost: 10 };
+    fixture.strategy.settle(client, await fixture.allow(client), 4);
+    await fixture.stop();
 
-    assert.equal(await scene.charged(client), 4);
-    assert.deepEqual(scene.warnings, []);
+    assert.equal(await fixture.charged(client), 4);
+    assert.deepEqual(fixture.warnings, []);
   });
 
   it('delivers the requests of an outage to a node that has just returned', async () => {
-    const scene = await Scene.start();
-    const client = scene.clientOn('a');
-    scene.health.a = 'down';
-    await scene.allow(client, 9);
-    scene.health.a = 'up';
-    await scene.stop();
+    const fixture = await Fixture.start();
+    const client = fixture.clientOn('a');
+    fixture.health.a = 'down';
+    await fixture.allow(client, 9);
+    fixture.health.a = 'up';
+    await fixture.stop();
 
-    assert.equal(await scene.charged(client), 9);
-    assert.deepEqual(scene.warnings, []);
+    assert.equal(await fixture.charged(client), 9);
+    assert.deepEqual(fixture.warnings, []);
   });
 
   it('reports the requests of an outage that continues', async () => {
-    const scene = await Scene.start();
-    scene.health.a = 'down';
-    await scene.allow(scene.clientOn('a'), 9);
-    await scene.allow(scene.clientOn('a'), 4);
-    await scene.stop();
+    const fixture = await Fixture.start();
+    fixture.health.a = 'down';
+    await fixture.allow(fixture.clientOn('a'), 9);
+    await fixture.allow(fixture.clientOn('a'), 4);
+    await fixture.stop();
 
-    assert.deepEqual(scene.warnings, [{ charges: 2, units: 13 }]);
+    assert.deepEqual(fixture.warnings, [{ charges: 2, units: 13 }]);
   });
 
   it('reports the unsent units of a short window, but not its single checks that timed out', async () => {
-    const scene = await Scene.start();
-    scene.health.a = 'hung';
-    await scene.allow(scene.clientOn('a', RATE), 9);
-    await scene.stop();
+    const fixture = await Fixture.start();
+    fixture.health.a = 'hung';
+    await fixture.allow(fixture.clientOn('a', RATE), 9);
+    await fixture.stop();
 
-    assert.deepEqual(scene.warnings, [{ charges: 1, units: 6 }]);
+    assert.deepEqual(fixture.warnings, [{ charges: 1, units: 6 }]);
   });
 
   it('reports all that a hung node has not confirmed once, in one warning', async () => {
-    const scene = await Scene.start();
-    const reserving = { ...scene.clientOn('a'), cost: 30 };
-    const first = await scene.allow(reserving);
-    const second = await scene.allow(reserving);
-    scene.health.a = 'hung';
+    const fixture = await Fixture.start();
+    const reserving = { ...fixture.clientOn('a'), cost: 30 };
+    const first = await fixture.allow(reserving);
+    const second = await fixture.allow(reserving);
+    fixture.health.a = 'hung';
 
     // The first refund is sent, and so are three checks. Then the circuit breaker opens.
-    scene.strategy.settle(reserving, first, 10);
-    await scene.allow(scene.clientOn('a'), 9);
-    scene.strategy.settle(reserving, second, 20);
-    await scene.stop();
+    fixture.strategy.settle(reserving, first, 10);
+    await fixture.allow(fixture.clientOn('a'), 9);
+    fixture.strategy.settle(reserving, second, 20);
+    await fixture.stop();
 
     // These are two refunds, three checks, and one delivery with the other six requests.
-    assert.deepEqual(scene.warnings, [{ charges: 6, units: 20 + 10 + 9 }]);
-    assert.deepEqual(scene.uncertain, { shutdown: 6 });
+    assert.deepEqual(fixture.warnings, [{ charges: 6, units: 20 + 10 + 9 }]);
+    assert.deepEqual(fixture.uncertain, { shutdown: 6 });
   });
 
   it('does not report a check again whose call has already failed', async () => {
-    const scene = await Scene.start();
-    scene.health.a = 'hung';
-    await scene.allow(scene.clientOn('a'));
-    await scene.breakConnections();
-    await scene.stop();
+    const fixture = await Fixture.start();
+    fixture.health.a = 'hung';
+    await fixture.allow(fixture.clientOn('a'));
+    await fixture.breakConnections();
+    await fixture.stop();
 
-    assert.deepEqual(scene.uncertain, { no_reply: 1 });
+    assert.deepEqual(fixture.uncertain, { no_reply: 1 });
   });
 
   it('delivers to a healthy node while another node hangs', async () => {
-    const scene = await Scene.start();
+    const fixture = await Fixture.start();
     // Each node has more slots with units than a transfer sends at a time.
-    const onHung = Array.from({ length: 12 }, () => scene.clientOn('a'));
-    const onHealthy = Array.from({ length: 12 }, () => scene.clientOn('b'));
-    Object.assign(scene.health, { a: 'down', b: 'down' });
-    for (const client of [...onHung, ...onHealthy]) await scene.allow(client, 2);
-    Object.assign(scene.health, { a: 'hung', b: 'up' });
-    await scene.stop();
+    const onHung = Array.from({ length: 12 }, () => fixture.clientOn('a'));
+    const onHealthy = Array.from({ length: 12 }, () => fixture.clientOn('b'));
+    Object.assign(fixture.health, { a: 'down', b: 'down' });
+    for (const client of [...onHung, ...onHealthy]) await fixture.allow(client, 2);
+    Object.assign(fixture.health, { a: 'hung', b: 'up' });
+    await fixture.stop();
 
-    for (const client of onHealthy) assert.equal(await scene.charged(client), 2);
-    assert.deepEqual(scene.warnings, [{ charges: 12, units: 24 }]);
+    for (const client of onHealthy) assert.equal(await fixture.charged(client), 2);
+    assert.deepEqual(fixture.warnings, [{ charges: 12, units: 24 }]);
   });
 });

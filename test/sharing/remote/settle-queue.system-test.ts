@@ -54,39 +54,39 @@ async function startRequest(redisArgs: readonly string[]) {
 
 describe('the refund of a reservation', { concurrency: true }, () => {
   it('is sent when Redis is back with its data', async () => {
-    await using scene = await startRequest(KEEPS_DATA);
-    assert.ok((await scene.charged()) > COST);
+    await using fixture = await startRequest(KEEPS_DATA);
+    assert.ok((await fixture.charged()) > COST);
 
-    await scene.redis.kill9();
-    await eventually('the outage is noticed', () => scene.logged('redis: connection failed'));
-    await scene.endRequest();
-    await scene.redis.restart();
+    await fixture.redis.kill9();
+    await eventually('the outage is noticed', () => fixture.logged('redis: connection failed'));
+    await fixture.endRequest();
+    await fixture.redis.restart();
 
-    await eventually('only the cost is charged', async () => (await scene.charged()) === COST);
-    assert.equal(await scene.uncertain(), 0);
+    await eventually('only the cost is charged', async () => (await fixture.charged()) === COST);
+    assert.equal(await fixture.uncertain(), 0);
   });
 
   it('is dropped and reported when Redis is back without the charge', async () => {
-    await using scene = await startRequest([]);
+    await using fixture = await startRequest([]);
 
-    await scene.redis.kill9();
-    await eventually('the outage is noticed', () => scene.logged('redis: connection failed'));
-    await scene.endRequest();
-    await scene.redis.restart();
+    await fixture.redis.kill9();
+    await eventually('the outage is noticed', () => fixture.logged('redis: connection failed'));
+    await fixture.endRequest();
+    await fixture.redis.restart();
 
-    await eventually('the loss is reported', async () => (await scene.uncertain()) === 1);
-    await eventually('the cost is restored', async () => (await scene.charged()) === COST);
+    await eventually('the loss is reported', async () => (await fixture.uncertain()) === 1);
+    await eventually('the cost is restored', async () => (await fixture.charged()) === COST);
   });
 
   it('is reported if it was sent to a Redis that never replies', async () => {
-    await using scene = await startRequest(KEEPS_DATA);
+    await using fixture = await startRequest(KEEPS_DATA);
 
-    scene.redis.freeze();
-    await scene.endRequest();
-    assert.equal(await scene.uncertain(), 0);
-    await scene.redis.kill9();
+    fixture.redis.freeze();
+    await fixture.endRequest();
+    assert.equal(await fixture.uncertain(), 0);
+    await fixture.redis.kill9();
 
-    await eventually('the refund is reported', async () => (await scene.uncertain()) === 1);
-    assert.ok(scene.logged('redis: some counters may be wrong'));
+    await eventually('the refund is reported', async () => (await fixture.uncertain()) === 1);
+    assert.ok(fixture.logged('redis: some counters may be wrong'));
   });
 });

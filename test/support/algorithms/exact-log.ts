@@ -1,4 +1,4 @@
-/** Judges the decisions of a sliding window by a log that remembers the time of every unit. */
+/** Checks the decisions of a sliding window against a log that remembers the time of every unit. */
 import type { SlidingWindowPolicy } from '../../../src/algorithms/sliding-window.ts';
 import type { Step } from './history.ts';
 

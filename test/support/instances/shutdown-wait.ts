@@ -9,7 +9,7 @@ const SHUTDOWN_TIMEOUT_MS = 25_000;
 
 /**
  * Calls `stop`, and rejects afterwards if the instance has needed the default timeout. A test whose
- * subject is the timeout sets `shutdownTimeout` in its configuration, and is not judged.
+ * subject is the timeout sets `shutdownTimeout` in its configuration, and is not checked.
  *
  * @param config the YAML text or the object with which the instance has started
  */

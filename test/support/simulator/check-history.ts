@@ -60,7 +60,7 @@ const DENIAL_MS = 600;
 const MAX_DENIAL_MS = 2_100;
 /** Time until all instances know that an operator has reset a counter. */
 const RESET_MS = 1_200;
-/** Denials are not judged for this long after a reload, which may have lowered the rates. */
+/** Denials are not checked for this long after a reload, which may have lowered the rates. */
 const RELOAD_MS = 100_000;
 /** A sliding window with a limit of up to this many units denies only what an exact log denies. */
 const MAX_EXACT_LIMIT = 36;

@@ -128,7 +128,7 @@ export function checkData(history: History, played: PlayedHistory): readonly str
   return violations;
 }
 
-/** Judges a request whose counter has from `least` to `most` units. */
+/** Checks a request whose counter has from `least` to `most` units. */
 function violationOf(
   request: PlayedRequest,
   least: number,

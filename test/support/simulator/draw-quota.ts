@@ -14,7 +14,7 @@ interface Period {
   readonly end?: number;
 }
 
-/** The ends are written down, so that the product's calendar does not judge itself. */
+/** The ends are written down, so that the product's calendar does not check itself. */
 const PERIODS: readonly Period[] = [
   { window: '1h', settings: { algorithm: 'sliding-window' } },
   { window: '1d', settings: { algorithm: 'fixed-window' }, end: Date.parse('2024-01-10T00:00Z') },

@@ -20,7 +20,7 @@ import { checkShares, drawShares, drawSharesWithDenials } from './shares-scenari
 import { checkSteadyClient, withOnlySteadyClient, withSteadyClient } from './steady-client.ts';
 import { checkWaiting, drawWaiting } from './waiting-scenario.ts';
 
-/** A way to draw histories, and to judge them. */
+/** A way to draw histories, and to check them. */
 export interface Scenario {
   readonly name: string;
   /** Returns undefined if the options rule out all histories of this scenario. */

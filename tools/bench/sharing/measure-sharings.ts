@@ -14,7 +14,7 @@ import { startEtcd } from '../../../test/support/servers/etcd.ts';
 import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
 import type { HistoryEvent } from '../../../test/support/simulator/history.ts';
 import { buildBundles } from '../../build.ts';
-import type { JudgedRequest } from '../../lab/accuracy.ts';
+import type { DecidedRequest } from '../../lab/accuracy.ts';
 import { accuracyOf, isAllowed } from '../../lab/accuracy.ts';
 import { scenarioWorkload } from '../../lab/scenarios.ts';
 import type { Workload } from '../../lab/workload.ts';
@@ -173,10 +173,10 @@ async function replay(
   name: ScenarioName,
   events: readonly HistoryEvent[],
   fromMs: number,
-): Promise<JudgedRequest[]> {
+): Promise<DecidedRequest[]> {
   const offsetMs = performance.now() - fromMs;
-  const requests: Promise<JudgedRequest>[] = [];
-  const send = async (pool: Pool, client: number): Promise<JudgedRequest> => {
+  const requests: Promise<DecidedRequest>[] = [];
+  const send = async (pool: Pool, client: number): Promise<DecidedRequest> => {
     const sentAt = performance.now();
     const status = await statusOf(pool, name, client);
     const decision = status === 200 ? {} : { response: { status } };

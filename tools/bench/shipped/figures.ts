@@ -1,4 +1,4 @@
-/** The figures of a run, and the rules that calculate and judge them. */
+/** The figures of a run, and the rules that calculate and check them. */
 import type { DecisionTime } from '../decision-time.ts';
 
 /** A run is suspect if a larger share of its requests failed, skipped Redis or was not logged. */

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { clientAccuracy } from '../client-accuracy.ts';
 
 /** `+` is an allowed request, `-` a denied one. One is sent every 100 ms, and each takes 5 ms. */
-function judged(history: string, tolerance = 0): ReturnType<typeof clientAccuracy> {
+function accuracyOf(history: string, tolerance = 0): ReturnType<typeof clientAccuracy> {
   const responses = [...history].map((each, i) => ({
     sentAt: i * 100,
     at: i * 100 + 5,
@@ -17,22 +17,22 @@ const EXACT = { excess: 0, falseDenials: 0, lastErrorAt: Number.NEGATIVE_INFINIT
 
 describe('the accuracy of a client with a limit of 3', () => {
   it('is exact if the first three requests are allowed', () => {
-    assert.deepEqual(judged('+++---'), EXACT);
-    assert.deepEqual(judged('++'), EXACT);
+    assert.deepEqual(accuracyOf('+++---'), EXACT);
+    assert.deepEqual(accuracyOf('++'), EXACT);
   });
 
   it('counts requests above the limit', () => {
-    assert.deepEqual(judged('++++-+-'), { ...EXACT, excess: 2, lastErrorAt: 505 });
+    assert.deepEqual(accuracyOf('++++-+-'), { ...EXACT, excess: 2, lastErrorAt: 505 });
   });
 
   it('counts denials until others are allowed in their place', () => {
-    assert.deepEqual(judged('+--++-'), { ...EXACT, falseDenials: 2, lastErrorAt: 205 });
-    assert.deepEqual(judged('+-----'), { ...EXACT, falseDenials: 2, lastErrorAt: 505 });
+    assert.deepEqual(accuracyOf('+--++-'), { ...EXACT, falseDenials: 2, lastErrorAt: 205 });
+    assert.deepEqual(accuracyOf('+-----'), { ...EXACT, falseDenials: 2, lastErrorAt: 505 });
   });
 
   it('has no errors within the tolerance', () => {
-    assert.deepEqual(judged('+--++-', 2), { ...EXACT, falseDenials: 2 });
-    assert.deepEqual(judged('+++++-', 1), { ...EXACT, excess: 2, lastErrorAt: 405 });
+    assert.deepEqual(accuracyOf('+--++-', 2), { ...EXACT, falseDenials: 2 });
+    assert.deepEqual(accuracyOf('+++++-', 1), { ...EXACT, excess: 2, lastErrorAt: 405 });
   });
 
   it('is exact if a later request was decided first', () => {

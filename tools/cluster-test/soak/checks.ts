@@ -1,7 +1,7 @@
 /** Puts each figure of a soak test next to the guarantee that it must meet. */
 import { sum } from '../../../src/admin/quantiles.ts';
-import type { CountedBy, Findings, Period } from './judge.ts';
-import { boundOf } from './judge.ts';
+import type { CountedBy, Findings, Period } from './findings.ts';
+import { boundOf } from './findings.ts';
 import type { Metrics, Outcomes, TimeSpan } from './metrics.ts';
 import { ONE_CONNECTION_KEY } from './traffic.ts';
 

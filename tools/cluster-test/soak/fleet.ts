@@ -20,7 +20,7 @@ import {
   waitForTraffic,
 } from '../steps.ts';
 import { waitUntil } from '../wait.ts';
-import type { Counts, Period } from './judge.ts';
+import type { Counts, Period } from './findings.ts';
 import type { Prometheus } from './prometheus.ts';
 import { ONE_CONNECTION_KEY } from './traffic.ts';
 
@@ -41,7 +41,7 @@ const RAISED: Counts = {
   address: Math.round(1.1 * LIMITS.address),
 };
 
-/** What the judge must know about a period. */
+/** What the analysis must know about a period. */
 export type Rules = Omit<Period, 'name' | 'startedAt'>;
 
 export interface SoakEvent {

@@ -1,8 +1,8 @@
 /** Formats the tables of a soak test as Markdown. */
 import { table } from '../../reference/markdown.ts';
 import type { Check } from './checks.ts';
-import type { CountedBy, Findings, Period } from './judge.ts';
-import { boundOf } from './judge.ts';
+import type { CountedBy, Findings, Period } from './findings.ts';
+import { boundOf } from './findings.ts';
 import type { PodMemory } from './metrics.ts';
 import { ONE_CONNECTION_KEY } from './traffic.ts';
 

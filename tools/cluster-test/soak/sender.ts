@@ -10,7 +10,7 @@ import { lookup } from 'node:dns/promises';
 import { createWriteStream } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { LoggedRequest } from './judge.ts';
+import type { LoggedRequest } from './findings.ts';
 import type { Clients } from './traffic.ts';
 
 const TIMEOUT_MS = 15_000;

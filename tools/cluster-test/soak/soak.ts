@@ -18,10 +18,10 @@ import type { Release } from '../release.ts';
 import { ROOT } from '../sandbox.ts';
 import type { Check } from './checks.ts';
 import { checkClients, checkCounts, checkPods, checkRecovery } from './checks.ts';
+import type { Findings, LoggedRequest } from './findings.ts';
+import { findingsOf } from './findings.ts';
 import type { Rules } from './fleet.ts';
 import { Fleet, WINDOW_MS } from './fleet.ts';
-import type { Findings, LoggedRequest } from './judge.ts';
-import { judge } from './judge.ts';
 import type { Metrics, Outcomes } from './metrics.ts';
 import { readMetrics, readOutcomes } from './metrics.ts';
 import { Prometheus, SCRAPE_SECONDS } from './prometheus.ts';
@@ -95,7 +95,7 @@ export class Soak {
       await this.#prometheus.waitForScrape();
       return readMetrics(this.#prometheus, this.#calm?.startedAt ?? Number.POSITIVE_INFINITY);
     });
-    const findings = judge(await this.#readRequests(), this.#periods, WINDOW_MS);
+    const findings = findingsOf(await this.#readRequests(), this.#periods, WINDOW_MS);
     const checks = this.#check(findings, metrics);
 
     const hasPassed = this.#errors.length === 0 && checks.every(({ holds }) => holds);

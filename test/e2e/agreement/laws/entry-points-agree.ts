@@ -22,7 +22,7 @@ export const forwardAuthAgrees: Law = async ({ settings, observations }) => {
 export const middlewareAgrees: Law = async ({ settings, observations }) => {
   // Exception: `otherwise` belongs to a route, and the middleware has no routes.
   if (settings.uses.some(({ otherwise }) => otherwise !== undefined)) return 0;
-  // Exception: the application judges a malformed path, unless a limit reads the path.
+  // Exception: the application handles a malformed path, unless a limit reads the path.
   const wellFormed = observations.filter(({ request }) => request.path !== MALFORMED_PATH);
 
   const requests = wellFormed.map(({ request }) => request);

@@ -5,7 +5,7 @@ import type { TimedRequest } from '../drawn-requests.ts';
 import type { History, Observation } from '../history.ts';
 
 /**
- * Throws if a history breaks the law. Returns the number of requests that it has judged, so that a
+ * Throws if a history breaks the law. Returns the number of requests that it has checked, so that a
  * law whose exceptions cover everything is noticed.
  */
 export type Law = (history: History) => number | Promise<number>;

@@ -29,8 +29,8 @@ export const explainPredicts: Law = ({ settings, observations }) => {
   // Exception: it does not compare the reservation of `reserve: max` with the rate.
   const mayRefuseLater = hasLaterLimits || reservesMaximum(settings);
 
-  const judged = observations.filter(isPredictable);
-  for (const observation of judged) {
+  const checked = observations.filter(isPredictable);
+  for (const observation of checked) {
     const { status, rateLimit = '' } = observation.answer;
     if (predictsDeny(observation)) {
       assertOf(observation, status !== 200, 'a predicted deny happens');
@@ -47,7 +47,7 @@ export const explainPredicts: Law = ({ settings, observations }) => {
     const areSame = [...reported].join() === applying.map(({ limit }) => limit).join();
     assertOf(observation, areSame, 'the response reports the limits that explain has named');
   }
-  return judged.length;
+  return checked.length;
 };
 
 /** A request passes exactly if `usage` has shown no ban, and enough quota in each of its limits. */
@@ -55,7 +55,7 @@ export const usagePredicts: Law = ({ settings, observations }) => {
   // Exception: a request that waits gets quota that returns later.
   if (hasWait(settings)) return 0;
 
-  let judged = 0;
+  let checked = 0;
   for (const observation of observations.filter(isPredictable)) {
     const { request, quotas = [], answer } = observation;
     // Exceptions: preflights have their own counters, and a refusal does not depend on quota.
@@ -76,7 +76,7 @@ export const usagePredicts: Law = ({ settings, observations }) => {
       return rates.every(({ remaining, bannedUntil }) => remaining >= cost && !bannedUntil);
     });
     assertOf(observation, fits === (answer.status === 200), 'usage predicts the answer');
-    judged += 1;
+    checked += 1;
   }
-  return judged;
+  return checked;
 };

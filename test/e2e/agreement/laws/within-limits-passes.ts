@@ -83,7 +83,7 @@ export const withinLimitsPasses: Law = ({ settings, observations }) => {
   if (hasWait(settings) && plans.some(({ priority }) => priority !== undefined)) return 0;
 
   const ledger = new Ledger(settings);
-  let judged = 0;
+  let checked = 0;
 
   for (const [index, observation] of observations.entries()) {
     const { request, answer } = observation;
@@ -100,7 +100,7 @@ export const withinLimitsPasses: Law = ({ settings, observations }) => {
 
     const isDenied = answer.status === 429 || answer.status === REROUTED;
     assertOf(observation, !isDenied, 'a client within its limits is not denied');
-    judged += 1;
+    checked += 1;
   }
-  return judged;
+  return checked;
 };

@@ -23,7 +23,7 @@ const TIMEOUT_MS = 250;
 const STEP_MS = 50;
 
 /** Three instances: one receives the requests, and the test decides which of the others leads. */
-class Scene {
+class Fixture {
   readonly bench = new Bench(3);
   readonly caller = this.bench.at(0);
   readonly first = this.bench.at(1);
@@ -124,16 +124,16 @@ class Scene {
 }
 
 it('only three requests wait for a leader that hangs, and other leaders still decide', async () => {
-  const scene = new Scene();
-  const { bench, strategy } = scene;
+  const fixture = new Fixture();
+  const { bench, strategy } = fixture;
   const use = (counter: string) =>
     bench.wait(Promise.resolve(strategy.reserve([check(QUOTA, { counter })])));
   const otherCounter = 'limit:f:other';
-  scene.otherLeaders.set(partitionOf(otherCounter), scene.successor);
+  fixture.otherLeaders.set(partitionOf(otherCounter), fixture.successor);
   const counters = Array.from({ length: 100 }, (_, i) => `limit:f:client-${i}`)
-    .filter((counter) => !scene.otherLeaders.has(partitionOf(counter)))
+    .filter((counter) => !fixture.otherLeaders.has(partitionOf(counter)))
     .slice(0, 40);
-  scene.first.link = 'cut-off';
+  fixture.first.link = 'cut-off';
 
   const waitsMs: number[] = [];
   for (const counter of counters) {
@@ -141,7 +141,7 @@ it('only three requests wait for a leader that hangs, and other leaders still de
     assert.equal((await use(counter)).decisions[0]?.by, 'local');
     waitsMs.push(bench.clock.monotonic() - sentAt);
     // Some requests arrive while a probe of the circuit breaker waits for its reply.
-    await scene.pass(STEP_MS);
+    await fixture.pass(STEP_MS);
   }
 
   assert.deepEqual(waitsMs, [...Array(3).fill(TIMEOUT_MS), ...Array(37).fill(0)]);
@@ -151,138 +151,143 @@ it('only three requests wait for a leader that hangs, and other leaders still de
 describe('after a leader has hung, and has dropped its calls', () => {
   for (const algorithm of ['fixed-window', 'sliding-window'] as const) {
     it(`its successor counts the first requests of a client once: ${algorithm}`, async () => {
-      const scene = new Scene({ ...QUOTA, algorithm });
-      scene.first.link = 'cut-off';
-      assert.equal(await scene.burst(9), 9);
+      const fixture = new Fixture({ ...QUOTA, algorithm });
+      fixture.first.link = 'cut-off';
+      assert.equal(await fixture.burst(9), 9);
 
-      await scene.replaceAndWake();
+      await fixture.replaceAndWake();
 
-      assert.equal(scene.used, 9);
-      assert.equal(scene.uncertainCharges, 0);
+      assert.equal(fixture.used, 9);
+      assert.equal(fixture.uncertainCharges, 0);
     });
   }
 
   it('its successor adds the requests to its copy of the counter', async () => {
-    const scene = new Scene();
-    await scene.burst(1);
-    const partition = partitionOf(scene.check.counter);
-    const copy = [...scene.first.context.ledger.read(partition)];
-    scene.successor.context.ledger.merge(partition, copy, true);
-    scene.first.link = 'cut-off';
-    assert.equal(await scene.burst(9), 9);
+    const fixture = new Fixture();
+    await fixture.burst(1);
+    const partition = partitionOf(fixture.check.counter);
+    const copy = [...fixture.first.context.ledger.read(partition)];
+    fixture.successor.context.ledger.merge(partition, copy, true);
+    fixture.first.link = 'cut-off';
+    assert.equal(await fixture.burst(9), 9);
 
-    await scene.replaceAndWake();
+    await fixture.replaceAndWake();
 
-    assert.equal(scene.used, 10);
+    assert.equal(fixture.used, 10);
   });
 
   it('its successor counts the requests that were being delivered', async () => {
-    const scene = new Scene();
-    scene.first.memberState = 'dead';
-    assert.equal(await scene.burst(9), 9);
-    scene.first.memberState = 'alive';
-    scene.first.link = 'cut-off';
+    const fixture = new Fixture();
+    fixture.first.memberState = 'dead';
+    assert.equal(await fixture.burst(9), 9);
+    fixture.first.memberState = 'alive';
+    fixture.first.link = 'cut-off';
 
-    await scene.replaceAndWake();
+    await fixture.replaceAndWake();
 
-    assert.equal(scene.used, 9);
+    assert.equal(fixture.used, 9);
   });
 
   it('only the used part of a reservation counts', async () => {
-    const scene = new Scene();
-    const reserving = { ...scene.check, cost: 8 };
-    scene.first.link = 'cut-off';
-    const reservation = Promise.resolve(scene.strategy.reserve([reserving]));
-    const [decision] = (await scene.bench.wait(reservation)).decisions;
+    const fixture = new Fixture();
+    const reserving = { ...fixture.check, cost: 8 };
+    fixture.first.link = 'cut-off';
+    const reservation = Promise.resolve(fixture.strategy.reserve([reserving]));
+    const [decision] = (await fixture.bench.wait(reservation)).decisions;
     assert(decision);
-    scene.strategy.settle(reserving, decision, 3);
+    fixture.strategy.settle(reserving, decision, 3);
 
-    await scene.replaceAndWake();
+    await fixture.replaceAndWake();
 
-    assert.equal(scene.used, 3);
+    assert.equal(fixture.used, 3);
   });
 
   it('the next outage gives a client a share of what the first has left', async () => {
-    const scene = new Scene();
-    scene.first.link = 'cut-off';
-    await scene.burst(4);
-    await scene.replaceAndWake();
+    const fixture = new Fixture();
+    fixture.first.link = 'cut-off';
+    await fixture.burst(4);
+    await fixture.replaceAndWake();
 
-    scene.successor.memberState = 'dead';
+    fixture.successor.memberState = 'dead';
 
-    assert.equal(await scene.burst(10), Math.ceil((QUOTA.limit - 4) / 3));
+    assert.equal(await fixture.burst(10), Math.ceil((QUOTA.limit - 4) / 3));
   });
 
   it('the requests do not count in the next window', async () => {
-    const scene = new Scene();
-    scene.bench.clock.stepWall(HOUR - 2_000);
-    scene.first.link = 'cut-off';
-    await scene.burst(9);
-    await scene.pass(3_000);
-    scene.leader = scene.successor;
-    await scene.pass(3_000);
-    assert.equal(await scene.burst(12), 12);
+    const fixture = new Fixture();
+    fixture.bench.clock.stepWall(HOUR - 2_000);
+    fixture.first.link = 'cut-off';
+    await fixture.burst(9);
+    await fixture.pass(3_000);
+    fixture.leader = fixture.successor;
+    await fixture.pass(3_000);
+    assert.equal(await fixture.burst(12), 12);
 
-    await scene.replaceAndWake();
+    await fixture.replaceAndWake();
 
-    assert.equal(scene.used, 12);
+    assert.equal(fixture.used, 12);
   });
 
   it('the requests do not count in a token bucket that has refilled since', async () => {
-    const scene = new Scene({ algorithm: 'token-bucket', limit: 30, windowMs: 10_000, burst: 30 });
-    scene.first.link = 'cut-off';
-    await scene.burst(9);
-    await scene.replace();
-    await scene.pass(14_000);
+    const fixture = new Fixture({
+      algorithm: 'token-bucket',
+      limit: 30,
+      windowMs: 10_000,
+      burst: 30,
+    });
+    fixture.first.link = 'cut-off';
+    await fixture.burst(9);
+    await fixture.replace();
+    await fixture.pass(14_000);
 
-    scene.wake();
+    fixture.wake();
 
     // The bucket would refill again within 3 seconds, so it is read all the time.
     for (let passed = 0; passed < 10_000; passed += 500) {
-      await scene.pass(500);
-      assert.equal(scene.remaining, 30);
+      await fixture.pass(500);
+      assert.equal(fixture.remaining, 30);
     }
   });
 
   it('the requests count in a token bucket that takes a day to refill', async () => {
     const limit = 100_000;
     const windowMs = 24 * HOUR;
-    const scene = new Scene({ algorithm: 'token-bucket', limit, windowMs, burst: limit });
-    scene.first.link = 'cut-off';
+    const fixture = new Fixture({ algorithm: 'token-bucket', limit, windowMs, burst: limit });
+    fixture.first.link = 'cut-off';
     // A bucket that lacks only one of these requests regains its units during the hang.
-    await scene.burst(200, 5);
+    await fixture.burst(200, 5);
 
-    await scene.replaceAndWake();
+    await fixture.replaceAndWake();
 
     // The bucket regains about 20 units in the 17 seconds.
-    const used = limit - scene.remaining;
+    const used = limit - fixture.remaining;
     assert.ok(used >= 980 && used <= 1_000, `${used} units are used`);
   });
 });
 
 describe('a charge is reported as uncertain, and is not sent again', () => {
   it('if only the answer of the leader was lost', async () => {
-    const scene = new Scene();
-    scene.caller.link = 'cut-off';
-    await scene.burst(1, 5);
-    scene.caller.link = 'up';
+    const fixture = new Fixture();
+    fixture.caller.link = 'cut-off';
+    await fixture.burst(1, 5);
+    fixture.caller.link = 'up';
 
-    await scene.pass(10_000);
+    await fixture.pass(10_000);
 
-    assert.equal(scene.used, 5);
-    assert.equal(scene.uncertainCharges, 1);
+    assert.equal(fixture.used, 5);
+    assert.equal(fixture.uncertainCharges, 1);
   });
 
   it('if the leader never returns', async () => {
-    const scene = new Scene();
-    scene.first.link = 'cut-off';
-    await scene.burst(1, 5);
-    scene.first.memberState = 'dead';
-    scene.leader = scene.successor;
+    const fixture = new Fixture();
+    fixture.first.link = 'cut-off';
+    await fixture.burst(1, 5);
+    fixture.first.memberState = 'dead';
+    fixture.leader = fixture.successor;
 
-    await scene.pass(MAX_CALL_AGE_MS + 2_000, 500);
+    await fixture.pass(MAX_CALL_AGE_MS + 2_000, 500);
 
-    assert.equal(scene.used, 0);
-    assert.equal(scene.uncertainCharges, 1);
+    assert.equal(fixture.used, 0);
+    assert.equal(fixture.uncertainCharges, 1);
   });
 });

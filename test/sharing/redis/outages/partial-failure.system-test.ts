@@ -23,7 +23,7 @@ import { eventually } from '../../../support/time/eventually.ts';
 
 const TIMEOUT_MS = 250;
 
-interface Scene {
+interface Fixture {
   readonly fleet: TestFleet;
   readonly doomed: Redis;
   /** A counter on the shard that will be frozen, and two on other shards. */
@@ -31,7 +31,7 @@ interface Scene {
   readonly well: readonly [string, string];
 }
 
-async function setScene(cluster: RedisCluster): Promise<Scene> {
+async function createFixture(cluster: RedisCluster): Promise<Fixture> {
   const fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
   await untilDecided(fleet.gateways);
   const [doomed] = cluster.nodes;
@@ -48,7 +48,7 @@ describe('one of three shards frozen', { concurrency: 2 }, () => {
   it('requests on several shards are checked on available ones; denials are refunded', async () => {
     // Without replicas, there is no failover during the test.
     await using cluster = await startRedisCluster({ replicas: 0 });
-    const { fleet, doomed, lost, well } = await setScene(cluster);
+    const { fleet, doomed, lost, well } = await createFixture(cluster);
     await using _ = fleet;
     const [gateway] = fleet.gateways;
     assert.ok(gateway);
@@ -85,7 +85,7 @@ describe('one of three shards frozen', { concurrency: 2 }, () => {
 
   it('leased keys on the other shards are counted and denied as usual', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    const { fleet, doomed, lost, well } = await setScene(cluster);
+    const { fleet, doomed, lost, well } = await createFixture(cluster);
     await using _ = fleet;
     const [gateway] = fleet.gateways;
     assert.ok(gateway);

@@ -25,7 +25,7 @@ const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 const WINDOW: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: MINUTE };
 
-class Scene {
+class Fixture {
   /** The start of a minute. */
   readonly clock = new VirtualClock(28_333_334 * MINUTE);
   readonly #data = new RedisData(() => this.clock.now());
@@ -114,13 +114,13 @@ class Scene {
 
 /** A key that has used up its limit. */
 async function denied(policy = WINDOW) {
-  const scene = new Scene();
-  const strategy = await scene.start();
+  const fixture = new Fixture();
+  const strategy = await fixture.start();
   const c = check(policy);
-  await scene.reserve(strategy, { ...c, cost: policy.limit });
-  assert.equal((await scene.reserve(strategy, c)).allowed, false);
-  scene.calls.length = 0;
-  return { scene, strategy, c };
+  await fixture.reserve(strategy, { ...c, cost: policy.limit });
+  assert.equal((await fixture.reserve(strategy, c)).allowed, false);
+  fixture.calls.length = 0;
+  return { fixture, strategy, c };
 }
 
 function sync(reservation: Reservation | Promise<Reservation>): Reservation {
@@ -130,116 +130,116 @@ function sync(reservation: Reservation | Promise<Reservation>): Reservation {
 
 describe('a key that Redis has denied', () => {
   it('is denied in memory, with the time that is left', async () => {
-    const { scene, strategy, c } = await denied();
-    await scene.pass(400);
+    const { fixture, strategy, c } = await denied();
+    await fixture.pass(400);
     const [decision] = sync(strategy.reserve([c])).decisions;
     assert.deepEqual([decision?.by, decision?.retryAfterMs], ['memory', MINUTE - 400]);
     assert.deepEqual(strategy.knownDenial(c), decision);
-    assert.deepEqual(scene.calls, []);
+    assert.deepEqual(fixture.calls, []);
   });
 
   it('gets the cached denials of all its rates, so that the longest wait counts', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const rates = [check({ ...WINDOW, windowMs: 1_000 }), check(WINDOW)];
-    for (let i = 0; i <= WINDOW.limit; i++) await scene.reserve(strategy, ...rates);
+    for (let i = 0; i <= WINDOW.limit; i++) await fixture.reserve(strategy, ...rates);
 
     const waits = sync(strategy.reserve(rates)).decisions.map((each) => each?.retryAfterMs);
     assert.deepEqual(waits, [1_000, MINUTE]);
   });
 
   it('is checked again for refunds after 0.5 s, after 1 s, and then every 2 s', async () => {
-    const { scene, strategy, c } = await denied();
+    const { fixture, strategy, c } = await denied();
     for (let ms = 0; ms < 50_000; ms += 100) {
-      await scene.reserve(strategy, c);
-      scene.clock.advance(100);
+      await fixture.reserve(strategy, c);
+      fixture.clock.advance(100);
     }
-    assert.equal(scene.calls.length, 26);
+    assert.equal(fixture.calls.length, 26);
   });
 
   it('may use fewer units than were denied', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(WINDOW);
-    await scene.reserve(strategy, c);
-    assert.equal((await scene.reserve(strategy, { ...c, cost: 3 })).allowed, false);
+    await fixture.reserve(strategy, c);
+    assert.equal((await fixture.reserve(strategy, { ...c, cost: 3 })).allowed, false);
     assert.equal(sync(strategy.reserve([{ ...c, cost: 9 }])).allowed, false);
-    assert.equal((await scene.reserve(strategy, { ...c, cost: 2 })).allowed, true);
+    assert.equal((await fixture.reserve(strategy, { ...c, cost: 2 })).allowed, true);
   });
 
   it('is checked again after a reset, a refund, and a reload with another limit', async () => {
     const reset = await denied();
     const done = reset.strategy.reset(reset.c);
-    await reset.scene.pass(10);
+    await reset.fixture.pass(10);
     await done;
-    await reset.scene.pass(10);
-    assert.equal((await reset.scene.reserve(reset.strategy, reset.c)).allowed, true);
+    await reset.fixture.pass(10);
+    assert.equal((await reset.fixture.reserve(reset.strategy, reset.c)).allowed, true);
 
     const reload = await denied();
     const policy = { ...WINDOW, limit: 9 };
     assert.equal(
-      (await reload.scene.reserve(reload.strategy, { ...reload.c, policy })).allowed,
+      (await reload.fixture.reserve(reload.strategy, { ...reload.c, policy })).allowed,
       true,
     );
 
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(WINDOW);
     const large = { ...c, cost: 3 };
-    const [decision] = (await scene.reserve(strategy, large)).decisions;
+    const [decision] = (await fixture.reserve(strategy, large)).decisions;
     assert.ok(decision);
-    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    assert.equal((await fixture.reserve(strategy, c)).allowed, false);
     strategy.settle(large, decision, 1);
-    await scene.pass(10);
-    assert.equal((await scene.reserve(strategy, c)).allowed, true);
+    await fixture.pass(10);
+    assert.equal((await fixture.reserve(strategy, c)).allowed, true);
   });
 
   it('ignores a denial that was decided before a reset', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(WINDOW);
-    await scene.reserve(strategy, { ...c, cost: 3 });
-    scene.delayMs = 20;
+    await fixture.reserve(strategy, { ...c, cost: 3 });
+    fixture.delayMs = 20;
     const late = strategy.reserve([c]);
-    await scene.pass(10);
-    strategy.forget({ counter: c.counter, at: scene.clock.now() });
-    await scene.pass(20);
+    await fixture.pass(10);
+    strategy.forget({ counter: c.counter, at: fixture.clock.now() });
+    await fixture.pass(20);
     assert.equal((await late).allowed, false);
     assert.equal(strategy.knownDenial(c), undefined);
   });
 
   it('gets no refund from before a reset, also after a slow reply', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(WINDOW);
-    const [decision] = (await scene.reserve(strategy, { ...c, cost: 2 })).decisions;
+    const [decision] = (await fixture.reserve(strategy, { ...c, cost: 2 })).decisions;
     assert.ok(decision);
     await strategy.reset(c);
-    scene.clock.advance(1);
-    scene.delayMs = 40;
-    await scene.reserve(strategy, c);
+    fixture.clock.advance(1);
+    fixture.delayMs = 40;
+    await fixture.reserve(strategy, c);
     strategy.settle({ ...c, cost: 2 }, decision, 0);
-    await scene.pass(10);
-    assert.ok(!scene.calls.includes('settle'));
+    await fixture.pass(10);
+    assert.ok(!fixture.calls.includes('settle'));
   });
 
   it('gets no refund from before a reset, also after the news of an older reset', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(WINDOW);
-    const older = { counter: c.counter, at: scene.clock.now() };
-    await scene.pass(10);
-    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    const older = { counter: c.counter, at: fixture.clock.now() };
+    await fixture.pass(10);
+    const [decision] = (await fixture.reserve(strategy, c)).decisions;
     assert.ok(decision);
-    await scene.pass(10);
+    await fixture.pass(10);
     await strategy.reset(c);
-    await scene.pass(10);
-    await scene.reserve(strategy, { ...c, cost: 3 });
+    await fixture.pass(10);
+    await fixture.reserve(strategy, { ...c, cost: 3 });
 
     strategy.forget(older);
     strategy.settle(c, decision, 0);
-    scene.isDown = true;
-    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    fixture.isDown = true;
+    assert.equal((await fixture.reserve(strategy, c)).allowed, false);
   });
 
   it('charges no other limit, unless it is in shadow mode', async () => {
@@ -256,39 +256,39 @@ describe('a busy key in a month of the calendar', () => {
   const DAY = 86_400_000;
   const LIMIT = 100_000;
   /** Sends 1,000 requests in one second, and returns how many were allowed. */
-  async function send(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+  async function send(fixture: Fixture, strategy: RemoteStrategy, c: Check): Promise<number> {
     let allowed = 0;
     for (let i = 0; i < 1_000; i++) {
-      if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
-      if (i % 10 === 9) await scene.pass(10);
+      if ((await fixture.reserve(strategy, c)).allowed) allowed += 1;
+      if (i % 10 === 9) await fixture.pass(10);
     }
-    assert.ok(scene.calls.length < 50, 'most requests are decided in memory');
-    scene.calls.length = 0;
+    assert.ok(fixture.calls.length < 50, 'most requests are decided in memory');
+    fixture.calls.length = 0;
     return allowed;
   }
 
   it('gets back the units that were leased, but not used', async () => {
-    const scene = new Scene();
+    const fixture = new Fixture();
     // Expired leases are found up to 50 ms later, here after the end of their bucket.
-    scene.clock.advance(30);
-    const strategy = await scene.start();
-    const end = scene.clock.now() + DAY;
+    fixture.clock.advance(30);
+    const strategy = await fixture.start();
+    const end = fixture.clock.now() + DAY;
     const c = check(
       { algorithm: 'calendar-window', limit: LIMIT, windowMs: 31 * DAY, end },
       { lease: true },
     );
     // Leases end every quarter of an hour.
-    scene.clock.advance(MINUTE - 1_330);
-    const allowed = await send(scene, strategy, c);
-    await scene.pass(1_000);
+    fixture.clock.advance(MINUTE - 1_330);
+    const allowed = await send(fixture, strategy, c);
+    await fixture.pass(1_000);
     assert.equal((await strategy.peek(c)).remaining, LIMIT - allowed);
   });
 
   it('cannot use or return them in the next month, even with a slow clock', async () => {
     for (const slowMs of [0, 200]) {
-      const scene = new Scene();
-      const strategy = await scene.start();
-      const end = scene.clock.now() + MINUTE;
+      const fixture = new Fixture();
+      const strategy = await fixture.start();
+      const end = fixture.clock.now() + MINUTE;
       const month = {
         algorithm: 'calendar-window',
         limit: LIMIT,
@@ -296,11 +296,11 @@ describe('a busy key in a month of the calendar', () => {
         end,
       } as const;
       const c = check(month, { lease: true });
-      scene.clock.advance(MINUTE - 1_000 + slowMs);
-      await send(scene, strategy, c);
+      fixture.clock.advance(MINUTE - 1_000 + slowMs);
+      await send(fixture, strategy, c);
       const next = { ...c, policy: { ...month, windowMs: 28 * DAY, end: end + 28 * DAY } };
-      const allowed = await send(scene, strategy, next);
-      await scene.pass(1_000);
+      const allowed = await send(fixture, strategy, next);
+      await fixture.pass(1_000);
       assert.equal((await strategy.peek(next)).remaining, LIMIT - allowed);
     }
   });
@@ -311,88 +311,88 @@ describe('a check that needs only a part of its cost', () => {
   const GUESS = { cost: 500, needs: 1 };
 
   it('is denied in memory whatever it costs, after a denial for the same needs', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(TOKENS);
-    await scene.reserve(strategy, { ...c, cost: 1_000 });
-    assert.equal((await scene.reserve(strategy, { ...c, ...GUESS })).allowed, false);
+    await fixture.reserve(strategy, { ...c, cost: 1_000 });
+    assert.equal((await fixture.reserve(strategy, { ...c, ...GUESS })).allowed, false);
     for (const cost of [0, 1]) assert.equal(strategy.knownDenial({ ...c, cost })?.by, 'memory');
   });
 
   it('can use the last units although a lease of this instance holds them', async () => {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(), await fixture.start(2)];
     const c = check(TOKENS, { lease: true });
     const requests = 20;
-    for (let i = 0; i < requests; i++) await scene.reserve(strategy, c);
+    for (let i = 0; i < requests; i++) await fixture.reserve(strategy, c);
     const { remaining } = await other.peek(c);
     assert.ok(remaining < 1_000 - requests, 'units are leased');
-    await scene.reserve(other, { ...c, cost: remaining, lease: false });
+    await fixture.reserve(other, { ...c, cost: remaining, lease: false });
 
     const guess = { ...c, ...GUESS };
-    assert.equal((await scene.reserve(strategy, guess)).allowed, true);
-    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    assert.equal((await fixture.reserve(strategy, guess)).allowed, true);
+    assert.equal((await fixture.reserve(strategy, c)).allowed, false);
   });
 
   it('gives a lease no units by its refund if the counter stays above the limit', async () => {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(), await fixture.start(2)];
     const c = check(TOKENS, { lease: true });
-    for (let i = 0; i < 20; i++) await scene.reserve(strategy, c);
+    for (let i = 0; i < 20; i++) await fixture.reserve(strategy, c);
     const { remaining } = await other.peek(c);
-    await scene.reserve(other, { ...c, cost: remaining, lease: false });
+    await fixture.reserve(other, { ...c, cost: remaining, lease: false });
     const guess = { ...c, ...GUESS };
-    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    const [decision] = (await fixture.reserve(strategy, guess)).decisions;
     assert.ok(decision?.allowed);
 
     strategy.settle(guess, decision, guess.cost - 1);
-    assert.equal((await scene.reserve(strategy, c)).allowed, false);
+    assert.equal((await fixture.reserve(strategy, c)).allowed, false);
   });
 
   it('takes the rest while Redis is down, and Redis gets the corrected charge', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start(2);
+    const fixture = new Fixture();
+    const strategy = await fixture.start(2);
     const c = check(TOKENS);
     const guess = { ...c, ...GUESS };
-    await scene.reserve(strategy, { ...c, cost: 900 });
+    await fixture.reserve(strategy, { ...c, cost: 900 });
 
-    scene.isDown = true;
-    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    fixture.isDown = true;
+    const [decision] = (await fixture.reserve(strategy, guess)).decisions;
     assert.ok(decision?.allowed);
-    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    assert.equal((await fixture.reserve(strategy, guess)).allowed, false);
     strategy.settle(guess, decision, 10);
-    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 39);
+    assert.equal((await fixture.reserve(strategy, c)).decisions[0]?.remaining, 39);
 
-    scene.isDown = false;
-    await scene.pass(10_000);
+    fixture.isDown = false;
+    await fixture.pass(10_000);
     assert.equal((await strategy.peek(c)).remaining, 89);
   });
 
   it('leaves no additional units for an outage after its refund', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check(TOKENS);
     const guess = { ...c, ...GUESS };
-    await scene.reserve(strategy, { ...c, cost: 900 });
-    const [decision] = (await scene.reserve(strategy, guess)).decisions;
+    await fixture.reserve(strategy, { ...c, cost: 900 });
+    const [decision] = (await fixture.reserve(strategy, guess)).decisions;
     assert.ok(decision?.allowed);
-    assert.equal((await scene.reserve(strategy, guess)).allowed, false);
+    assert.equal((await fixture.reserve(strategy, guess)).allowed, false);
     strategy.settle(guess, decision, 10);
-    await scene.pass(10);
+    await fixture.pass(10);
 
-    scene.isDown = true;
-    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.remaining, 89);
+    fixture.isDown = true;
+    assert.equal((await fixture.reserve(strategy, c)).decisions[0]?.remaining, 89);
   });
 });
 
 describe('a new instance', () => {
   it('lets Redis decide, even if the first reply was late', async () => {
-    const scene = new Scene();
-    scene.delayMs = 60;
-    const started = scene.start();
-    scene.delayMs = 0;
-    await scene.pass(60);
-    assert.equal((await scene.reserve(await started, check(WINDOW))).failure, undefined);
+    const fixture = new Fixture();
+    fixture.delayMs = 60;
+    const started = fixture.start();
+    fixture.delayMs = 0;
+    await fixture.pass(60);
+    assert.equal((await fixture.reserve(await started, check(WINDOW))).failure, undefined);
   });
 });
 
@@ -400,15 +400,15 @@ describe('a check whose reply is late', () => {
   const WIDE: Policy = { ...WINDOW, limit: 100 };
 
   it('is decided by the deadline of its caller, also after waiting for a lease', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check({ ...WINDOW, limit: 1_000 }, { lease: true });
-    await scene.reserve(strategy, c);
-    scene.swallowed = /^check/;
+    await fixture.reserve(strategy, c);
+    fixture.swallowed = /^check/;
     for (let i = 0; i < 5; i++) void strategy.reserve([c]);
 
-    const reserved = strategy.reserve([c], scene.clock.monotonic() + 30);
-    await scene.pass(40);
+    const reserved = strategy.reserve([c], fixture.clock.monotonic() + 30);
+    await fixture.pass(40);
     assert.equal((await Promise.race([reserved, undefined]))?.decisions[0]?.by, 'local');
   });
 
@@ -417,32 +417,32 @@ describe('a check whose reply is late', () => {
     ['after', 30],
   ] as const) {
     it(`gets back the unused units of a request that ends ${when} the reply`, async () => {
-      const scene = new Scene();
-      const strategy = await scene.start();
-      scene.delayMs = 70;
+      const fixture = new Fixture();
+      const strategy = await fixture.start();
+      fixture.delayMs = 70;
       const c = check(WIDE, { cost: 10, onFailure: 'local' });
       const reserved = strategy.reserve([c]);
-      await scene.pass(50);
+      await fixture.pass(50);
       const [decision] = (await reserved).decisions;
       assert.equal(decision?.by, 'local');
-      scene.delayMs = 0;
-      await scene.pass(ms);
+      fixture.delayMs = 0;
+      await fixture.pass(ms);
       strategy.settle(c, decision, 4);
-      await scene.pass(500);
+      await fixture.pass(500);
       assert.equal((await strategy.peek(c)).remaining, 96);
     });
   }
 
   it('gets back all units if it was denied', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    scene.delayMs = 70;
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    fixture.delayMs = 70;
     const c = check(WIDE, { cost: 10, onFailure: 'deny' });
     const reserved = strategy.reserve([c]);
-    await scene.pass(50);
+    await fixture.pass(50);
     assert.equal((await reserved).allowed, false);
-    scene.delayMs = 0;
-    await scene.pass(500);
+    fixture.delayMs = 0;
+    await fixture.pass(500);
     assert.equal((await strategy.peek(c)).remaining, 100);
   });
 });
@@ -450,18 +450,18 @@ describe('a check whose reply is late', () => {
 describe('while Redis is down', () => {
   for (const limit of [12, 18]) {
     it(`ten instances together allow a limit of ${limit} on average`, async () => {
-      const scene = new Scene();
-      const fleet = await Promise.all(Array.from({ length: 10 }, (_, i) => scene.start(10, i)));
+      const fixture = new Fixture();
+      const fleet = await Promise.all(Array.from({ length: 10 }, (_, i) => fixture.start(10, i)));
       const policy = { ...WINDOW, limit };
       const keys = 100;
-      scene.isDown = true;
+      fixture.isDown = true;
 
       // Each instance has a share of one request, may win a second, and must deny the third.
       let allowed = 0;
       for (let key = 0; key < keys; key++) {
         const c = check(policy, { counter: `key-${key}`, onFailure: 'local' });
         for (const strategy of [...fleet, ...fleet, ...fleet]) {
-          if ((await scene.reserve(strategy, c)).allowed) allowed += 1;
+          if ((await fixture.reserve(strategy, c)).allowed) allowed += 1;
         }
       }
 
@@ -471,26 +471,26 @@ describe('while Redis is down', () => {
   }
 
   /** The number of requests that an instance allows for a key. */
-  async function allowed(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+  async function allowed(fixture: Fixture, strategy: RemoteStrategy, c: Check): Promise<number> {
     let count = 0;
     for (let i = 0; i < c.policy.limit; i++)
-      if ((await scene.reserve(strategy, c)).allowed) count += 1;
+      if ((await fixture.reserve(strategy, c)).allowed) count += 1;
     return count;
   }
 
   it('each instance allows its share of the rest, at least 1 for an unused key', async () => {
     const c = check({ ...WINDOW, limit: 100 });
-    const scene = new Scene();
-    const fleet = [await scene.start(2), await scene.start(2)] as const;
+    const fixture = new Fixture();
+    const fleet = [await fixture.start(2), await fixture.start(2)] as const;
     for (const [by, cost] of [
       [0, 20],
       [1, 19],
       [0, 1],
     ] as const) {
-      await scene.reserve(fleet[by], { ...c, cost });
+      await fixture.reserve(fleet[by], { ...c, cost });
     }
-    scene.isDown = true;
-    const counts = [await allowed(scene, fleet[0], c), await allowed(scene, fleet[1], c)];
+    fixture.isDown = true;
+    const counts = [await allowed(fixture, fleet[0], c), await allowed(fixture, fleet[1], c)];
     assert.ok(
       counts.every((count) => count === 30 || count === 31),
       `${counts}`,
@@ -500,10 +500,10 @@ describe('while Redis is down', () => {
       [1_000, 1],
     ] as const) {
       const unused = { ...c, counter: `unused by ${live}` };
-      scene.isDown = false;
-      const strategy = await scene.start(live);
-      scene.isDown = true;
-      const count = await allowed(scene, strategy, unused);
+      fixture.isDown = false;
+      const strategy = await fixture.start(live);
+      fixture.isDown = true;
+      const count = await allowed(fixture, strategy, unused);
       assert.ok(count === share || count === share + 1, `${count} with ${live} instances`);
     }
   });
@@ -515,43 +515,43 @@ describe('while Redis is down', () => {
 
     /** One of three instances, which has allowed one request. Its circuit breaker is closed. */
     async function afterFirstRequest() {
-      const scene = new Scene();
-      const strategy = await scene.start(3);
+      const fixture = new Fixture();
+      const strategy = await fixture.start(3);
       const c = check(SHORT);
-      scene.isDown = true;
-      assert.equal((await scene.reserve(strategy, c)).decisions[0]?.by, 'local');
-      return { scene, strategy, c };
+      fixture.isDown = true;
+      assert.equal((await fixture.reserve(strategy, c)).decisions[0]?.by, 'local');
+      return { fixture, strategy, c };
     }
 
     it('includes the requests before a pause of the client', async () => {
-      const { scene, strategy, c } = await afterFirstRequest();
-      await scene.pass(PAUSE_MS);
-      assert.equal(await allowed(scene, strategy, c), 3);
+      const { fixture, strategy, c } = await afterFirstRequest();
+      await fixture.pass(PAUSE_MS);
+      assert.equal(await allowed(fixture, strategy, c), 3);
     });
 
     it('includes the requests after a late reply, if Redis has failed again', async () => {
-      const { scene, strategy, c } = await afterFirstRequest();
-      scene.isDown = false;
-      scene.delayMs = 100;
-      await scene.pass(PAUSE_MS + scene.delayMs);
-      assert.deepEqual(scene.calls, ['restore']);
+      const { fixture, strategy, c } = await afterFirstRequest();
+      fixture.isDown = false;
+      fixture.delayMs = 100;
+      await fixture.pass(PAUSE_MS + fixture.delayMs);
+      assert.deepEqual(fixture.calls, ['restore']);
 
-      scene.isDown = true;
-      await scene.reserve(strategy, c);
-      await scene.pass(PAUSE_MS);
-      assert.equal(await allowed(scene, strategy, c), 2);
+      fixture.isDown = true;
+      await fixture.reserve(strategy, c);
+      await fixture.pass(PAUSE_MS);
+      assert.equal(await allowed(fixture, strategy, c), 2);
     });
 
     it('ends with one call when Redis is back, and a relapse gets a share of the rest', async () => {
-      const { scene, strategy, c } = await afterFirstRequest();
-      scene.isDown = false;
-      await scene.pass(3 * PAUSE_MS);
-      assert.deepEqual(scene.calls, ['restore']);
+      const { fixture, strategy, c } = await afterFirstRequest();
+      fixture.isDown = false;
+      await fixture.pass(3 * PAUSE_MS);
+      assert.deepEqual(fixture.calls, ['restore']);
       assert.equal((await strategy.peek(c)).remaining, 11);
 
-      scene.isDown = true;
+      fixture.isDown = true;
       // The share of 11 units is 3 or 4, by lot.
-      assert.ok([3, 4].includes(await allowed(scene, strategy, c)));
+      assert.ok([3, 4].includes(await allowed(fixture, strategy, c)));
     });
   });
 
@@ -561,40 +561,40 @@ describe('while Redis is down', () => {
 
     /** One of four instances, and a counter whose window outlasts each test. */
     async function flapping() {
-      const scene = new Scene();
-      const strategy = await scene.start(4);
+      const fixture = new Fixture();
+      const strategy = await fixture.start(4);
       const c = check({ algorithm: 'sliding-window', limit: 4 * SHARE, windowMs: 10 * MINUTE });
 
       async function recover(ms = RECOVERY_MS): Promise<void> {
-        scene.isDown = false;
-        await scene.pass(ms);
+        fixture.isDown = false;
+        await fixture.pass(ms);
       }
 
       return {
-        scene,
+        fixture,
         strategy,
         c,
         recover,
         /** Returns how many requests pass in a failure, after which Redis works for `pauseMs`. */
         async allowedInFailure(pauseMs = RECOVERY_MS): Promise<number> {
-          scene.isDown = true;
-          const count = await allowed(scene, strategy, c);
+          fixture.isDown = true;
+          const count = await allowed(fixture, strategy, c);
           await recover(pauseMs);
           return count;
         },
         /** Returns whether a request passes whose reply is late. Redis then works for `pauseMs`. */
         async passesTimeout(pauseMs = RECOVERY_MS): Promise<boolean> {
-          scene.delayMs = 60;
-          const late = await scene.reserve(strategy, c);
+          fixture.delayMs = 60;
+          const late = await fixture.reserve(strategy, c);
           assert.equal(late.decisions[0]?.by, 'local');
-          scene.delayMs = 0;
-          await scene.reserve(strategy, check(WINDOW));
-          await scene.pass(pauseMs);
+          fixture.delayMs = 0;
+          await fixture.reserve(strategy, check(WINDOW));
+          await fixture.pass(pauseMs);
           return late.allowed;
         },
         /** Reserves units, and returns a function that refunds them. */
         async reserve(cost: number): Promise<() => void> {
-          const [decision] = (await scene.reserve(strategy, { ...c, cost })).decisions;
+          const [decision] = (await fixture.reserve(strategy, { ...c, cost })).decisions;
           assert.ok(decision?.allowed);
           return () => strategy.settle({ ...c, cost }, decision, 0);
         },
@@ -618,13 +618,13 @@ describe('while Redis is down', () => {
     });
 
     it('gets the refunds of requests from Redis and from an earlier failure', async () => {
-      const { scene, reserve, recover, allowedInFailure } = await flapping();
+      const { fixture, reserve, recover, allowedInFailure } = await flapping();
       const refundFromRedis = await reserve(8);
-      scene.isDown = true;
+      fixture.isDown = true;
       const refundFromShare = await reserve(4);
       await recover();
 
-      scene.isDown = true;
+      fixture.isDown = true;
       await reserve(1);
       refundFromRedis();
       refundFromShare();
@@ -634,105 +634,106 @@ describe('while Redis is down', () => {
 
   it('a denial asks for a retry in a few seconds, unless the whole quota is spent', async () => {
     for (const used of [50, 99, 100]) {
-      const scene = new Scene();
-      const strategy = await scene.start(2);
+      const fixture = new Fixture();
+      const strategy = await fixture.start(2);
       const c = check({ ...WINDOW, limit: 100 });
-      await scene.reserve(strategy, { ...c, cost: used });
-      scene.isDown = true;
-      const own = await allowed(scene, strategy, c);
-      const [denial] = (await scene.reserve(strategy, c)).decisions;
+      await fixture.reserve(strategy, { ...c, cost: used });
+      fixture.isDown = true;
+      const own = await allowed(fixture, strategy, c);
+      const [denial] = (await fixture.reserve(strategy, c)).decisions;
       assert.equal(denial?.retryAfterMs, used + own < 100 ? 3_000 : MINUTE, `${used} + ${own}`);
     }
   });
 
   it('a ban is denied until its end, and is charged afterwards', async () => {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(2), await fixture.start(3)];
     const ban = check(slidingPolicy(1, 10 * MINUTE));
-    scene.isDown = true;
-    await scene.reserve(strategy, ban);
-    const [denial] = (await scene.reserve(strategy, ban)).decisions;
+    fixture.isDown = true;
+    await fixture.reserve(strategy, ban);
+    const [denial] = (await fixture.reserve(strategy, ban)).decisions;
     assert.ok(denial && denial.retryAfterMs >= 10 * MINUTE);
 
-    scene.isDown = false;
-    await scene.pass(5_000);
+    fixture.isDown = false;
+    await fixture.pass(5_000);
     assert.equal((await other.peek(ban)).remaining, 0);
   });
 
   it('a client at 80% of its limit is not denied, neither then nor afterwards', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const c = check({ algorithm: 'sliding-window', limit: 50, windowMs: 10_000 });
     for (let ms = 0; ms < 25_000; ms += 250) {
-      scene.isDown = ms < 10_000;
-      assert.ok((await scene.reserve(strategy, c)).allowed, `after ${ms} ms`);
-      await scene.pass(250);
+      fixture.isDown = ms < 10_000;
+      assert.ok((await fixture.reserve(strategy, c)).allowed, `after ${ms} ms`);
+      await fixture.pass(250);
     }
   });
 
   it('charges more units of a request later, although another is refunded', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start(2);
+    const fixture = new Fixture();
+    const strategy = await fixture.start(2);
     const c = check({ ...WINDOW, limit: 100 });
-    const [first] = (await scene.reserve(strategy, c)).decisions;
-    scene.delayMs = 60;
-    assert.equal((await scene.reserve(strategy, c)).decisions[0]?.by, 'local');
-    scene.delayMs = 0;
-    const [second] = (await scene.reserve(strategy, { ...c, cost: 9 })).decisions;
+    const [first] = (await fixture.reserve(strategy, c)).decisions;
+    fixture.delayMs = 60;
+    assert.equal((await fixture.reserve(strategy, c)).decisions[0]?.by, 'local');
+    fixture.delayMs = 0;
+    const [second] = (await fixture.reserve(strategy, { ...c, cost: 9 })).decisions;
     assert.ok(first && second);
     strategy.settle(c, first, 5);
     strategy.settle({ ...c, cost: 9 }, second, 0);
-    await scene.pass(1_500);
+    await fixture.pass(1_500);
     assert.equal((await strategy.peek(c)).remaining, 94);
   });
 
   it('allows requests whose units are refunded after the outage', async () => {
     const c = check({ ...WINDOW, limit: 100 }, { cost: 40 });
-    const scene = new Scene();
-    const strategy = await scene.start();
-    scene.isDown = true;
-    const [decision] = (await scene.reserve(strategy, c)).decisions;
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    fixture.isDown = true;
+    const [decision] = (await fixture.reserve(strategy, c)).decisions;
     assert.ok(decision?.allowed);
-    scene.isDown = false;
-    await scene.pass(3_000);
+    fixture.isDown = false;
+    await fixture.pass(3_000);
     assert.equal((await strategy.peek(c)).remaining, 60);
     strategy.settle(c, decision, 10);
-    await scene.pass(10);
+    await fixture.pass(10);
     assert.equal((await strategy.peek(c)).remaining, 90);
   });
 
   it('keeps permits spare within the share of an instance', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start(2);
-    scene.isDown = true;
+    const fixture = new Fixture();
+    const strategy = await fixture.start(2);
+    fixture.isDown = true;
     const c = check({ algorithm: 'concurrency', limit: 6, permitTtlMs: 3_000 });
-    assert.equal(await allowed(scene, strategy, { ...c, needs: 2 }), 2);
-    assert.equal(await allowed(scene, strategy, c), 1);
+    assert.equal(await allowed(fixture, strategy, { ...c, needs: 2 }), 2);
+    assert.equal(await allowed(fixture, strategy, c), 1);
   });
 
   it('deny and allow decide without counting', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    scene.isDown = true;
-    const deny = await scene.reserve(strategy, check(WINDOW, { onFailure: 'deny' }));
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    fixture.isDown = true;
+    const deny = await fixture.reserve(strategy, check(WINDOW, { onFailure: 'deny' }));
     assert.deepEqual([deny.allowed, deny.decisions[0]?.by], [false, 'deny']);
     const allow = check(WINDOW, { onFailure: 'allow' });
-    for (let i = 0; i < 9; i++) assert.equal((await scene.reserve(strategy, allow)).allowed, true);
+    for (let i = 0; i < 9; i++)
+      assert.equal((await fixture.reserve(strategy, allow)).allowed, true);
   });
 
   it('permits count afterwards, whatever the policy is', async () => {
     for (const onFailure of ['allow', 'local'] as const) {
-      const scene = new Scene();
-      const strategy = await scene.start();
-      scene.isDown = true;
+      const fixture = new Fixture();
+      const strategy = await fixture.start();
+      fixture.isDown = true;
       const c = check({ algorithm: 'concurrency', limit: 2, permitTtlMs: 3_000 }, { onFailure });
-      const [decision] = (await scene.reserve(strategy, c)).decisions;
+      const [decision] = (await fixture.reserve(strategy, c)).decisions;
       assert.ok(decision?.permit !== undefined);
-      scene.isDown = false;
-      await scene.pass(3_000);
+      fixture.isDown = false;
+      await fixture.pass(3_000);
       assert.equal((await strategy.peek(c)).remaining, 1);
       strategy.settle(c, decision, 1);
-      await scene.pass(10);
+      await fixture.pass(10);
       assert.equal((await strategy.peek(c)).remaining, 2);
     }
   });
@@ -749,13 +750,13 @@ describe('a reservation that was allowed without Redis', () => {
 
   /** Two instances, and one counter. */
   async function fleet(policy: Policy = TOKENS) {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(2), await fixture.start(3)];
     const c = check(policy);
 
     async function reserve(cost: number, instance = strategy): Promise<Decision> {
       const reserved = instance.reserve([{ ...c, cost }]);
-      if (reserved instanceof Promise) await scene.pass(50);
+      if (reserved instanceof Promise) await fixture.pass(50);
       const [decision] = (await reserved).decisions;
       assert.ok(decision?.allowed);
       // Worker processes and Envoy's service settle a copy.
@@ -763,7 +764,7 @@ describe('a reservation that was allowed without Redis', () => {
     }
 
     return {
-      scene,
+      fixture,
       strategy,
       other,
       c,
@@ -772,20 +773,20 @@ describe('a reservation that was allowed without Redis', () => {
         instance.settle({ ...c, cost }, decision, units),
       /** Ends all failures, and returns the units in Redis when nothing is left to send. */
       async charged(): Promise<number> {
-        scene.isDown = false;
-        scene.swallowed = undefined;
-        scene.delayMs = 0;
-        await scene.pass(5_000);
+        fixture.isDown = false;
+        fixture.swallowed = undefined;
+        fixture.delayMs = 0;
+        await fixture.pass(5_000);
         return LIMIT - (await other.peek(c)).remaining;
       },
     };
   }
 
   it('takes no units of other requests if Redis never ran its check', async () => {
-    const { scene, reserve, settle, charged } = await fleet();
-    scene.swallowed = /^check/;
+    const { fixture, reserve, settle, charged } = await fleet();
+    fixture.swallowed = /^check/;
     const neverRan = await reserve(100);
-    scene.isDown = true;
+    fixture.isDown = true;
     await reserve(150);
     settle(neverRan, 100, 10);
     // The counter is missing, so the instance restores it with what the first request has used.
@@ -793,9 +794,9 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('gets no refund in Redis if Redis never ran its check', async () => {
-    const { scene, other, reserve, settle, charged } = await fleet();
+    const { fixture, other, reserve, settle, charged } = await fleet();
     await reserve(150, other);
-    scene.swallowed = /^check/;
+    fixture.swallowed = /^check/;
     const neverRan = await reserve(100);
     assert.equal(await charged(), 150);
     settle(neverRan, 100, 10);
@@ -803,36 +804,36 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('is reported, and neither sent again nor refunded, if Redis never ran its restore', async () => {
-    const { scene, other, reserve, settle, charged } = await fleet();
+    const { fixture, other, reserve, settle, charged } = await fleet();
     await reserve(150, other);
-    scene.isDown = true;
+    fixture.isDown = true;
     const decision = await reserve(100);
-    scene.isDown = false;
-    scene.uncertainCharges = 0;
-    scene.swallowed = /^restore/;
-    await scene.pass(3_000);
+    fixture.isDown = false;
+    fixture.uncertainCharges = 0;
+    fixture.swallowed = /^restore/;
+    await fixture.pass(3_000);
     settle(decision, 100, 10);
     assert.equal(await charged(), 150);
-    assert.equal(scene.uncertainCharges, 1);
+    assert.equal(fixture.uncertainCharges, 1);
   });
 
   it('is refunded after the late reply to its restore', async () => {
-    const { scene, reserve, settle, charged } = await fleet();
-    scene.isDown = true;
+    const { fixture, reserve, settle, charged } = await fleet();
+    fixture.isDown = true;
     const decision = await reserve(100);
-    scene.isDown = false;
-    scene.delayMs = 2_000;
-    while (!scene.calls.includes('restore')) await scene.pass(100);
-    await scene.pass(100);
+    fixture.isDown = false;
+    fixture.delayMs = 2_000;
+    while (!fixture.calls.includes('restore')) await fixture.pass(100);
+    await fixture.pass(100);
     settle(decision, 100, 10);
     assert.equal(await charged(), 10);
   });
 
   it('is refunded after Redis has refused its first restores', async () => {
-    const { scene, reserve, settle, charged } = await fleet();
-    scene.isDown = true;
+    const { fixture, reserve, settle, charged } = await fleet();
+    fixture.isDown = true;
     const [early, late] = [await reserve(100), await reserve(100)];
-    await scene.pass(2_500);
+    await fixture.pass(2_500);
     settle(early, 100, 10);
     assert.equal(await charged(), 110);
     settle(late, 100, 20);
@@ -840,22 +841,22 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('is refunded in the bucket of its decision, long before its delivery', async () => {
-    const { scene, reserve, settle, charged } = await fleet(SLIDING);
-    scene.isDown = true;
+    const { fixture, reserve, settle, charged } = await fleet(SLIDING);
+    fixture.isDown = true;
     const decision = await reserve(100);
-    scene.clock.advance(4 * MINUTE);
+    fixture.clock.advance(4 * MINUTE);
     assert.equal(await charged(), 100);
     settle(decision, 100, 10);
     assert.equal(await charged(), 10);
   });
 
   it('is charged to a short sliding window, and its refund takes no units of other requests', async () => {
-    const { scene, other, reserve, settle, charged } = await fleet({
+    const { fixture, other, reserve, settle, charged } = await fleet({
       ...SLIDING,
       windowMs: MINUTE,
     });
     await reserve(30, other);
-    scene.isDown = true;
+    fixture.isDown = true;
     const decision = await reserve(100);
     assert.equal(await charged(), 130);
     settle(decision, 100, 10);
@@ -863,41 +864,41 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('is refunded at its own time after the late reply to its restore', async () => {
-    const { scene, reserve, settle, charged } = await fleet(SLIDING);
-    scene.isDown = true;
+    const { fixture, reserve, settle, charged } = await fleet(SLIDING);
+    fixture.isDown = true;
     const decision = await reserve(100);
-    scene.clock.advance(4 * MINUTE);
-    scene.isDown = false;
-    scene.delayMs = 2_000;
-    while (!scene.calls.includes('restore')) await scene.pass(100);
+    fixture.clock.advance(4 * MINUTE);
+    fixture.isDown = false;
+    fixture.delayMs = 2_000;
+    while (!fixture.calls.includes('restore')) await fixture.pass(100);
     settle(decision, 100, 10);
     assert.equal(await charged(), 10);
   });
 
   it('keeps its time if Redis refuses its restore, and so does a higher cost', async () => {
-    const { scene, reserve, settle, charged } = await fleet(SLIDING);
-    scene.isDown = true;
+    const { fixture, reserve, settle, charged } = await fleet(SLIDING);
+    fixture.isDown = true;
     const decision = await reserve(100);
-    scene.clock.advance(40 * MINUTE);
+    fixture.clock.advance(40 * MINUTE);
     settle(decision, 100, 150);
-    scene.isDown = false;
-    scene.refused = /^restore/;
-    while (!scene.calls.includes('restore')) await scene.pass(100);
-    scene.refused = undefined;
+    fixture.isDown = false;
+    fixture.refused = /^restore/;
+    while (!fixture.calls.includes('restore')) await fixture.pass(100);
+    fixture.refused = undefined;
     assert.equal(await charged(), 150);
 
-    scene.clock.advance(20 * MINUTE);
+    fixture.clock.advance(20 * MINUTE);
     assert.equal(await charged(), 0);
   });
 
   it('is not charged after its window, and takes no units of later requests', async () => {
     for (const endsInOutage of [true, false]) {
-      const { scene, reserve, settle, charged } = await fleet(SLIDING);
-      scene.isDown = true;
+      const { fixture, reserve, settle, charged } = await fleet(SLIDING);
+      fixture.isDown = true;
       const old = await reserve(100);
-      scene.clock.advance(40 * MINUTE);
+      fixture.clock.advance(40 * MINUTE);
       await reserve(30);
-      scene.clock.advance(25 * MINUTE);
+      fixture.clock.advance(25 * MINUTE);
       if (!endsInOutage) assert.equal(await charged(), 30);
       settle(old, 100, 10);
       assert.equal(await charged(), 30);
@@ -905,72 +906,72 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('is charged afterwards if Redis has denied it too late', async () => {
-    const { scene, other, reserve, settle, charged } = await fleet();
+    const { fixture, other, reserve, settle, charged } = await fleet();
     const large = await reserve(950, other);
-    scene.delayMs = 70;
+    fixture.delayMs = 70;
     await reserve(100);
-    scene.delayMs = 0;
-    await scene.pass(30);
+    fixture.delayMs = 0;
+    await fixture.pass(30);
     settle(large, 950, 0, other);
     assert.equal(await charged(), 100);
   });
 
   it('is charged after a late denial, although older units were reset', async () => {
-    const { scene, other, c, reserve, settle, charged } = await fleet();
-    scene.isDown = true;
+    const { fixture, other, c, reserve, settle, charged } = await fleet();
+    fixture.isDown = true;
     settle(await reserve(10), 10, 0);
-    scene.isDown = false;
-    await scene.pass(10);
+    fixture.isDown = false;
+    await fixture.pass(10);
     await other.reset(c);
-    await scene.pass(10);
+    await fixture.pass(10);
 
     const large = await reserve(950, other);
-    scene.delayMs = 70;
+    fixture.delayMs = 70;
     await reserve(100);
-    scene.delayMs = 0;
-    await scene.pass(30);
+    fixture.delayMs = 0;
+    await fixture.pass(30);
     settle(large, 950, 0, other);
     assert.equal(await charged(), 100);
   });
 
   it('does not undo a reset of which it hears while Redis refuses its restore', async () => {
-    const { scene, strategy, other, c, reserve, charged } = await fleet();
-    scene.isDown = true;
+    const { fixture, strategy, other, c, reserve, charged } = await fleet();
+    fixture.isDown = true;
     await reserve(100);
-    scene.isDown = false;
-    await scene.pass(10);
-    const reset = { counter: c.counter, at: scene.clock.now() };
+    fixture.isDown = false;
+    await fixture.pass(10);
+    const reset = { counter: c.counter, at: fixture.clock.now() };
     await other.reset(c);
 
-    scene.refused = /^restore/;
-    while (!scene.calls.includes('restore')) await scene.pass(10);
+    fixture.refused = /^restore/;
+    while (!fixture.calls.includes('restore')) await fixture.pass(10);
     strategy.forget(reset);
-    scene.refused = undefined;
+    fixture.refused = undefined;
     assert.equal(await charged(), 0);
   });
 
   it('is added to a counter whose loss is noticed while it is on its way', async () => {
-    const { scene, strategy, c, reserve, charged } = await fleet();
+    const { fixture, strategy, c, reserve, charged } = await fleet();
     await reserve(300);
-    scene.isDown = true;
+    fixture.isDown = true;
     await reserve(100);
-    scene.isDown = false;
-    scene.evictCounters();
+    fixture.isDown = false;
+    fixture.evictCounters();
 
-    scene.delayMs = 20;
+    fixture.delayMs = 20;
     const createsCounter = strategy.reserve([c]);
-    await scene.pass(10);
+    await fixture.pass(10);
     strategy.sendAfterTakeover();
-    await scene.pass(30);
+    await fixture.pass(30);
     await createsCounter;
     assert.equal(await charged(), 300 + 100 + 1);
   });
 
   it('returns a raise completely, although Redis never ran its check', async () => {
     for (const endsInOutage of [true, false]) {
-      const { scene, other, reserve, settle, charged } = await fleet();
+      const { fixture, other, reserve, settle, charged } = await fleet();
       await reserve(150, other);
-      scene.swallowed = /^check/;
+      fixture.swallowed = /^check/;
       const decision = await reserve(10);
       settle(decision, 10, 300);
       if (!endsInOutage) assert.equal(await charged(), 150 + 290);
@@ -980,10 +981,10 @@ describe('a reservation that was allowed without Redis', () => {
   });
 
   it('gives the share of this instance back, even if its check has timed out', async () => {
-    const { scene, reserve, settle } = await fleet();
-    scene.swallowed = /^check/;
+    const { fixture, reserve, settle } = await fleet();
+    fixture.swallowed = /^check/;
     settle(await reserve(500), 500, 0);
-    scene.isDown = true;
+    fixture.isDown = true;
     assert.equal((await reserve(1)).remaining, 499);
   });
 });
@@ -995,25 +996,25 @@ describe('an account that is evicted after an outage', () => {
 
   for (const [when, ms] of Object.entries(MOMENTS)) {
     it(`leaves the heap if that happens ${when}`, async () => {
-      const scene = new Scene();
-      scene.maxKeys = KEYS;
-      const strategy = await scene.start();
+      const fixture = new Fixture();
+      fixture.maxKeys = KEYS;
+      const strategy = await fixture.start();
       async function floodInOutage(): Promise<void> {
-        scene.isDown = true;
+        fixture.isDown = true;
         const checks = Array.from({ length: KEYS }, () => check(WINDOW));
         const reserved = strategy.reserve(checks);
-        await scene.pass(0);
+        await fixture.pass(0);
         await reserved;
-        scene.isDown = false;
+        fixture.isDown = false;
       }
 
       await floodInOutage();
       const before = queryObjects(Account, { format: 'count' });
-      scene.delayMs = 40;
-      await scene.pass(ms);
-      assert.deepEqual(scene.calls, ['restore']);
+      fixture.delayMs = 40;
+      await fixture.pass(ms);
+      assert.deepEqual(fixture.calls, ['restore']);
       await floodInOutage();
-      await scene.pass(3_000);
+      await fixture.pass(3_000);
 
       const growth = queryObjects(Account, { format: 'count' }) - before;
       assert.ok(growth <= 0, `${growth} evicted accounts are still in memory`);
@@ -1026,49 +1027,50 @@ describe('a missing counter', () => {
   const SLIDING: Policy = { algorithm: 'sliding-window', limit: 9, windowMs: 1_000 };
 
   it('is reported before its expiry, but not after it', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
-    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
-    await scene.pass(3_000);
-    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
-    assert.deepEqual(scene.missing, []);
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
+    await fixture.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    await fixture.pass(3_000);
+    await fixture.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(fixture.missing, []);
 
-    scene.evictCounters();
-    await scene.reserve(strategy, check(SLIDING, { counter: 'k' }));
-    assert.deepEqual(scene.missing, ['k']);
+    fixture.evictCounters();
+    await fixture.reserve(strategy, check(SLIDING, { counter: 'k' }));
+    assert.deepEqual(fixture.missing, ['k']);
   });
 
   it('gets back the units that were leased from it, because no request uses them', async () => {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(), await scene.start(2)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(), await fixture.start(2)];
     const limit = 1_000;
     const c = check({ ...WINDOW, limit }, { lease: true });
-    for (let i = 0; i < 20; i++) await scene.reserve(strategy, c);
+    for (let i = 0; i < 20; i++) await fixture.reserve(strategy, c);
 
-    scene.evictCounters();
+    fixture.evictCounters();
     // A restore would hide the leased units behind the count that the instance knows.
-    scene.refused = /restore/;
+    fixture.refused = /restore/;
     // The requests use the old lease, until its refill finds the counter missing.
-    for (let i = 0; i < limit && scene.missing.length === 0; i++) await scene.reserve(strategy, c);
-    await scene.pass(10);
+    for (let i = 0; i < limit && fixture.missing.length === 0; i++)
+      await fixture.reserve(strategy, c);
+    await fixture.pass(10);
 
-    assert.deepEqual(scene.missing, [c.counter]);
+    assert.deepEqual(fixture.missing, [c.counter]);
     assert.equal((await other.peek(c)).remaining, limit);
   });
 
   it('is not reported if its first charge is still on the way', async () => {
-    const scene = new Scene();
-    const strategy = await scene.start();
+    const fixture = new Fixture();
+    const strategy = await fixture.start();
     const free = check(WINDOW, { cost: 0 });
-    const [decision] = (await scene.reserve(strategy, free)).decisions;
+    const [decision] = (await fixture.reserve(strategy, free)).decisions;
     assert.ok(decision);
 
-    scene.isDown = true;
+    fixture.isDown = true;
     strategy.settle(free, decision, 1);
-    await scene.pass(10);
-    scene.isDown = false;
-    await scene.reserve(strategy, free);
-    assert.deepEqual(scene.missing, []);
+    await fixture.pass(10);
+    fixture.isDown = false;
+    await fixture.reserve(strategy, free);
+    assert.deepEqual(fixture.missing, []);
   });
 });
 
@@ -1077,61 +1079,65 @@ describe('a sliding window that two instances use', () => {
   const POLICY = { algorithm: 'sliding-window', limit: 1_000, windowMs: 35_000 } as const;
 
   async function fleet() {
-    const scene = new Scene();
-    const [strategy, other] = [await scene.start(2), await scene.start(3)];
+    const fixture = new Fixture();
+    const [strategy, other] = [await fixture.start(2), await fixture.start(3)];
     const c = check(POLICY, { lease: true });
-    return { scene, strategy, other, c };
+    return { fixture, strategy, other, c };
   }
 
   /** Sends requests until the instance has a lease, and returns their number. */
-  async function acquireLease(scene: Scene, strategy: RemoteStrategy, c: Check): Promise<number> {
+  async function acquireLease(
+    fixture: Fixture,
+    strategy: RemoteStrategy,
+    c: Check,
+  ): Promise<number> {
     for (let requests = 1; requests < 20; requests++) {
       const reservation = strategy.reserve([c]);
       if (!(reservation instanceof Promise)) return requests;
-      await scene.pass(0);
+      await fixture.pass(0);
     }
     assert.fail('the instance has got no lease');
   }
 
   it('counts leased units for a whole window after their use', async () => {
-    const { scene, strategy, other, c } = await fleet();
-    await acquireLease(scene, strategy, c);
-    scene.clock.advance(300);
+    const { fixture, strategy, other, c } = await fleet();
+    await acquireLease(fixture, strategy, c);
+    fixture.clock.advance(300);
     assert.ok(sync(strategy.reserve([{ ...c, cost: 2 }])).allowed);
-    await scene.pass(1_000);
+    await fixture.pass(1_000);
 
-    scene.clock.advance(POLICY.windowMs - 1_001);
+    fixture.clock.advance(POLICY.windowMs - 1_001);
     assert.ok((await other.peek(c)).remaining <= POLICY.limit - 2);
   });
 
   it('does not add units from before a lease to it, because they expire earlier', async () => {
-    const { scene, strategy, other, c } = await fleet();
+    const { fixture, strategy, other, c } = await fleet();
     // This cost closes its entry, which therefore does not move with the lease.
     const early = { ...c, cost: 30, lease: false };
-    const [decision] = (await scene.reserve(strategy, early)).decisions;
+    const [decision] = (await fixture.reserve(strategy, early)).decisions;
     assert.ok(decision);
-    scene.clock.advance(100);
-    let used = await acquireLease(scene, strategy, c);
+    fixture.clock.advance(100);
+    let used = await acquireLease(fixture, strategy, c);
     assert.ok(sync(strategy.reserve([{ ...c, cost: 5 }])).allowed);
     used += 5;
 
     strategy.settle(early, decision, 25);
-    await scene.pass(1_000);
+    await fixture.pass(1_000);
 
     // The early request has left the window, and all others are still in it.
-    scene.clock.advance(POLICY.windowMs - 1_050);
+    fixture.clock.advance(POLICY.windowMs - 1_050);
     assert.equal((await other.peek(c)).remaining, POLICY.limit - used);
   });
 
   it('is not taken for lost when units expire that an instance has only read', async () => {
-    const { scene, strategy, other } = await fleet();
+    const { fixture, strategy, other } = await fleet();
     const c = check({ ...POLICY, limit: 10 });
-    await scene.reserve(strategy, c);
-    await scene.reserve(other, { ...c, cost: 8 });
-    scene.clock.advance(20_000);
-    await scene.reserve(strategy, { ...c, cost: 0, onlyReads: true });
+    await fixture.reserve(strategy, c);
+    await fixture.reserve(other, { ...c, cost: 8 });
+    fixture.clock.advance(20_000);
+    await fixture.reserve(strategy, { ...c, cost: 0, onlyReads: true });
 
-    scene.clock.advance(20_000);
-    assert.ok((await scene.reserve(strategy, { ...c, cost: 10 })).allowed);
+    fixture.clock.advance(20_000);
+    assert.ok((await fixture.reserve(strategy, { ...c, cost: 10 })).allowed);
   });
 });

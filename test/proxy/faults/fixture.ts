@@ -56,7 +56,7 @@ interface Parts {
   readonly loggedBugs: string[];
 }
 
-export class Scene implements AsyncDisposable {
+export class Fixture implements AsyncDisposable {
   readonly gateway: Gateway;
   readonly #parts: Parts;
   readonly #resources: AsyncDisposableStack;
@@ -69,8 +69,8 @@ export class Scene implements AsyncDisposable {
   }
 
   /** Starts Sluice with the preloaded module, and with limits that a test reaches quickly. */
-  static withFaults(transport: Transport, seed: number): Promise<Scene> {
-    return Scene.#start(transport, (parts) => ({
+  static withFaults(transport: Transport, seed: number): Promise<Fixture> {
+    return Fixture.#start(transport, (parts) => ({
       config: tightConfigOf(parts),
       // The preloaded module recognizes the code of Sluice by the names of its files.
       program: FROM_SOURCES,
@@ -88,14 +88,14 @@ export class Scene implements AsyncDisposable {
   }
 
   /** Starts Sluice as users run it: without faults, and with the defaults of its defenses. */
-  static ordinary(transport: Transport): Promise<Scene> {
-    return Scene.#start(transport, (parts) => ({ config: ordinaryConfigOf(parts) }));
+  static ordinary(transport: Transport): Promise<Fixture> {
+    return Fixture.#start(transport, (parts) => ({ config: ordinaryConfigOf(parts) }));
   }
 
   static async #start(
     transport: Transport,
     optionsOf: (parts: Parts) => GatewayOptions,
-  ): Promise<Scene> {
+  ): Promise<Fixture> {
     await using resources = new AsyncDisposableStack();
     const dir = mkdtempSync(join(tmpdir(), 'sluice-faults-'));
     resources.defer(() => rmSync(dir, { recursive: true }));
@@ -123,7 +123,7 @@ export class Scene implements AsyncDisposable {
     });
     resources.use(gateway);
     resources.defer(() => gateway.kill9());
-    return new Scene(gateway, parts, resources.move());
+    return new Fixture(gateway, parts, resources.move());
   }
 
   get upstreams(): Parts['upstreams'] {

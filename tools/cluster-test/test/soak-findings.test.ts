@@ -1,9 +1,9 @@
-/** The judge of the soak test blames Sluice for what is certainly wrong, and for nothing else. */
+/** The soak test blames Sluice for what is certainly wrong, and for nothing else. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { checkClients, checkCounts, checkRecovery } from '../soak/checks.ts';
-import type { LoggedRequest, Period } from '../soak/judge.ts';
-import { boundOf, judge } from '../soak/judge.ts';
+import type { LoggedRequest, Period } from '../soak/findings.ts';
+import { boundOf, findingsOf } from '../soak/findings.ts';
 import { findIncreases } from '../soak/metrics.ts';
 import { ONE_CONNECTION_KEY } from '../soak/traffic.ts';
 
@@ -24,7 +24,7 @@ function deny(sentAt: number, more: Partial<LoggedRequest> = {}): LoggedRequest[
 }
 
 function findBroken(requests: LoggedRequest[][], periods = [CALM], planned = 0): string[] {
-  const checks = checkClients(judge(requests.flat(), periods, WINDOW_MS), planned);
+  const checks = checkClients(findingsOf(requests.flat(), periods, WINDOW_MS), planned);
   return checks.filter(({ holds }) => !holds).map(({ figure }) => figure);
 }
 
@@ -96,7 +96,7 @@ describe('a denial', () => {
   });
 
   it('is reported, but breaks no guarantee, during an outage', () => {
-    assert.equal(judge(deny(0), [OUTAGE], WINDOW_MS)[0]?.deniedWithinLimit.length, 1);
+    assert.equal(findingsOf(deny(0), [OUTAGE], WINDOW_MS)[0]?.deniedWithinLimit.length, 1);
     assert.deepEqual(findBroken([deny(0)], [OUTAGE]), []);
   });
 
@@ -114,7 +114,7 @@ describe('a denial after an outage', () => {
   /** `counts` are the fallback decisions so far, at 0, 5, 10 seconds and so on. */
   function holds(requests: LoggedRequest[], counts: number[], clockAheadMs = 0): boolean {
     const values = counts.map((count, i) => [5 * i, `${count}`] as const);
-    const findings = judge(requests, [{ ...OUTAGE, clockAheadMs }], WINDOW_MS);
+    const findings = findingsOf(requests, [{ ...OUTAGE, clockAheadMs }], WINDOW_MS);
     return checkRecovery(findings, findIncreases({ values })).holds;
   }
   const UNTIL_10_SECONDS = [0, 9, 10, 10, 10, 10, 10, 10];
@@ -137,7 +137,7 @@ describe('a denial after an outage', () => {
     assert.equal(holds(deny(0), [3, 3]), true);
   });
 
-  it('is judged on the clock of Prometheus', () => {
+  it('is checked on the clock of Prometheus', () => {
     assert.equal(holds(deny(75_000), UNTIL_10_SECONDS, 60_000), true);
     assert.equal(holds(deny(75_001), UNTIL_10_SECONDS, 60_000), false);
   });
@@ -146,7 +146,7 @@ describe('a denial after an outage', () => {
 it('attributes a failure to the period in which the request was sent', () => {
   const periods = [CALM, { ...OUTAGE, startedAt: 1000 }, { ...CALM, startedAt: 2000 }];
   const timedOut = send(1, 1000, { receivedAt: 16_000, result: 'timeout' });
-  const failures = judge(timedOut, periods, WINDOW_MS).map(({ failed }) => failed);
+  const failures = findingsOf(timedOut, periods, WINDOW_MS).map(({ failed }) => failed);
 
   assert.deepEqual(failures, [[], timedOut, []]);
   assert.deepEqual(findBroken([timedOut], periods), ['failed requests']);
@@ -157,7 +157,7 @@ it('fails a run whose sender has stopped early', () => {
 });
 
 it('lets Prometheus miss only what ended pods can lose, and never count too much', () => {
-  const findings = judge([...send(100, 0), ...deny(10)], [CALM], WINDOW_MS);
+  const findings = findingsOf([...send(100, 0), ...deny(10)], [CALM], WINDOW_MS);
   const holds = (allowed: number, denied: number, mayMiss: number): boolean => {
     return checkCounts('', { allowed, denied }, findings, mayMiss).holds;
   };

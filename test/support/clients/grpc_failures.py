@@ -2,7 +2,7 @@
 
 The client has one channel. A healthy stream on it stays open from the first call to the last.
 
-Usage: grpc_bad_day.py. Prints the port of the server, reads the port of the gateway, and prints the results.
+Usage: grpc_failures.py. Prints the port of the server, reads the port of the gateway, and prints the results.
 """
 
 import json
@@ -48,13 +48,13 @@ handlers = {
     "Chat": grpc.stream_stream_rpc_method_handler(chat),
 }
 server = grpc.server(ThreadPoolExecutor(128))
-server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.BadDay", handlers)])
+server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.Failures", handlers)])
 print(server.add_insecure_port("127.0.0.1:0"), flush=True)
 server.start()
 
 channel = grpc.insecure_channel(f"127.0.0.1:{sys.stdin.readline().strip()}")
 outbox = queue.Queue()
-replies = channel.stream_stream("/test.BadDay/Chat")(iter(outbox.get, None), timeout=PATIENCE_SECONDS)
+replies = channel.stream_stream("/test.Failures/Chat")(iter(outbox.get, None), timeout=PATIENCE_SECONDS)
 
 
 def healthy_stream():
@@ -67,7 +67,7 @@ def healthy_stream():
 
 
 def start(method, request=b"", timeout=PATIENCE_SECONDS, metadata=None):
-    return channel.unary_unary(f"/test.BadDay/{method}").future(request, timeout=timeout, metadata=metadata)
+    return channel.unary_unary(f"/test.Failures/{method}").future(request, timeout=timeout, metadata=metadata)
 
 
 def outcome_of(call):
@@ -98,7 +98,7 @@ def stalled_uploads():
             sent += 1
             yield MESSAGE
 
-    stall = channel.stream_unary("/test.BadDay/Stall")
+    stall = channel.stream_unary("/test.Failures/Stall")
     uploads = [stall.future(endless(), timeout=PATIENCE_SECONDS) for _ in range(10)]
     # The library does not report backpressure. It only stops asking for messages.
     sent_before = None

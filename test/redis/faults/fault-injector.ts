@@ -1,4 +1,4 @@
-/** Injects the faults of a schedule, and ends them. Jepsen calls this part of a test a nemesis. */
+/** Injects the faults of a schedule, and ends them. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
@@ -14,7 +14,7 @@ import { addressOf } from './world.ts';
 
 const MAX_MOVED_SLOTS = 20;
 
-export class Nemesis implements Disposable {
+export class FaultInjector implements Disposable {
   readonly #world: World;
   readonly #store: Store;
   readonly #instances: readonly Instance[];

@@ -75,7 +75,7 @@ export interface Capacity {
   readonly server: object;
 }
 
-export class Scene implements AsyncDisposable {
+export class Fixture implements AsyncDisposable {
   readonly ports: Ports;
   readonly identity: Identity;
   readonly hasTls: boolean;
@@ -113,7 +113,7 @@ export class Scene implements AsyncDisposable {
   }
 
   /** Starts everything. `timeout` replaces each timeout of Sluice for clients and upstreams. */
-  static async start(setup: Setup, timeout = PATIENCE, capacity?: Capacity): Promise<Scene> {
+  static async start(setup: Setup, timeout = PATIENCE, capacity?: Capacity): Promise<Fixture> {
     const features: Features = SETUPS[setup];
     const certificates = await createCertificates();
     const identity = {
@@ -126,11 +126,18 @@ export class Scene implements AsyncDisposable {
     const hasTls = features.hasTls ?? false;
     const proxyPath = features.hasUnixListener ? join(certificates.dir, PROXY_SOCKET) : undefined;
     const peersFile = join(certificates.dir, PEERS_FILE);
-    const scene = new Scene(await freePorts(), identity, hasTls, proxyPath, peersFile, resources);
+    const fixture = new Fixture(
+      await freePorts(),
+      identity,
+      hasTls,
+      proxyPath,
+      peersFile,
+      resources,
+    );
     try {
-      scene.#listPeers(scene.ports.peers);
-      await scene.#startServers(join(certificates.dir, UPSTREAM_SOCKET));
-      const config = configure(features, scene.ports, certificates, timeout, capacity);
+      fixture.#listPeers(fixture.ports.peers);
+      await fixture.#startServers(join(certificates.dir, UPSTREAM_SOCKET));
+      const config = configure(features, fixture.ports, certificates, timeout, capacity);
       const gateway = await startGateway({
         config,
         ...(capacity && { program: capacity.program }),
@@ -140,8 +147,8 @@ export class Scene implements AsyncDisposable {
       resources.use(gateway);
       resources.defer(gateway.kill9);
       resources.defer(() => expectNoBug(gateway));
-      scene.#pid = gateway.pid;
-      return scene;
+      fixture.#pid = gateway.pid;
+      return fixture;
     } catch (error) {
       await resources.disposeAsync();
       throw error;

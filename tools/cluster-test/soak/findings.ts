@@ -1,7 +1,7 @@
 /**
  * Compares the clients' log with docs/concepts/guarantees.md, without asking Sluice.
  *
- * A client knows only that the decision lay between its send and its receive time. The judge
+ * A client knows only that the decision lay between its send and its receive time. This file
  * therefore blames Sluice only for what is wrong wherever in these intervals the decisions lay.
  */
 
@@ -91,7 +91,7 @@ class Timelines {
 }
 
 /** Returns the findings of each period. Earlier requests belong to the first period. */
-export function judge<P extends Period>(
+export function findingsOf<P extends Period>(
   requests: readonly LoggedRequest[],
   periods: readonly P[],
   windowMs: number,
