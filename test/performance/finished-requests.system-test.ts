@@ -5,6 +5,8 @@
  * The reader of the log, the trace collector and Redis are stalled, so that lines, spans and
  * charges pile up. The test compares what V8 retains after requests with small and with large
  * headers. If a feature stores another part of a request, add it to `configOf` or to `KINDS`.
+ *
+ * A feature must copy the part that it stores, with `detached`.
  */
 
 import assert from 'node:assert/strict';

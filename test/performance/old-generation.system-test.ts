@@ -5,6 +5,9 @@
  * The usual cause of a failure is a long-lived `Map` or `Set` with an entry for each request, as
  * `src/base/active-list.ts` explains. To find it, call the inspector's `HeapProfiler.startSampling`
  * with `includeObjectsCollectedByMajorGC`, and without `includeObjectsCollectedByMinorGC`.
+ *
+ * A request may leave 300 bytes. Keep entries that come and go with every request in an
+ * `ActiveList` or a `TransientMap`.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

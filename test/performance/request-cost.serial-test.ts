@@ -7,6 +7,13 @@
  * are few, so the savings of sampling under heavy traffic are not part of the numbers.
  *
  * The test needs an idle machine. On a busy one, a round takes so long that timers fire in each.
+ *
+ * The test prints the function calls and the allocated bytes of one request. A budget is a reason
+ * to measure, not a goal: never inline a function or merge objects to meet it. To raise one,
+ * compare the CPU time with the commit that set the first budgets, and put the result into the
+ * commit message. All changes since that commit together may cost at most 3% of the time.
+ *
+ *     npm run bench -- --before ../before
  */
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';

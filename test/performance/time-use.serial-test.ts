@@ -2,6 +2,8 @@
  * Bounds the CPU time of work that cannot be counted, because it can happen inside the JavaScript
  * engine: in a regular expression, or in a copy of a string or an array. Other busy processes raise
  * the CPU time of this process, so these tests need an idle machine.
+ *
+ * Take the best of three runs. Never use CPU time for a wait, because waiting uses none.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

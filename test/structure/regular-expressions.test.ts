@@ -4,6 +4,10 @@
  *
  * The check is not a proof. It reads only literals, and scslre finds only attacks that repeat a
  * single character: it accepts `/ab.*c/`, which is quadratic for `ababab…`.
+ *
+ * Rewrite a reported expression: `/(?<!a)a+$/` is the linear form of `/a+$/`. If no outsider can
+ * exploit it, you can instead add it to `EXCEPTIONS` with the reason. If an expression that this
+ * test cannot check reads what a client sends, time it with a long string that almost matches.
  */
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';

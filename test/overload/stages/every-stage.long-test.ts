@@ -1,6 +1,15 @@
 /**
- * No input ends Sluice or harms other clients, in any stage of any connection. This test runs every
- * cell of the matrix in `sockets.ts`. `--test-name-pattern` selects floods by the name of the cell.
+ * No input ends Sluice or harms other clients, in any stage of any connection.
+ *
+ * The test brings each socket from which Sluice reads into each stage, over TCP, TLS and Unix
+ * sockets. It then floods the socket, stops sending, sends a reset together with the last bytes, or
+ * makes the upstream break off. It checks Sluice from outside: its resident memory, its CPU time,
+ * whether it releases dead connections, and whether it logs a bug.
+ *
+ * For a new listener, add a row to the matrix in `sockets.ts`. If a cell finds a fault, add it to
+ * `known-faults.system-test.ts`. To run some floods, and see their measurements:
+ *
+ *     npx node --test --test-name-pattern='^admin / ' test/overload/stages/every-stage.long-test.ts
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';

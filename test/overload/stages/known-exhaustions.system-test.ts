@@ -1,6 +1,6 @@
 /**
- * Runs a slice of the table in `exhaustion-cells.ts`: the cells that have once found a fault, and a cell
- * for each defense that the long test relies on.
+ * Runs a slice of the table in `exhaustion-cells.ts`: the cells that have once found a fault, and a
+ * cell for each defense that the long test relies on.
  */
 import assert from 'node:assert/strict';
 import { describeExhaustions } from './exhaustion.ts';

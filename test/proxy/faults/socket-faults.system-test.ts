@@ -1,6 +1,17 @@
 /**
- * A bug costs one connection. Calls on the sockets of a real process throw at random moments, and
- * the test checks from outside who has suffered, and what is left over.
+ * A bug costs one connection.
+ *
+ * Sluice runs with `preload.ts`, which makes its calls on client and upstream sockets throw at
+ * seeded random moments, and reports which connections it has hit. Meanwhile, the clients of
+ * `traffic.ts` send mixed traffic over TCP, TLS and Unix sockets, and cause timeouts and evictions.
+ *
+ * `checker.ts` demands a correct response for every request that did not use one of these
+ * connections, and a clean failure or a safe retry for the others. Afterwards, all sockets must be
+ * closed, and all limits must be fully usable again (`leftovers.ts`). A failure names the call that
+ * threw, with its stack. To try ten other seeds:
+ *
+ *     SLUICE_SEED=100 SLUICE_RUNS=1 npm run test:files -- \
+ *       test/proxy/faults/socket-faults.system-test.ts
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -1,4 +1,9 @@
-/** Plays each fault four times, with three seeds. The seeds overlap, because they mostly wait. */
+/**
+ * The long version of `reload-faults.system-test.ts` plays each fault four times, with three seeds.
+ * The seeds run at the same time, because they mostly wait. To try other seeds:
+ *
+ *     SLUICE_SEED=100 SLUICE_RUNS=1 npx node --test test/runtime/workers/reload-faults.long-test.ts
+ */
 import { describe, it } from 'node:test';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { playFaults, WORKER_COUNTS } from './reload-faults.ts';

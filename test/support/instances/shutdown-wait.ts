@@ -1,6 +1,9 @@
 /**
  * Fails a test whose instance waits out its `shutdownTimeout`. This happens if the test stops the
  * instance while a client still has an open request. Such a test would pass, 25 seconds late.
+ *
+ * End such requests first. If the timeout is the subject of the test, set `shutdownTimeout` in its
+ * configuration.
  */
 import assert from 'node:assert/strict';
 
