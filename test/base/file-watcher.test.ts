@@ -20,6 +20,7 @@ import { describeFolder, FileWatcher } from '../../src/base/file-watcher.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 interface Watched {
   readonly directory: string;
@@ -28,7 +29,7 @@ interface Watched {
   readonly watcher: FileWatcher;
   readonly warnings: string[];
   /** Waits until `seen` has this number of entries. */
-  until(count: number): Promise<void>;
+  untilSeen(count: number): Promise<void>;
 }
 
 async function watched(
@@ -67,28 +68,28 @@ async function watched(
     rmSync(directory, { recursive: true, force: true });
   });
   await watcher.start();
-  const until = async (count: number): Promise<void> => {
-    for (let i = 0; seen.length < count; i++) {
-      if (i > 2_000) assert.fail(`saw ${JSON.stringify(seen)}, waited for ${count}`);
-      await sleep(5);
-    }
+  const untilSeen = async (count: number): Promise<void> => {
+    await eventually(
+      () => `${count} changes; saw ${JSON.stringify(seen)}`,
+      () => seen.length >= count,
+    );
   };
-  return { directory, file, seen, watcher, warnings, until };
+  return { directory, file, seen, watcher, warnings, untilSeen };
 }
 
 test('an overwritten file is detected', async (t) => {
-  const { file, seen, until } = await watched(t);
+  const { file, seen, untilSeen } = await watched(t);
   writeFileSync(file, 'two');
-  await until(1);
+  await untilSeen(1);
   assert.deepEqual(seen, ['two']);
 });
 
 test('a file that an editor replaces by renaming is detected, repeatedly', async (t) => {
-  const { directory, file, seen, until } = await watched(t);
+  const { directory, file, seen, untilSeen } = await watched(t);
   for (const [i, text] of ['two', 'three', 'four'].entries()) {
     writeFileSync(join(directory, '.tmp'), text);
     renameSync(join(directory, '.tmp'), file);
-    await until(i + 1);
+    await untilSeen(i + 1);
   }
   assert.deepEqual(seen, ['two', 'three', 'four']);
 });
@@ -105,7 +106,7 @@ function configMap(directory: string, version: string, text: string): void {
 }
 
 test('the symlink swap of a Kubernetes ConfigMap is detected', async (t) => {
-  const { directory, seen, until } = await watched(t, {
+  const { directory, seen, untilSeen } = await watched(t, {
     prepare: (d) => {
       configMap(d, '2024_01', 'one');
       symlinkSync('..data/sluice.yaml', join(d, 'sluice.yaml'));
@@ -113,25 +114,25 @@ test('the symlink swap of a Kubernetes ConfigMap is detected', async (t) => {
   });
   configMap(directory, '2024_02', 'two');
   rmSync(join(directory, '..2024_01'), { recursive: true });
-  await until(1);
+  await untilSeen(1);
   configMap(directory, '2024_03', 'three');
-  await until(2);
+  await untilSeen(2);
   assert.deepEqual(seen, ['two', 'three']);
 });
 
 test('a deleted file is reported once, and detected when it is created again', async (t) => {
-  const { file, seen, warnings, watcher, until } = await watched(t);
+  const { file, seen, warnings, watcher, untilSeen } = await watched(t);
   unlinkSync(file);
   await watcher.look();
   await watcher.look();
   assert.deepEqual([seen, warnings.length], [[], 1]);
   writeFileSync(file, 'two');
-  await until(1);
+  await untilSeen(1);
   assert.deepEqual(seen, ['two']);
 });
 
 test('the same content is not a change, however it was written', async (t) => {
-  const { directory, file, seen, watcher, until } = await watched(t);
+  const { directory, file, seen, watcher, untilSeen } = await watched(t);
   writeFileSync(join(directory, '.tmp'), 'one');
   renameSync(join(directory, '.tmp'), file);
   unlinkSync(file);
@@ -140,7 +141,7 @@ test('the same content is not a change, however it was written', async (t) => {
   assert.deepEqual(seen, []);
   // A change that is reverted between two polls is not a change either, but one that stays is.
   writeFileSync(file, 'two');
-  await until(1);
+  await untilSeen(1);
   await watcher.look();
   assert.deepEqual(seen, ['two']);
 });
@@ -157,7 +158,7 @@ test('polling finds changes that the watcher misses', async (t) => {
   const elsewhere = mkdtempSync(join(tmpdir(), 'sluice-target-'));
   t.after(() => rmSync(elsewhere, { recursive: true }));
   const target = join(elsewhere, 'real.yaml');
-  const { seen, watcher, until } = await watched(t, {
+  const { seen, watcher, untilSeen } = await watched(t, {
     clock,
     pollMs: 5_000,
     prepare: (d) => {
@@ -169,7 +170,7 @@ test('polling finds changes that the watcher misses', async (t) => {
   clock.advance(4_999);
   assert.deepEqual(seen, []);
   clock.advance(1);
-  await until(1);
+  await untilSeen(1);
   assert.deepEqual(seen, ['two']);
   await watcher.close();
   writeFileSync(target, 'three');
@@ -178,7 +179,7 @@ test('polling finds changes that the watcher misses', async (t) => {
 });
 
 test('a replaced directory is watched again', async (t) => {
-  const { directory, file, seen, watcher, until } = await watched(t);
+  const { directory, file, seen, watcher, untilSeen } = await watched(t);
   renameSync(directory, `${directory}-old`);
   t.after(() => rmSync(`${directory}-old`, { recursive: true }));
   await watcher.look();
@@ -187,7 +188,7 @@ test('a replaced directory is watched again', async (t) => {
   await watcher.look();
   assert.deepEqual(seen, ['two']);
   writeFileSync(file, 'three');
-  await until(2);
+  await untilSeen(2);
   assert.deepEqual(seen, ['two', 'three']);
 });
 
@@ -217,7 +218,7 @@ test('changes are handled one at a time, and watching continues after an error',
   await watcher.start();
   writeFileSync(file, 'two');
   const first = watcher.look();
-  while (events.length === 0) await sleep(1);
+  await eventually('the first change is reported', () => events.length > 0);
   writeFileSync(file, 'three');
   const second = watcher.look();
   gate.resolve();

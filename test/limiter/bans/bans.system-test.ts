@@ -36,7 +36,7 @@ async function sendMany(app: RunningApp, key: string, count: number): Promise<st
   return results.join(' ');
 }
 
-function until(app: RunningApp, key: string, result: string): Promise<unknown> {
+function untilResult(app: RunningApp, key: string, result: string): Promise<unknown> {
   return eventually(`${key} gets ${result}`, async () => (await send(app, key)) === result);
 }
 
@@ -88,8 +88,8 @@ describe('a limit of one unit that reserves nothing', () => {
       const [first] = apps;
       assert(first !== undefined);
 
-      await until(first, 'guess', '401');
-      for (const app of apps) await until(app, 'guess', 'denied');
+      await untilResult(first, 'guess', '401');
+      for (const app of apps) await untilResult(app, 'guess', 'denied');
     });
   }
 });
@@ -108,12 +108,12 @@ describe('a ban', () => {
       const [first, second] = apps;
       assert(first !== undefined && second !== undefined);
 
-      await until(first, 'flood', 'banned');
-      for (const app of apps) await until(app, 'flood', 'banned');
+      await untilResult(first, 'flood', 'banned');
+      for (const app of apps) await untilResult(app, 'flood', 'banned');
       assert.equal(await send(second, 'other'), '200');
 
       await eventually('the key is reset', () => reset(second, 'flood').then(() => true));
-      await until(first, 'flood', '200');
+      await untilResult(first, 'flood', '200');
     });
   }
 
@@ -139,7 +139,7 @@ describe('a ban', () => {
       async () => (await redis.cli('keys', '*:ban.*')) !== '',
     );
     await using late = await startApp(configOf({ ban: NEVER_STARTS }, settings));
-    await until(late, 'flood', 'banned');
+    await untilResult(late, 'flood', 'banned');
   });
 
   it('forgets the denials of another instance after a reset', async () => {
@@ -153,7 +153,7 @@ describe('a ban', () => {
     assert.doesNotMatch(await sendMany(app, 'flood', 600), /banned/);
 
     await reset(other, 'flood');
-    await until(app, 'flood', '200');
+    await untilResult(app, 'flood', '200');
     assert.doesNotMatch(await sendMany(app, 'flood', 600), /banned/);
     assert.match(await sendMany(app, 'flood', 402), /banned$/);
   });
@@ -163,7 +163,7 @@ describe('a ban', () => {
     await using app = await startApp(
       configOf({}, { redis: { url: redis.url, timeout: PATIENCE } }),
     );
-    await until(app, 'flood', 'banned');
+    await untilResult(app, 'flood', 'banned');
     await eventually('the ban is stored', async () => (await redis.cli('keys', '*:ban.*')) !== '');
 
     await redis.kill9();

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { brotliCompressSync, createGzip, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
 import { failOnBug } from '../../support/instances/proxy.ts';
+import { eventually } from '../../support/time/eventually.ts';
 
 const PATHS = ['usage.output_tokens', 'message.usage.input_tokens', 'cost'];
 const EVENTS = ['Content-Type', 'text/event-stream; charset=utf-8'];
@@ -77,7 +78,7 @@ test('a compressed stream is read while it arrives', async () => {
   const gzip = createGzip().on('data', (chunk: Buffer) => response.write(chunk));
   gzip.write('data: {"cost":4}\n\n');
   gzip.flush();
-  while (response.get('cost') === undefined) await new Promise((resolve) => setImmediate(resolve));
+  await eventually('the cost is read', () => response.get('cost') !== undefined);
   assert.equal(response.get('cost'), 4);
 });
 

@@ -5,11 +5,11 @@ import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { Certificates } from '../inputs/certificates.ts';
 import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import { requireServer } from './servers.ts';
 
@@ -155,12 +155,12 @@ async function launch(settings: Settings): Promise<ChildProcess | Error> {
       log = (log + text).slice(-4_000);
     });
   }
-  const deadline = performance.now() + PATIENCE_MS;
-  while (performance.now() < deadline && !hasEnded(child)) {
-    // If another server uses the port, that server responds, and this process has exited.
-    if ((await isHealthy(settings)) && !hasEnded(child)) return child;
-    await sleep(20);
-  }
+  const isHealthyOrEnded = async (): Promise<boolean> => hasEnded(child) || isHealthy(settings);
+  const isInTime = await eventually('etcd is ready', isHealthyOrEnded, { every: 20 }).catch(
+    () => false,
+  );
+  // If another server uses the port, that server responds, and this process has exited.
+  if (isInTime && !hasEnded(child)) return child;
   await end(child, 'SIGKILL');
   return new Error(
     `etcd on port ${settings.port} did not become ready; its log ends: ${log.trim()}`,

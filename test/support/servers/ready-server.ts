@@ -1,8 +1,8 @@
 /** Runs a server process for a test, from its start until its disposal. */
 
 import { rmSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
+import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
 export interface ReadyServerOptions {
@@ -47,13 +47,16 @@ export async function startReadyServer(options: ReadyServerOptions): Promise<Asy
     child.stderr?.destroy();
     rmSync(dir, { recursive: true, force: true });
   };
-  const deadline = performance.now() + withinMs;
-  while (!(await ready().catch(() => false))) {
-    if (hasEnded(child) || performance.now() > deadline) {
-      await dispose();
-      throw new Error(`${name} did not become ready; its log ends: ${log.trim()}`);
-    }
-    await sleep(POLL_INTERVAL_MS);
+  let isReady = false;
+  const isReadyOrEnded = async (): Promise<boolean> => {
+    isReady = await ready().catch(() => false);
+    return isReady || hasEnded(child);
+  };
+  const wait = { within: withinMs, every: POLL_INTERVAL_MS };
+  await eventually(`${name} is ready`, isReadyOrEnded, wait).catch(() => {});
+  if (!isReady) {
+    await dispose();
+    throw new Error(`${name} did not become ready; its log ends: ${log.trim()}`);
   }
   return { [Symbol.asyncDispose]: dispose };
 }

@@ -47,9 +47,9 @@ function startProcess(t: TestContext, name: string, etc: Readonly<Record<string,
     child.kill('SIGKILL');
     rmSync(directory, { recursive: true, force: true });
   });
-  const until = (count: number) =>
+  const untilLines = (count: number) =>
     eventually(`${count} lines of ${JSON.stringify(output)}`, () => output.length >= count);
-  return { output, put, until, child };
+  return { output, put, untilLines, child };
 }
 
 it('localhost resolves to its addresses, each with the port', async (t) => {
@@ -69,16 +69,16 @@ it('localhost resolves to its addresses, each with the port', async (t) => {
 });
 
 it('a name in /etc/hosts is resolved periodically', { skip }, async (t) => {
-  const { output, put, until, child } = startProcess(t, 'sluice-peers.test', {
+  const { output, put, untilLines, child } = startProcess(t, 'sluice-peers.test', {
     hosts:
       '10.1.0.2 sluice-peers.test\n10.1.0.1 sluice-peers.test\n2001:db8::1 sluice-peers.test\n',
     'resolv.conf': '',
   });
-  await until(1);
+  await untilLines(1);
   put('hosts', '10.1.0.3 sluice-peers.test\n');
-  await until(2);
+  await untilLines(2);
   child.stdin.end();
-  await until(3);
+  await untilLines(3);
   assert.deepEqual(output, [
     { hosts: ['10.1.0.1:7946', '10.1.0.2:7946', '[2001:db8::1]:7946'] },
     { hosts: ['10.1.0.3:7946'] },
@@ -93,23 +93,23 @@ it('A and AAAA records are queried, and the last result is kept while the server
   t.after(() => server.stop());
   const name = 'sluice-peers.ns.svc.test';
   server.records.set(name, ['10.1.0.1', '2001:db8::2', '10.1.0.2']);
-  const { output, until } = startProcess(t, name, {
+  const { output, untilLines } = startProcess(t, name, {
     hosts: '127.0.0.1 localhost\n',
     'resolv.conf': `nameserver ${NAME_SERVER}\noptions timeout:1 attempts:1\n`,
   });
-  await until(1);
+  await untilLines(1);
   server.records.set(name, ['10.1.0.2', '2001:db8::2', '10.1.0.1']);
   const { queries } = server;
   // A lookup is a pair of queries. If only one of them failed, it would miss some records.
   await eventually('more lookups', () => server.queries > queries + 6 && server.queries % 2 === 0);
   server.fails = true;
-  await until(2);
+  await untilLines(2);
   server.records.delete(name);
   server.fails = false;
   const before = server.queries;
   await eventually('more queries', () => server.queries > before + 6);
   server.records.set(name, ['10.1.0.9']);
-  await until(4);
+  await untilLines(4);
   const all = { hosts: ['10.1.0.1:7946', '10.1.0.2:7946', '[2001:db8::2]:7946'] };
   assert.deepEqual(output, [
     all,

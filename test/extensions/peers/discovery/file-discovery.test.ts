@@ -59,14 +59,14 @@ async function discovered(
 const never = 3_600_000;
 const write = (text: string) => (directory: string) =>
   writeFileSync(join(directory, 'peers.txt'), text);
-const until = (lists: Found['lists'], count: number) =>
+const untilLists = (lists: Found['lists'], count: number) =>
   eventually(`${count} lists`, () => lists.length >= count);
 
 it('the file is read at startup, and again after each change', async (t) => {
   const { file, lists } = await discovered(t, write('a:1\nb:2\n'), never);
   assert.deepEqual(lists, [['a:1', 'b:2']]);
   writeFileSync(file, 'a:1\nc:3\n');
-  await until(lists, 2);
+  await untilLists(lists, 2);
   assert.deepEqual(lists[1], ['a:1', 'c:3']);
 });
 
@@ -75,7 +75,7 @@ it('another order or other comments are not reported as a change', async (t) => 
   writeFileSync(file, '# sorted otherwise\nb:2\na:1\n');
   writeFileSync(`${file}.new`, 'c:3\n');
   renameSync(`${file}.new`, file);
-  await until(lists, 2);
+  await untilLists(lists, 2);
   assert.deepEqual(lists, [['a:1', 'b:2'], ['c:3']]);
 });
 
@@ -95,9 +95,9 @@ it('an updated ConfigMap is detected', async (t) => {
     never,
   );
   volume(directory, '..2026_02', 'a:1\nb:2\n');
-  await until(lists, 2);
+  await untilLists(lists, 2);
   volume(directory, '..2026_03', 'b:2\n');
-  await until(lists, 3);
+  await untilLists(lists, 3);
   assert.deepEqual(lists, [['a:1'], ['a:1', 'b:2'], ['b:2']]);
 });
 
@@ -111,7 +111,7 @@ it('polling detects changes that the file watcher misses', async (t) => {
     20,
   );
   writeFileSync(join(elsewhere, 'list'), 'b:2\n');
-  await until(lists, 2);
+  await untilLists(lists, 2);
   assert.deepEqual(lists, [['a:1'], ['b:2']]);
 });
 
@@ -129,7 +129,7 @@ it('invalid lines are logged once with their position, and valid ones are used',
   ];
   assert.deepEqual(warnings, expected);
   writeFileSync(file, `${'bad\n'.repeat(25)}c:3\n`);
-  await until(lists, 2);
+  await untilLists(lists, 2);
   assert.deepEqual(lists[1], ['c:3']);
   assert.equal(warnings.length, 2 + 10 + 1);
   assert.equal(warnings.at(-1), `${file}: 15 more invalid lines`);
@@ -142,7 +142,7 @@ it('the last list is kept while the file cannot be read, with a single warning',
   mkdirSync(file);
   rmSync(file, { recursive: true });
   writeFileSync(file, 'b:2\n');
-  await until(lists, 2);
+  await untilLists(lists, 2);
   assert.deepEqual(lists, [['a:1'], ['b:2']]);
   assert.deepEqual(warnings, ['list of hosts not found, keeping the loaded content']);
 });
@@ -151,7 +151,7 @@ it('a file that does not exist yet is loaded once it does', async (t) => {
   const { file, lists, warnings } = await discovered(t, () => {}, never);
   assert.deepEqual([lists, warnings.length], [[], 1]);
   writeFileSync(file, 'a:1\n');
-  await until(lists, 1);
+  await untilLists(lists, 1);
   assert.deepEqual(lists, [['a:1']]);
 });
 
@@ -159,5 +159,5 @@ it('an empty list is valid', async (t) => {
   const { file, lists } = await discovered(t, write('# empty\n'), never);
   assert.deepEqual(lists, [[]]);
   writeFileSync(file, 'a:1\n');
-  await until(lists, 2);
+  await untilLists(lists, 2);
 });
