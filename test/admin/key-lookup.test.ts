@@ -1,7 +1,6 @@
 /** The lookup of a key and the usage list show a quota only if the plan of the key is certain. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
@@ -12,6 +11,7 @@ import { startRedis } from '../support/servers/redis.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 const API_KEY = 'header:x-api-key';
 const NUMBERS = { rate: '2/1mo', plans: { pro: { rate: '10/1mo' } }, calendar: MID_MONTH };
@@ -28,7 +28,7 @@ describe('the lookup of a key', () => {
   let redis: Redis;
   let app: RunningApp;
   let offsetMs = 0;
-  const clock: Clock = Object.assign(Object.create(systemClock), {
+  const clock = systemClockWith({
     now: () => systemClock.now() + offsetMs,
   });
 

@@ -4,7 +4,6 @@ import { after, before, describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../src/algorithms/sliding-window.ts';
-import { systemClock } from '../../src/base/clock.ts';
 import type { Random } from '../../src/base/random.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
@@ -15,6 +14,7 @@ import type { Check, CounterView, Decision, Reservation } from '../../src/sharin
 import { TIME_KEY, virtualScripts } from '../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 const HISTORIES = randomRuns(1_000);
 const MINUTE: SlidingWindowPolicy = {
@@ -71,7 +71,7 @@ class History {
     this.#name = `h${seed}`;
     this.#random = seededRandom(seed);
     this.#time = 1_700_000_000_000 + this.#below(10 * MINUTE.windowMs);
-    const clock = { ...systemClock, now: () => this.#now };
+    const clock = systemClockWith({ now: () => this.#now });
     this.#local = new LocalStrategy({ clock, maxKeys: 10, telemetry: silentTelemetry });
   }
 

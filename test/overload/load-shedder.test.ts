@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { ERROR } from '../../src/http/http2/frames.ts';
@@ -14,6 +13,7 @@ import { Connection, request } from '../support/clients/http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
 import { RawClient, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 const COLLECTION_MS = 100;
 
@@ -214,7 +214,7 @@ async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   const memory = new DictatedMemory();
   const shed = { refused: 0, evicted: 0 };
   // The steps of shedding follow the clock of the gateway, which only the test moves.
-  const clock = Object.create(systemClock, { monotonic: { value: () => memory.now } });
+  const clock = systemClockWith({ monotonic: () => memory.now });
   const running = await startProxy(t, {
     servers: [upstream.origin],
     trustedProxies: ['127.0.0.1'],

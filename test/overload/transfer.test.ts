@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { systemClock } from '../../src/base/clock.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
 import {
   QUANTUM_BYTES,
@@ -8,6 +7,7 @@ import {
   TRANSFER_BUDGET_BYTES,
 } from '../../src/overload/read-scheduler.ts';
 import { SMALL_BODY_BYTES, Transfer } from '../../src/overload/transfer.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 const READ_BYTES = 65_536;
 /** libuv reads a socket at most this often in one iteration of the event loop. */
@@ -54,9 +54,9 @@ class Source {
 
 function createLoop() {
   const tasks: (() => void)[] = [];
-  const clock = Object.create(systemClock, {
-    monotonic: { value: () => 0 },
-    endOfIteration: { value: (task: () => void) => tasks.push(task) },
+  const clock = systemClockWith({
+    monotonic: () => 0,
+    endOfIteration: (task: () => void) => tasks.push(task),
   });
   const priority = new AcceptPriority(clock);
   const scheduler = new ReadScheduler(priority);

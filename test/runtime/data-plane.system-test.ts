@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { DataPlane } from '../../src/runtime/data-plane.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { facts } from '../support/instances/limiter.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 test('a reload compiles at most 500 limits in one step', async () => {
   const names = Array.from({ length: 2_000 }, (_, i) => `limit-${i}`);
@@ -20,11 +20,7 @@ test('a reload compiles at most 500 limits in one step', async () => {
   const { config } = result;
 
   const steps = [new Set<string>()];
-  const clock: Clock = {
-    now: () => systemClock.now(),
-    monotonic: () => systemClock.monotonic(),
-    every: (ms, fn) => systemClock.every(ms, fn),
-    endOfIteration: (fn) => systemClock.endOfIteration(fn),
+  const clock = systemClockWith({
     after: (_, fn) => {
       systemClock.endOfIteration(() => {
         steps.push(new Set());
@@ -32,7 +28,7 @@ test('a reload compiles at most 500 limits in one step', async () => {
       });
       return { cancel: () => {} };
     },
-  };
+  });
   const logs = createLogger({ level: 'silent' });
   const dataPlane = await DataPlane.create({
     config,

@@ -4,7 +4,6 @@ import type { RequestListener } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import OpenAI from 'openai';
-import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
@@ -22,6 +21,7 @@ import { startApp } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const GUIDE = GUIDES.selling;
 const FREE = { team: 'acme' };
@@ -225,7 +225,7 @@ describe('the usage of a team', () => {
 
     const { limits } = quota.json() as { limits: [{ resetsAt: string }] };
     const offsetMs = Date.parse(limits[0].resetsAt) - systemClock.now();
-    const clock: Clock = Object.assign(Object.create(systemClock), {
+    const clock = systemClockWith({
       now: () => systemClock.now() + offsetMs,
     });
     await app.stop();
@@ -237,7 +237,7 @@ describe('the usage of a team', () => {
 
 it('the monthly quota resets on the day of its calendar, also when clocks change', async () => {
   let offsetMs = 0;
-  const clock: Clock = Object.assign(Object.create(systemClock), {
+  const clock = systemClockWith({
     now: () => systemClock.now() + offsetMs,
   });
   await using server = await startUpstream(respondWithStatus);

@@ -18,6 +18,7 @@ import {
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -283,13 +284,9 @@ describe('upstream failures', () => {
     );
     const steady = await startUpstream(t, (_req, res) => res.end('steady'));
     let skippedMs = 0;
-    const clock: Clock = {
-      now: () => systemClock.now(),
+    const clock = systemClockWith({
       monotonic: () => systemClock.monotonic() + skippedMs,
-      after: (ms, fn) => systemClock.after(ms, fn),
-      every: (ms, fn) => systemClock.every(ms, fn),
-      endOfIteration: (fn) => systemClock.endOfIteration(fn),
-    };
+    });
     const { port } = await startProxy(t, {
       clock,
       // Otherwise, connections that are opened right after the clock has skipped an hour count as

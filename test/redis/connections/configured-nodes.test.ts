@@ -1,7 +1,6 @@
 /** The warning that all addresses in `redis.cluster` have left the cluster. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { systemRandom } from '../../../src/base/random.ts';
@@ -13,6 +12,7 @@ import { NO_CREDENTIALS } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const [A, B, C, SERVICE] = ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.96.0.1'];
 
@@ -61,13 +61,9 @@ it('warns while the connections to a real cluster still work', async () => {
   );
 
   let skippedMs = 0;
-  const clock: Clock = {
-    now: () => systemClock.now(),
+  const clock = systemClockWith({
     monotonic: () => systemClock.monotonic() + skippedMs,
-    after: (ms, fn) => systemClock.after(ms, fn),
-    every: (ms, fn) => systemClock.every(ms, fn),
-    endOfIteration: (fn) => systemClock.endOfIteration(fn),
-  };
+  });
   const warnings: string[] = [];
   const warn = (fields: object): void => void warnings.push(JSON.stringify(fields));
   const connection = new RedisClusterConnection({

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { it } from 'node:test';
-import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { StoreLookups } from '../../../src/base/network/store-lookups.ts';
@@ -15,6 +14,7 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const OPTIONS: SocketOptions = {
   access: NO_CREDENTIALS,
@@ -36,7 +36,7 @@ async function connectTo(redis: Redis, prepare = checkServer, clock = systemCloc
 
 it('doubles its pause up to a second, and starts again after a success', async () => {
   const pauses: number[] = [];
-  const hurried: Clock = Object.assign(Object.create(systemClock), {
+  const hurried = systemClockWith({
     after: (ms: number, fn: () => void) => {
       pauses.push(ms);
       return systemClock.after(10, fn);
@@ -175,8 +175,11 @@ it('stays if the other server refuses writes, too, or its own accepts them again
 
 it('shares a search between callers, and doubles the pause after it', async (t) => {
   const pauses: { ms: number; end: () => void }[] = [];
-  const stopped: Clock = Object.assign(Object.create(systemClock), {
-    after: (ms: number, end: () => void) => pauses.push({ ms, end }),
+  const stopped = systemClockWith({
+    after: (ms, end) => {
+      pauses.push({ ms, end });
+      return { cancel: () => {} };
+    },
   });
   await using redis = await startRedis();
   using reconnector = await connectTo(redis, checkServer, stopped);

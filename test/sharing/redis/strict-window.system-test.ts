@@ -1,13 +1,13 @@
 /** `sharing: redis` with 100/1m: three instances together never allow more than 100 in any 60 s. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { systemClock } from '../../../src/base/clock.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { checkOf, fleetOn } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const CLIENTS = randomRuns(4_000);
 const STEPS = 150;
@@ -19,12 +19,6 @@ const POLICY = {
   limit: LIMIT,
   windowMs: WINDOW_MS,
 } as const;
-
-const realTimers = {
-  after: systemClock.after,
-  every: systemClock.every,
-  endOfIteration: systemClock.endOfIteration,
-};
 
 interface Charge {
   readonly at: number;
@@ -42,7 +36,7 @@ describe('a sliding window over three instances', () => {
       {
         timeoutMs: PATIENCE_MS,
         // Known denials expire by the same time.
-        clock: { ...realTimers, now: () => now, monotonic: () => now },
+        clock: systemClockWith({ now: () => now, monotonic: () => now }),
         scripts: virtualScripts(),
       },
     );

@@ -5,7 +5,6 @@ import fc from 'fast-check';
 import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/policy.ts';
 import { algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { SlidingWindowPolicy } from '../../../src/algorithms/sliding-window.ts';
-import { systemClock } from '../../../src/base/clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { Ledger, partitionOf } from '../../../src/extensions/peers/leaders/ledger.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
@@ -13,6 +12,7 @@ import { RedisStore } from '../../../src/sharing/redis/redis-store.ts';
 import type { CheckReply, RestoreRequest } from '../../../src/sharing/remote/counter-store.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const MIDNIGHT = 20_000 * DAY_MS;
@@ -27,7 +27,7 @@ const POLICIES: readonly WindowedPolicy[] = [
 ];
 
 function ledgerAt(now: () => number): Ledger {
-  const clock = { ...systemClock, now, every: () => ({ cancel() {} }) };
+  const clock = systemClockWith({ now, every: () => ({ cancel() {} }) });
   const telemetry = silentTelemetry;
   return new Ledger({ clock, telemetry, sharing: 'leader', maxKeys: 10, memory: undefined });
 }

@@ -3,6 +3,7 @@ import { Agent, request } from 'undici';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { PATIENCE } from '../time/patience.ts';
+import { systemClockWith } from '../time/system-clock-with.ts';
 import type { RunningApp } from './app.ts';
 import { startApp } from './app.ts';
 
@@ -50,21 +51,16 @@ export function fleetConfig(options: FleetOptions): object {
   };
 }
 
-const CLOCK: Clock = {
-  now: () => systemClock.now(),
-  monotonic: () => systemClock.monotonic(),
-  after: (ms, fn) => systemClock.after(ms, fn),
-  every: (ms, fn) => systemClock.every(ms, fn),
-  endOfIteration: (fn) => systemClock.endOfIteration(fn),
-};
-
 export async function startFleet(options: FleetOptions): Promise<Fleet> {
   const count = options.gateways ?? 3;
   const config = fleetConfig(options);
   const gateways = await Promise.all(
     Array.from({ length: count }, (_, i) => {
       const offset = options.clockOffsets?.[i] ?? 0;
-      return startApp(config, options.clock ?? { ...CLOCK, now: () => systemClock.now() + offset });
+      return startApp(
+        config,
+        options.clock ?? systemClockWith({ now: () => systemClock.now() + offset }),
+      );
     }),
   );
   const agent = new Agent({ connections: 64, pipelining: 1 });

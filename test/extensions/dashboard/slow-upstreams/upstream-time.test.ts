@@ -5,13 +5,12 @@ import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:
 import { request as send } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import type { Clock } from '../../../../src/base/clock.ts';
-import { systemClock } from '../../../../src/base/clock.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
 import { logLines, startApp } from '../../../support/instances/app.ts';
 import { startUpstream } from '../../../support/instances/proxy.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { systemClockWith } from '../../../support/time/system-clock-with.ts';
 
 const GLOBEX = hashText('globex');
 const EVENTS = { 'content-type': 'text/event-stream' };
@@ -19,7 +18,7 @@ const EVENTS = { 'content-type': 'text/event-stream' };
 /** Starts a proxy whose upstream responds, and whose time passes, only when the test says so. */
 async function start(t: TestContext, limit: object = {}, log: object = {}) {
   let now = 1_000;
-  const clock: Clock = Object.assign(Object.create(systemClock), { monotonic: () => now });
+  const clock = systemClockWith({ monotonic: () => now });
   const { origin, server } = await startUpstream(t, () => {});
   const app = await startApp(
     {

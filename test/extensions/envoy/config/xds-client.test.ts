@@ -12,6 +12,7 @@ import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import type { ControlPlane, XdsDescriptor } from '../../../support/stand-ins/xds-control-plane.ts';
 import { startControlPlane } from '../../../support/stand-ins/xds-control-plane.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { systemClockWith } from '../../../support/time/system-clock-with.ts';
 
 let certificates: Certificates;
 before(async () => {
@@ -20,10 +21,9 @@ before(async () => {
 after(() => certificates.remove());
 
 /** Waits only a little before it connects again. */
-const clock = {
-  ...systemClock,
+const clock = systemClockWith({
   after: (ms: number, fn: () => void) => systemClock.after(ms === RETRY_MS ? ms / 100 : ms, fn),
-};
+});
 
 class Client implements Disposable {
   server: ControlPlane;

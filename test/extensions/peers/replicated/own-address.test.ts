@@ -8,7 +8,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import type { Clock } from '../../../../src/base/clock.ts';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import type { Address, PeersConfig } from '../../../../src/config/config.ts';
@@ -20,6 +19,7 @@ import {
 import { ownAddress } from '../../../../src/extensions/peers/discovery/own-address.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 import { createSharing } from '../../../support/peers/create-sharing.ts';
+import { systemClockWith } from '../../../support/time/system-clock-with.ts';
 
 const SECRET = 'a secret of these tests';
 
@@ -122,14 +122,11 @@ async function start(
   const joined = (): void => {
     if (address.port !== port) setImmediate(() => (skippedMs = 5_000));
   };
-  const clock: Clock = {
-    now: () => systemClock.now(),
+  const clock = systemClockWith({
     monotonic: () => systemClock.monotonic() + skippedMs,
     // Deadlines are longer, because other tests use the CPU.
     after: (ms, run) => systemClock.after(ms < 1_000 ? ms : 10 * ms, run),
-    every: (ms, run) => systemClock.every(ms, run),
-    endOfIteration: (run) => systemClock.endOfIteration(run),
-  };
+  });
   const peers = { secret: SECRET, listen: `0.0.0.0:${port}`, ...settings };
   const sharing = await createSharing(peers, address, {
     clock,
