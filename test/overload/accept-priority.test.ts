@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
-import { stoppedClock } from '../support/instances/proxy.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 /**
  * Returns how many connections of an endless flood are accepted between two runs of a queue.
@@ -11,7 +11,7 @@ import { stoppedClock } from '../support/instances/proxy.ts';
  * @param acceptMs the time that accepting one connection takes
  */
 async function acceptsBetweenRuns(workMs: number, acceptMs: number): Promise<number> {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const priority = new AcceptPriority(clock);
   let runs = 0;
   function run(): void {

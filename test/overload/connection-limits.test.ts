@@ -8,10 +8,10 @@ import {
   RawClient,
   startProxy,
   startRawUpstream,
-  stoppedClock,
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const LIMIT = 1_000_000;
@@ -31,7 +31,7 @@ async function setup(
   const closed: ConnectionCloseReason[] = [];
   const running = await startProxy(t, {
     // After a pause of the process, new connections would count as idle, and close without a 503.
-    clock: stoppedClock().clock,
+    clock: manualMonotonicClock().clock,
     servers: [upstream.origin],
     connectionBytes: LIMIT,
     telemetry: { connectionClosed: (reason) => void closed.push(reason) },

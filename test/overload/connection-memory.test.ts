@@ -8,14 +8,9 @@ import { CONNECTION_BYTES } from '../../src/overload/connection-memory.ts';
 import type { Gateway } from '../../src/proxy/gateway.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import {
-  echo,
-  RawClient,
-  startProxy,
-  startUpstream,
-  stoppedClock,
-} from '../support/instances/proxy.ts';
+import { echo, RawClient, startProxy, startUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 it('evicts an IPv6 network with many small connections, and not a larger upload', async (t) => {
   const closed: string[] = [];
@@ -59,7 +54,7 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   const upstream = await startUpstream(t, (request, response) =>
     request.resume().on('end', () => response.end('done')),
   );
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   let evictions = 0;
   let ticks = 0;
   const { port, gateway } = await startProxy(t, {

@@ -17,9 +17,10 @@ import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-que
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { RawClient, startProxy, stoppedClock } from '../support/instances/proxy.ts';
+import { RawClient, startProxy } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 describe('HandshakeQueue', () => {
   function createQueue(clock: Clock): HandshakeQueue {
@@ -28,7 +29,7 @@ describe('HandshakeQueue', () => {
 
   /** Returns the addresses that are served in each iteration, if a handshake takes 1 ms. */
   async function iterationsOf(addresses: string, otherWorkMs: number): Promise<string[]> {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const queue = createQueue(clock);
     // The first handshake of an iteration does not wait.
     queue.add('first', () => {});
@@ -62,7 +63,7 @@ describe('HandshakeQueue', () => {
   });
 
   it('pauses while connections are accepted, and then gets the time of the pause', async () => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const priority = new AcceptPriority(clock);
     const queue = new HandshakeQueue(clock, priority);
     queue.add('first', () => {});
@@ -84,7 +85,7 @@ describe('HandshakeQueue', () => {
   });
 
   it('begins a handshake at once if it is idle, and skips abandoned ones', async () => {
-    const queue = createQueue(stoppedClock().clock);
+    const queue = createQueue(manualMonotonicClock().clock);
     const begun: string[] = [];
     const abandoned = (): void => void begun.push('abandoned');
     queue.add('a', () => begun.push('first'));
@@ -96,7 +97,7 @@ describe('HandshakeQueue', () => {
   });
 
   it('keeps the handshakes of an address waiting while too many are unfinished', async () => {
-    const queue = createQueue(stoppedClock().clock);
+    const queue = createQueue(manualMonotonicClock().clock);
     const begun: number[] = [];
     const handshakes = Array.from({ length: MAX_UNFINISHED + 3 }, (_, i) => () => begun.push(i));
     for (const begin of [...handshakes, ...handshakes]) queue.add('a', begin);
@@ -198,7 +199,7 @@ describe('a burst of TLS handshakes', () => {
 
   it('closes connections that leave or time out while they wait', async (t) => {
     const closed: string[] = [];
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, gateway, queued } = await start(t, {
       clock: { ...clock, endOfIteration: () => {} },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },

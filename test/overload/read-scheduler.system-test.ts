@@ -30,9 +30,9 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  stoppedClock,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 /** The work for this path gets a high estimate, because the path is not ASCII. */
 const LONG_PATH = `/\xff${'a'.repeat(3_999)}`;
@@ -73,7 +73,7 @@ interface Options extends GatewayOptions {
  * iteration.
  */
 async function start(t: TestContext, { limitChanges, ...options }: Options = {}) {
-  const { clock: stopped, skip } = stoppedClock();
+  const { clock: stopped, skip } = manualMonotonicClock();
   let tasks: (() => void)[] | undefined;
   let tick = (): void => {};
   const clock: Clock = {

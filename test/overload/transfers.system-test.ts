@@ -22,14 +22,9 @@ import { FRAMES, frame, GET, headers, PREFACE } from '../support/clients/raw-htt
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { tlsWith } from '../support/inputs/listener-tls.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import {
-  DENIED,
-  limitSet,
-  RawClient,
-  startProxy,
-  stoppedClock,
-} from '../support/instances/proxy.ts';
+import { DENIED, limitSet, RawClient, startProxy } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 
 const MEBIBYTE = 1_048_576;
@@ -139,7 +134,7 @@ function watchSockets(t: TestContext): Socket[] {
 
 /** Returns a clock whose time passes only in `stall`, between two checks of the timeouts. */
 function stallingClock() {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   let ticks = 0;
   const every: typeof clock.every = (ms, tick) =>
     clock.every(ms, () => {

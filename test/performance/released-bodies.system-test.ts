@@ -20,9 +20,9 @@ import {
   RawClient,
   startProxy,
   startRawUpstream,
-  stoppedClock,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
@@ -169,7 +169,7 @@ async function startSluice(
   { serve, exhaustedLimit, gateway }: Ending,
   reason: Reason,
 ): Promise<Sluice> {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const { origin } = await startRawUpstream(
     t,
     serve ?? ((socket) => socket.on('data', () => socket.write(OK))),

@@ -13,12 +13,12 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
   values,
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { ManualClock } from '../support/time/manual-clock.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -86,7 +86,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('responds with 408 if the header does not arrive in time', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, event } = await startProxy(t, {
       clock,
       routes: [],
@@ -110,7 +110,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 408 if the body does not arrive in time', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, event, gateway } = await startProxy(t, {
       clock,
       servers: [upstream.origin],
@@ -150,7 +150,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
     );
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, event } = await startProxy(t, {
       clock,
       servers: [upstream.origin],

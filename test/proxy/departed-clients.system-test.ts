@@ -13,10 +13,11 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
-import { RawClient, stoppedClock } from '../support/instances/proxy.ts';
+import { RawClient } from '../support/instances/proxy.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 /** Of these requests, the first 16 find a free thread for their signature, and the others wait. */
 const REQUESTS = 40;
@@ -57,7 +58,7 @@ for (const entry of ['the proxy', 'forward auth']) {
         },
       };
       // With a real clock, a slow machine could use up the work budget of the address.
-      await using app = await startAppWithForwardAuth(config, stoppedClock().clock);
+      await using app = await startAppWithForwardAuth(config, manualMonotonicClock().clock);
       const port = entry === 'the proxy' ? app.port : app.forwardAuthPort;
       // The tokens differ, because a valid one needs no check once it is remembered.
       const signing = Array.from({ length: REQUESTS }, (_, i) => issuer.sign({ jti: `${i}` }));

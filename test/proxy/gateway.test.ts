@@ -16,12 +16,12 @@ import {
   snapshotOf,
   startProxy,
   startUpstream,
-  stoppedClock,
   values,
 } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -64,7 +64,7 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('a shutdown does not reset an upload that was answered early', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, gateway } = await startProxy(t, { clock, routes: [] });
     const [idle, uploader] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     uploader.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4000000\r\n\r\n');

@@ -21,10 +21,10 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
   values,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 interface Limited extends RunningProxy {
   /** The user of each decision; undefined: the body was not read. */
@@ -204,7 +204,7 @@ test('asks for no decision if the client disconnects first', async (t) => {
 });
 
 test('ends an upload that pauses for too long', async (t) => {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const server = { streamIdleTimeoutMs: 5_000, minBodyRate: 0, requestTimeoutMs: 0 };
   const { port, users, gateway } = await startLimited(t, { clock, server });
   const client = await RawClient.open(t, port);

@@ -18,9 +18,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_AGE_MS = 1_000;
 const ACK = 1;
@@ -31,7 +31,7 @@ const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
 async function start(t: TestContext, options: GatewayOptions = {}) {
   const waiting: ServerResponse[] = [];
   const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const { gateway, port } = await startProxy(t, {
     clock,
     servers: [upstream.origin],
@@ -197,7 +197,7 @@ describe('an old HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('gets GOAWAY after a round trip, ahead of the responses of that time', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const withoutTimeouts = { ...clock, after: () => ({ cancel: () => {} }) };
     const { gateway, port, next } = await start(t, { clock: withoutTimeouts });
     const client = await RawHttp2Client.connect(t, port);

@@ -17,11 +17,11 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  stoppedClock,
   values,
 } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const BALANCER = '127.0.0.1';
@@ -254,7 +254,7 @@ describe('the PROXY protocol', () => {
   });
 
   test('is not the start of a request, so a spare connection is closed silently', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, events } = await setup(t, { clock, server: { headersTimeoutMs: 100 } });
     const open = async (bytes: string): Promise<RawClient> => {
       const raw = await RawClient.open(t, port, BALANCER);

@@ -28,9 +28,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const ENHANCE_YOUR_CALM = 11;
@@ -49,7 +49,7 @@ interface Target extends RunningProxy {
 }
 
 /** Does not refill the allowance of clients, so that slow machines disconnect them, too. */
-const FAST: Clock = { ...stoppedClock().clock, every: () => ({ cancel: () => {} }) };
+const FAST: Clock = { ...manualMonotonicClock().clock, every: () => ({ cancel: () => {} }) };
 
 async function start(
   t: TestContext,
@@ -161,7 +161,7 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
       const upstream = await silentUpstream(t);
       const { client, closed, gateway, events } = await start(t, {
         servers: [upstream.origin],
-        clock: stoppedClock().clock,
+        clock: manualMonotonicClock().clock,
       });
       let most = 0;
       for (const id of streams(3_000)) {

@@ -18,13 +18,9 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import {
-  limitSet,
-  startProxy,
-  startRawUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const { NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM } = constants;
 const CALL = [...POST, 'content-type', 'application/grpc'];
@@ -36,7 +32,7 @@ const cancel = (id: number): string => frame(FRAMES.reset, 0, id, uint32(NGHTTP2
 
 /** Starts a gateway whose time passes only with `skip`, and connects a client to it. */
 async function start(t: TestContext, options: GatewayOptions) {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const warnings: object[] = [];
   const logger: Logger = {
     ...silentLogger,

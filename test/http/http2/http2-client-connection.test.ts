@@ -27,9 +27,9 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const { NGHTTP2_INTERNAL_ERROR, NGHTTP2_REFUSED_STREAM } = constants;
 
@@ -387,7 +387,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       if (headers[':path'] === '/report') finish = respond;
       else respond();
     });
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const options = {
       servers: [upstream.origin],
       upstream: { ...http2, timeoutMs: 60_000 },

@@ -7,14 +7,9 @@ import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import {
-  exchange,
-  limitSet,
-  startProxy,
-  startRawUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { exchange, limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const LIMIT = 8_192;
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -201,7 +196,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
 
   test('does not make an idle server look silent', async (t) => {
     const servers = [await startServer(t, LIMIT), await startServer(t, LIMIT)];
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const origins = servers.map(({ origin }) => origin);
     const { port } = await startProxy(t, { servers: origins, upstream, clock });
     // Servers are used in round-robin order, so the first one gets both large headers.

@@ -16,13 +16,9 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const NO_ERROR = 0;
@@ -37,7 +33,7 @@ async function start(
   t: TestContext,
   options: GatewayOptions,
 ): Promise<RunningProxy & { readonly client: RawHttp2Client; skip(ms: number): void }> {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const gateway = await startProxy(t, { clock, ...options });
   return { ...gateway, client: await RawHttp2Client.connect(t, gateway.port), skip };
 }

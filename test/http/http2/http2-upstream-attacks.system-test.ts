@@ -18,9 +18,9 @@ import {
   RawClient,
   startProxy,
   startRawUpstream,
-  stoppedClock,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -31,7 +31,7 @@ const PING = frame(FRAMES.ping, 0, 0, '12345678');
 const http2 = { http2: true };
 
 /** Does not refill the allowance of upstreams. */
-const FAST: Clock = stoppedClock().clock;
+const FAST: Clock = manualMonotonicClock().clock;
 
 /** An upstream that attacks on its first connection, and serves the others. */
 async function attacker(

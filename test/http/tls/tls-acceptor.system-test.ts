@@ -29,12 +29,12 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
   values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 let files: Certificates;
 let ca: string;
@@ -257,7 +257,7 @@ describe('a TLS listener', () => {
   it('closes connections whose handshake exceeds headersTimeout', async (t) => {
     const closed: string[] = [];
     const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port } = await start(t, { clock, telemetry, server: { headersTimeoutMs: 100 } });
     const slow = await RawClient.open(t, port);
     slow.send('\x16\x03\x01');
@@ -286,7 +286,7 @@ describe('a TLS listener', () => {
   });
 
   it('closes spare connections silently, before and after the handshake', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const closed: string[] = [];
     const { port, events } = await start(t, {
       clock,
@@ -629,7 +629,7 @@ describe('after the handshake, a TLS listener', () => {
     const heldTasks: (() => void)[] = [];
     let holdsIteration = false;
     const clock: Clock = {
-      ...stoppedClock().clock,
+      ...manualMonotonicClock().clock,
       endOfIteration: (task) => void (holdsIteration ? heldTasks.push(task) : setImmediate(task)),
     };
     const { port, closed } = await startCounting(t, { clock });
@@ -658,7 +658,7 @@ describe('after the handshake, a TLS listener', () => {
     const upstream = await startUpstream(t, (incoming, response) => {
       incoming.on('data', (chunk) => (uploaded += chunk.length)).on('end', () => response.end());
     });
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { port, closed } = await startCounting(t, { servers: [upstream.origin], clock });
     const client = await openRecordWriter(t, port);
 

@@ -13,8 +13,8 @@ import { Connection, formatRequest, request, startUpstream } from '../../support
 import { openSession } from '../../support/clients/node-http2.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
-import { stoppedClock } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MEBIBYTE = 1_048_576;
 /** More than the buffers of Sluice and of the operating system hold. */
@@ -52,7 +52,7 @@ async function start(t: TestContext, limits: object = {}, app?: object) {
   t.after(() => upstream.close());
 
   // The test also runs the periodic timers, so that it knows what each tick has seen.
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const periodic = new Set<() => void>();
   const every = (_ms: number, run: () => void) => {
     periodic.add(run);

@@ -16,9 +16,9 @@ import {
   RawClient,
   startProxy,
   startUpstream,
-  stoppedClock,
   values,
 } from '../../support/instances/proxy.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_BYTES = 2_000_000;
 const FITTING = JSON.stringify({ x: 'x'.repeat(MAX_BYTES - '{"x":""}'.length) });
@@ -92,7 +92,7 @@ test('waits for a slow body', async (t) => {
 });
 
 test('ends an upload that takes too long', async (t) => {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const server = { requestTimeoutMs: 100 };
   const { port, event } = await start(t, { clock, server });
   const client = await RawClient.open(t, port);

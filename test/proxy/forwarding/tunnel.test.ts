@@ -19,10 +19,10 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
   values,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const UPGRADE = 'GET /chat HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n\r\n';
 const SWITCHED =
@@ -296,7 +296,7 @@ describe('upgrades', { concurrency: true }, () => {
         socket.on('end', () => (ending ??= 'close')).on('error', () => (ending ??= 'reset'));
       });
       // No timer runs, so the pool closes no idle connection.
-      const clock = { ...stoppedClock().clock, after: NEVER, every: NEVER };
+      const clock = { ...manualMonotonicClock().clock, after: NEVER, every: NEVER };
       const { port } = await startProxy(t, { servers: [upstream.origin], clock });
       const client = await RawClient.open(t, port);
       client.send(UPGRADE.replace('GET', method));
@@ -357,7 +357,7 @@ describe('upgrades', { concurrency: true }, () => {
       const { port } = await startProxy(t, {
         servers: [upstream.origin],
         // Without ticks, only received bytes cause a check.
-        clock: { ...stoppedClock().clock, every: NEVER },
+        clock: { ...manualMonotonicClock().clock, every: NEVER },
         connectionBytes: 40_000,
         telemetry: { connectionClosed: (reason) => void closed.push(reason) },
       });
@@ -386,7 +386,7 @@ describe('upgrades', { concurrency: true }, () => {
     const { port } = await startProxy(t, {
       servers: [upstream.origin],
       clock: {
-        ...stoppedClock().clock,
+        ...manualMonotonicClock().clock,
         endOfIteration: (task) => void (heldTasks?.push(task) ?? setImmediate(task)),
       },
       connectionBytes: 60_000,

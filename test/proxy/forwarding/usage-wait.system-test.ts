@@ -19,15 +19,10 @@ import { formatRequest, request } from '../../support/clients/http.ts';
 import { destroySession, openSession } from '../../support/clients/node-http2.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import {
-  limitSet,
-  RawClient,
-  startProxy,
-  startUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { limitSet, RawClient, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const PATH = '/v1/chat/completions';
 const QUOTA = 1_000_000;
@@ -389,7 +384,7 @@ describe('the usage is not lost', () => {
   });
 
   it('before the last step of load shedding', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     let share = 0;
     let measurements = 0;
     const shares = (): number[] => {

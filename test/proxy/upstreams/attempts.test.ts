@@ -13,11 +13,11 @@ import {
   startProxy,
   startRawUpstream,
   startUpstream,
-  stoppedClock,
   values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -247,7 +247,7 @@ describe('upstream failures', () => {
     });
     const { port } = await startProxy(t, {
       servers: [upstream.origin],
-      clock: { ...stoppedClock().clock, every },
+      clock: { ...manualMonotonicClock().clock, every },
     });
     assert.equal((await exchange(t, port, POST)).status, 200);
     assert.ok(timer);

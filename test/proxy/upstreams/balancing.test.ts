@@ -19,10 +19,10 @@ import {
   SERVER,
   startProxy,
   startUpstream,
-  stoppedClock,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
 
@@ -179,7 +179,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       servers: [failing.origin, healthy.origin],
       // With these weights, the round robin alone would send a retry to the failing server again.
       upstream: { maxConnections: 8, weights: [9, 1], ejectAfter: 3 },
-      clock: stoppedClock().clock,
+      clock: manualMonotonicClock().clock,
     });
 
     for (let i = 0; i < 10; i++) {

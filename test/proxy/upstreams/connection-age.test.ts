@@ -6,18 +6,14 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
-import {
-  exchange,
-  startProxy,
-  startUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { exchange, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const REQUEST = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 test('an HTTP/1.1 connection is closed after the request in which it gets too old', async (t) => {
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const ports: (number | undefined)[] = [];
   const upstream = await startUpstream(t, (req, res) => {
     ports.push(req.socket.remotePort);
@@ -37,7 +33,7 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
   /** For each current connection, the function that handles its maximum age. */
   const ages = new Set<() => void>();
   const clock = {
-    ...stoppedClock().clock,
+    ...manualMonotonicClock().clock,
     every: (ms: number, fn: () => void) => {
       if (ms < 48_000) return systemClock.every(ms, fn);
       ages.add(fn);

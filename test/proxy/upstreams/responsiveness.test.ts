@@ -16,10 +16,10 @@ import {
   route,
   startProxy,
   startUpstream,
-  stoppedClock,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
 
@@ -48,7 +48,7 @@ async function startSite(t: TestContext) {
     },
   };
 
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const metrics = new Metrics({ version: '1', clock });
   t.after(() => metrics.close());
   metrics.declare({ routes: [], limits: [], upstreams: [{ name: 'main', servers: [origin] }] });

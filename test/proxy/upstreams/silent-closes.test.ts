@@ -6,13 +6,9 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import {
-  exchange,
-  startProxy,
-  startRawUpstream,
-  stoppedClock,
-} from '../../support/instances/proxy.ts';
+import { exchange, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
@@ -43,7 +39,7 @@ async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
     timers.add(run);
     return { cancel: () => void timers.delete(run) };
   };
-  const { clock, skip } = stoppedClock();
+  const { clock, skip } = manualMonotonicClock();
   const messages: unknown[] = [];
   const { port } = await startProxy(t, {
     servers: [upstream.origin],

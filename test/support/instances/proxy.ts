@@ -405,25 +405,6 @@ function dechunk(head: string, body: string): string {
   }
 }
 
-/**
- * A monotonic clock that only the test advances, so that slow machines cause no timeouts. Timers
- * run normally.
- */
-export function stoppedClock(): { clock: Clock; skip(ms: number): void } {
-  let now = 0;
-  const clock: Clock = {
-    now: () => systemClock.now(),
-    monotonic: () => now,
-    after: (ms, fn) => systemClock.after(ms, fn),
-    every: (ms, fn) => systemClock.every(ms, fn),
-    endOfIteration: (fn) => systemClock.endOfIteration(fn),
-  };
-  const skip = (ms: number): void => {
-    now += ms;
-  };
-  return { clock, skip };
-}
-
 async function listening(server: Server | NetServer): Promise<void> {
   await new Promise<void>((resolve) => {
     server.listen(0, '127.0.0.1', resolve);

@@ -27,9 +27,10 @@ import {
 } from '../../../support/clients/raw-http2.ts';
 import type { KeyPair } from '../../../support/inputs/certificates.ts';
 import { createCertificates } from '../../../support/inputs/certificates.ts';
-import { RawClient, startProxy, stoppedClock } from '../../../support/instances/proxy.ts';
+import { RawClient, startProxy } from '../../../support/instances/proxy.ts';
 import { withoutLinux } from '../../../support/machine/machine.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { manualMonotonicClock } from '../../../support/time/manual-monotonic-clock.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 
 const PATH = '/test.Echo/Unary';
@@ -179,7 +180,7 @@ describe('a gRPC service', { concurrency: true }, () => {
   });
 
   test('keeps idle connections, unlike the proxy', async (t) => {
-    const { clock, skip } = stoppedClock();
+    const { clock, skip } = manualMonotonicClock();
     const { gateway, port } = await startProxy(t, {
       clock,
       routes: [],
