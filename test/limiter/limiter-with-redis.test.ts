@@ -20,8 +20,8 @@ import { startRedis } from '../support/servers/redis.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { ENDLESS_MS } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { ManualClock } from '../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
+import { VirtualClockForSockets } from '../support/time/virtual-clock-for-sockets.ts';
 
 const TIMEOUT_MS = 500;
 
@@ -93,7 +93,7 @@ describe('with a real Redis', () => {
   });
 
   it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
-    const clock = new ManualClock(Date.now());
+    const clock = new VirtualClockForSockets(Date.now());
     await using gateway = await connect(TIMEOUT_MS, clock);
     const compiled = compile(
       gateway,

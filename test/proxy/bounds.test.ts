@@ -17,8 +17,8 @@ import {
 } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { ManualClock } from '../support/time/manual-clock.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
+import { VirtualClockForSockets } from '../support/time/virtual-clock-for-sockets.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -126,7 +126,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('closes an idle connection after the keep-alive timeout', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const clock = new ManualClock();
+    const clock = new VirtualClockForSockets();
     const { port, event } = await startProxy(t, {
       clock,
       servers: [upstream.origin],

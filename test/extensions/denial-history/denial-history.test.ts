@@ -15,8 +15,8 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { ManualClock } from '../../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
 const HOUR_MS = 3_600_000;
 const KEYS = redisKeys('sluice');
@@ -56,7 +56,7 @@ async function startProcess({ port }: Redis) {
     },
   };
 
-  const clock = new ManualClock();
+  const clock = new VirtualClockForSockets();
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, message: string) => warnings.push(message) };
   const history = new DenialHistory({ clock, logger, runner, keys: KEYS });

@@ -18,9 +18,9 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { ManualClock } from '../../support/time/manual-clock.ts';
 import { PATIENCE, PATIENCE_MS } from '../../support/time/patience.ts';
 import { StoppableClock } from '../../support/time/stoppable-clock.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 import { compareServices, FILES } from './comparison.ts';
 import { assertEndOfWindow } from './end-of-window.ts';
 
@@ -188,7 +188,7 @@ const ENVOY_TIMEOUT_MS = 20;
 
 it("answers within Envoy's default timeout while Redis hangs", async () => {
   await using redis = await startRedis();
-  const clock = new ManualClock(Date.now());
+  const clock = new VirtualClockForSockets(Date.now());
   await using sluice = await startSluiceWith(clock, redis);
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(async () => {

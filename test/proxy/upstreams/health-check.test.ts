@@ -18,7 +18,7 @@ import {
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { ManualClock } from '../../support/time/manual-clock.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n';
@@ -220,7 +220,7 @@ describe('health checks', { concurrency: true }, () => {
         if (req.url === CHECK.path) res.end();
         else isBusy = true;
       });
-      const clock = new ManualClock();
+      const clock = new VirtualClockForSockets();
       const healthCheck = { ...CHECK, timeoutMs: checkTimeoutMs };
       const limits = { maxConnections: 1, maxConnectionsPerClient: 1 };
       const upstream = { healthCheck, ...limits, connectTimeoutMs: 300 };

@@ -17,8 +17,8 @@ import {
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { ManualClock } from '../../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
 const ONE = checkOf('one', forever(1_000));
 
@@ -116,7 +116,7 @@ describe('the connection to Redis', () => {
 
   it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
     await using redis = await startRedis();
-    const connectionClock = new ManualClock();
+    const connectionClock = new VirtualClockForSockets();
     await using gateway = await gatewayOn(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: 50, connectionClock },

@@ -18,7 +18,7 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { ManualClock } from '../../support/time/manual-clock.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 import { virtualDurationOf } from '../../support/time/virtual-duration.ts';
 
 interface Counter {
@@ -62,7 +62,7 @@ async function reset(
 }
 
 /** Starts a fleet whose time passes only when the test advances it, and during its shutdown. */
-async function startFleetOn(clock: ManualClock, options: FleetOptions): Promise<Fleet> {
+async function startFleetOn(clock: VirtualClockForSockets, options: FleetOptions): Promise<Fleet> {
   const fleet = await startFleet({ ...options, clock });
   return {
     ...fleet,
@@ -86,7 +86,7 @@ describe('instances on one Redis', () => {
 
   it('a key reset through one instance is reset on all of them within two seconds', async () => {
     const limit = { rate: '3/1h' };
-    const clock = new ManualClock(Date.now());
+    const clock = new VirtualClockForSockets(Date.now());
     await using fleet = await startFleetOn(clock, {
       redisUrl: redis.url,
       upstream: upstream.url,
@@ -144,7 +144,7 @@ describe('instances on one Redis', () => {
 
   it('cached denials cost few round trips', async () => {
     const limit = { rate: '5/1h' };
-    const clock = new ManualClock(Date.now());
+    const clock = new VirtualClockForSockets(Date.now());
     await using fleet = await startFleetOn(clock, {
       redisUrl: redis.url,
       upstream: upstream.url,

@@ -1,5 +1,5 @@
 import { eventually } from './eventually.ts';
-import type { ManualClock } from './manual-clock.ts';
+import type { VirtualClockForSockets } from './virtual-clock-for-sockets.ts';
 
 const STEP_MS = 20;
 
@@ -10,7 +10,7 @@ const STEP_MS = 20;
  * the work needs no reply from a server.
  */
 export async function virtualDurationOf(
-  clock: ManualClock,
+  clock: VirtualClockForSockets,
   work: () => PromiseLike<unknown>,
 ): Promise<number> {
   const startedAt = clock.monotonic();

@@ -19,7 +19,7 @@ export const START_MS = 1_700_000_000_000;
 /**
  * A virtual clock whose iterations end by themselves, because the gateway writes to sockets then.
  */
-class SocketClock extends VirtualClock {
+class VirtualClockWithMicrotasks extends VirtualClock {
   override endOfIteration(fn: () => void): void {
     queueMicrotask(fn);
   }
@@ -40,7 +40,7 @@ export async function withInstance<T>(
   config: Config,
   use: (instance: TestInstance) => Promise<T>,
 ): Promise<T> {
-  const clock = new SocketClock(START_MS);
+  const clock = new VirtualClockWithMicrotasks(START_MS);
   let isRedisDown = false;
   const newStore = () => new LocalStrategy({ clock, maxKeys: 1_000, telemetry: silentTelemetry });
   const errors: string[] = [];

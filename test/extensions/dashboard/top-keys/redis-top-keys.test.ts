@@ -41,7 +41,7 @@ interface Instance {
 }
 
 /** Its timers are real, but its time passes only on request, so no pause ends a collection. */
-class PatientClock extends VirtualClock {
+class VirtualClockWithRealTimeouts extends VirtualClock {
   override after(ms: number, fn: () => void): Timer {
     return systemClock.after(ms, fn);
   }
@@ -52,7 +52,7 @@ async function join(
   runner: ScriptRunner,
   instance: string,
   counts: Readonly<Record<string, number>>,
-  clock: Clock = new PatientClock(),
+  clock: Clock = new VirtualClockWithRealTimeouts(),
 ): Promise<Instance> {
   const counted = new SpaceSaving(256);
   for (const [key, n] of Object.entries(counts)) for (let i = 0; i < n; i++) counted.add(key);
@@ -100,7 +100,7 @@ describe('the busiest keys of a fleet', { concurrency: 3 }, () => {
       clientName: 't',
     });
     await runner.start();
-    const clock = new PatientClock();
+    const clock = new VirtualClockWithRealTimeouts();
     const [a, b, c] = [
       await join(runner, 'a', { alice: 5, bob: 1 }, clock),
       await join(runner, 'b', { alice: 2, carol: 9 }),

@@ -15,12 +15,12 @@ import type { Etcd } from '../../../support/servers/etcd.ts';
 import { startEtcd } from '../../../support/servers/etcd.ts';
 import { startRelay } from '../../../support/stand-ins/relay.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { ManualClock } from '../../../support/time/manual-clock.ts';
+import { VirtualClockForSockets } from '../../../support/time/virtual-clock-for-sockets.ts';
 import { virtualDurationOf } from '../../../support/time/virtual-duration.ts';
 import { accessTo, agree, startCandidate } from './candidates.ts';
 
 /** Runs periodic tasks in real time, but lets no timeout expire, however late etcd replies. */
-class ClockWithoutTimeouts extends ManualClock {
+class ClockWithoutTimeouts extends VirtualClockForSockets {
   override every(ms: number, fn: () => void): Timer {
     return systemClock.every(ms, fn);
   }
@@ -31,7 +31,7 @@ const NO_TIMEOUTS = { clock: new ClockWithoutTimeouts() };
 
 /** The message of the error, or `nothing`. */
 async function errorOf(access: EtcdAccess): Promise<string> {
-  const client = new EtcdClient({ access, clock: new ManualClock(Date.now()) });
+  const client = new EtcdClient({ access, clock: new VirtualClockForSockets(Date.now()) });
   try {
     await client.read('sluice/');
     return 'nothing';
@@ -68,7 +68,7 @@ describe('an unreachable etcd', { concurrency: true }, () => {
   it('delays neither start nor stop if it does not respond', async () => {
     await using etcd = await startEtcd();
     etcd.freeze();
-    const clock = new ManualClock();
+    const clock = new VirtualClockForSockets();
     const timing = { clock, timeoutMs: SHORT_TIMEOUT_MS };
 
     const durationMs = await virtualDurationOf(clock, async () => {
@@ -171,7 +171,7 @@ describe('etcd with authentication', () => {
     await once(proxy, 'listening');
     const endpoint = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
     const access = { ...accessTo(endpoint), username: 'root', password: 'pw' };
-    const clock = new ManualClock();
+    const clock = new VirtualClockForSockets();
     const client = new EtcdClient({ access, clock, timeoutMs: SHORT_TIMEOUT_MS });
     await client.read('sluice/');
     isHanging = true;

@@ -10,8 +10,8 @@ import { count, startFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { ENDLESS, MID_MONTH } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { ManualClock } from '../../../support/time/manual-clock.ts';
 import { StoppableClock } from '../../../support/time/stoppable-clock.ts';
+import { VirtualClockForSockets } from '../../../support/time/virtual-clock-for-sockets.ts';
 import { virtualDurationOf } from '../../../support/time/virtual-duration.ts';
 
 const TIMEOUTS = /^sluice_store_errors_total\{.*kind="timeout"/;
@@ -74,7 +74,7 @@ describe('Redis frozen under load', { concurrency: true }, () => {
     await using upstream = await startUpstream((_req, res) => {
       res.end('ok');
     });
-    const clock = new ManualClock(Date.now());
+    const clock = new VirtualClockForSockets(Date.now());
     const fleet = await startFleet({
       redisUrl: redis.url,
       upstream: upstream.url,

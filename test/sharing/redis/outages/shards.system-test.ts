@@ -33,8 +33,8 @@ import type { RedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startDelayProxy } from '../../../support/stand-ins/delay-proxy.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { ManualClock } from '../../../support/time/manual-clock.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
+import { VirtualClockForSockets } from '../../../support/time/virtual-clock-for-sockets.ts';
 
 /** Only a frozen shard needs a timeout. The others reply, or refuse the connection. */
 const NO_TIMEOUTS = { timeoutMs: PATIENCE_MS };
@@ -86,7 +86,7 @@ async function assertCounts(
 describe('shards of a cluster', { concurrency: 4 }, () => {
   it('a frozen shard: only its circuit breaker opens, and only its keys fail checks', async () => {
     await using cluster = await startRedisCluster(PATIENT);
-    const clock = new ManualClock(Date.now());
+    const clock = new VirtualClockForSockets(Date.now());
     const timeoutMs = 1_000;
     await using fleet = await fleetOn(2, cluster.addresses, { clock, timeoutMs });
     const { gateways } = fleet;
